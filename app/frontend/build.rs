@@ -1,4 +1,4 @@
-//! Tells the linker to say what refers to what: `app/bundle` goes by it when it splits the browser half into parts.
+//! Makes the linker emit relocations, which `app/bundle` needs to split the wasm into parts.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -1,5 +1,7 @@
-//! What time it is on this page. Invariant: the first render uses the server's time on both sides; afterwards the
-//! browser's clock is shifted to the console's, so that an age never depends on how a laptop's clock is set.
+//! The current time on a page.
+//!
+//! The first render uses the server's time on both sides. After that, the browser's clock is offset to match the
+//! console's, so that a wrong client clock does not distort ages.
 
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
@@ -7,16 +9,16 @@ use std::time::Duration;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
 
-/// The console's time as this page knows it, ticking once a second.
+/// The page's estimate of the console's time. It ticks once a second.
 #[derive(Clone, Copy)]
 pub(crate) struct Clock {
     now: RwSignal<Timestamp>,
-    /// Console time minus browser time in milliseconds; none until the browser runs.
+    /// Console time minus browser time, in milliseconds. `None` before hydration.
     offset: RwSignal<Option<i64>>,
 }
 
 impl Clock {
-    /// Starts at the moment the server rendered the page.
+    /// Provides a clock that starts at the time of the server-side render.
     pub(crate) fn provide() -> Self {
         let rendered_at = SharedValue::new(server_now).into_inner();
         let clock = Self { now: RwSignal::new(rendered_at), offset: RwSignal::new(None) };
@@ -28,18 +30,17 @@ impl Clock {
         clock
     }
 
-    /// The clock of this page.
     pub(crate) fn get() -> Self {
         expect_context()
     }
 
-    /// The time now; readers are told every second.
+    /// Returns the current time. Reactive readers are notified every second.
     pub(crate) fn now(self) -> Timestamp {
         self.now.get()
     }
 
-    /// A message that the console wrote at `at` has just arrived: its clock is at least there. Transport only makes
-    /// the difference smaller, so the greatest one seen is the best.
+    /// Adjusts the offset from a message that the console sent at `at`. Network delay only reduces the observed offset,
+    /// so the largest one is the most accurate.
     pub(crate) fn sync(self, at: Timestamp) {
         let observed = at.0 - browser_now();
         let current = self.offset.get_untracked();
@@ -51,14 +52,14 @@ impl Clock {
 
     fn tick(self) {
         let now = Timestamp(browser_now() + self.offset.get_untracked().unwrap_or(0));
-        // Never backwards: an age that shrinks looks like a fault.
+        // Never move backwards: a decreasing age looks like a bug.
         if now > self.now.get_untracked() {
             self.now.set(now);
         }
     }
 }
 
-/// Lets some time pass, in the browser.
+/// Waits for `time`. Works only in the browser.
 pub(crate) async fn sleep(time: Duration) {
     let timer = js_sys::Promise::new(&mut |resolve, _| {
         let resolve = move || {
@@ -69,7 +70,7 @@ pub(crate) async fn sleep(time: Duration) {
     let _ = JsFuture::from(timer).await;
 }
 
-/// Milliseconds by the browser's own clock, to tell how long something took.
+/// The browser's own clock in milliseconds, for measuring durations.
 pub(crate) fn browser_now() -> i64 {
     js_sys::Date::now() as i64
 }

@@ -1,5 +1,7 @@
-//! The building blocks of every page, one file each. Invariant: styled by `style/<component>.scss` and classes only
-//! (the CSP forbids inline styles); text of hosts and clusters is always a text node.
+//! Shared UI components, one per file.
+//!
+//! Components are styled only by classes from `style/<component>.scss`, because the CSP forbids inline styles. Text
+//! from hosts and clusters is always rendered as a text node.
 
 pub(crate) mod badge;
 pub(crate) mod button;

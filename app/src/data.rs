@@ -1,17 +1,19 @@
-//! A page's data: asked for on the server, carried in the HTML, read again in the browser. Invariant: there is one
-//! kind of resource whatever it holds (`Payload`), because leptos compiles its whole machinery anew for each type.
+//! Page data that is loaded on the server, embedded in the HTML and refetched in the browser.
+//!
+//! All pages share one type-erased resource type (`Payload`), because Leptos compiles its resource code again for each
+//! type.
 
 use crate::{error::AppError, json, rpc::decode_error};
 use leptos::{prelude::*, tachys::view::any_view::IntoAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use std::{any::Any, future::Future, marker::PhantomData, pin::Pin, sync::Arc};
 
-/// What a server function answered: the value where it was asked, its JSON where it came with the HTML.
+/// A server function's result: the value itself where it was fetched, or its JSON if it was embedded in the HTML.
 #[derive(Clone)]
 enum Payload {
     Value {
         value: Arc<dyn Any + Send + Sync>,
-        /// For the browser; empty there.
+        /// The JSON to embed in the HTML. Empty in the browser.
         text: Arc<str>,
     },
     Text(Arc<str>),
@@ -19,7 +21,7 @@ enum Payload {
 
 impl Payload {
     fn new<T: Serialize + Send + Sync + 'static>(value: T) -> Self {
-        // The browser never writes what it read.
+        // The browser never serializes a payload.
         #[cfg(feature = "ssr")]
         let text = serde_json::to_string(&value).unwrap_or_default().into();
         #[cfg(not(feature = "ssr"))]
@@ -35,15 +37,17 @@ impl Payload {
     }
 }
 
-/// Double quotes become single ones and the other way round. The text travels as a JSON string inside a script's string, where each of its
-/// many double quotes would be escaped twice and take four bytes; single ones stay as they are.
+/// Swaps double and single quotes.
+///
+/// The text is embedded as a JSON string inside a JavaScript string, where each double quote would be escaped twice and
+/// take four bytes. Single quotes need no escaping.
 fn swap_quotes(text: &str) -> String {
     let swap = |byte| match byte {
         b'"' => b'\'',
         b'\'' => b'"',
         other => other,
     };
-    // Both are ASCII, so it stays UTF-8.
+    // Both characters are ASCII, so the result is still UTF-8.
     String::from_utf8(text.bytes().map(swap).collect()).unwrap_or_default()
 }
 
@@ -64,7 +68,7 @@ impl<'de> Deserialize<'de> for Payload {
 type PayloadResult = Result<Payload, AppError>;
 type FetchFuture = Pin<Box<dyn Future<Output = PayloadResult> + Send>>;
 
-/// The data of a page.
+/// A typed handle to a page's resource.
 pub(crate) struct PageData<T> {
     resource: Resource<PayloadResult>,
     marker: PhantomData<fn() -> T>,
@@ -79,7 +83,7 @@ impl<T> Clone for PageData<T> {
 impl<T> Copy for PageData<T> {}
 
 impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> PageData<T> {
-    /// Asks once.
+    /// Fetches the data once.
     pub(crate) fn new<F>(fetch: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<T, AppError>> + Send + 'static,
@@ -87,7 +91,7 @@ impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> PageData<T
         Self::keyed(Signal::stored(String::new()), move |_| fetch())
     }
 
-    /// Asks for `key`, and again when it changes.
+    /// Fetches the data for `key`, and again whenever the key changes.
     pub(crate) fn keyed<F>(key: impl Into<Signal<String>>, fetch: impl Fn(String) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<T, AppError>> + Send + 'static,
@@ -102,24 +106,23 @@ impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> PageData<T
         Self { resource, marker: PhantomData }
     }
 
-    /// Asks again; the page keeps what it shows until the answer is there.
+    /// Fetches the data again. The page keeps its content until the response arrives.
     pub(crate) fn refetch(self) {
         self.resource.refetch();
     }
 
-    /// What `content` makes of the answer, once it is there; it is made anew for the next answer and for nothing else. Only making and
-    /// showing know the type; the waiting between them is compiled once.
+    /// Renders `content` when the data has loaded, and again only for a new response. Only fetching and rendering are
+    /// generic; the code that waits is compiled once.
     pub(crate) fn view(self, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> ViewLoader {
         view_loader(self.resource, Arc::new(move |payload: &Payload| payload.get().map(&content)))
     }
 }
 
-/// Makes the future of a view, anew for each answer.
+/// Creates a new view future for each response.
 pub(crate) type ViewLoader = Arc<dyn Fn() -> ViewFuture + Send + Sync>;
-/// The view, or the problem instead.
 pub(crate) type ViewFuture = Pin<Box<dyn Future<Output = Result<AnyView, AppError>> + Send>>;
 
-/// What shows an answer; none when it is not of the page's type.
+/// Renders a payload. Returns `None` if the payload has the wrong type.
 type RenderPayload = Arc<dyn Fn(&Payload) -> Option<AnyView> + Send + Sync>;
 
 fn view_loader(resource: Resource<PayloadResult>, render: RenderPayload) -> ViewLoader {
@@ -127,9 +130,9 @@ fn view_loader(resource: Resource<PayloadResult>, render: RenderPayload) -> View
         let render = Arc::clone(&render);
         Box::pin(async move {
             let payload = resource.await?;
-            // The answer alone makes the page anew. What is read while it is made would do so, too, and take open dialogs, menus and
-            // what is typed along: the list of clusters, for one, is told of each that comes. What follows a signal reads it in a
-            // closure or a memo of its own.
+            // Only a new response may render the page again. Without `untrack`, any signal read during rendering (such
+            // as the cluster list) would also do so, closing dialogs and menus and discarding input. Reactive content
+            // must read its signals in its own closure or memo.
             untrack(|| render(&payload)).ok_or_else(decode_error)
         })
     })
@@ -139,20 +142,19 @@ fn resource(key: Signal<String>, fetch: Arc<dyn Fn(String) -> FetchFuture + Send
     Resource::new(move || key.get(), move |key| fetch(key))
 }
 
-/// Boxing a view.
 pub(crate) trait Boxed {
-    /// The view as the one type that all functions here return.
+    /// Erases the view's type.
     fn boxed(self) -> AnyView;
 }
 
-/// Without the wrapper that `view!` puts around it: elements inside others have none, and one type fewer is compiled.
+/// Drops the wrapper that `view!` adds. Nested elements have no wrapper, so one type fewer is compiled.
 impl<T: IntoAny> Boxed for View<T> {
     fn boxed(self) -> AnyView {
         self.into_inner().into_any()
     }
 }
 
-/// A memo. The closure is boxed, so that memos are compiled once a type and not once a closure.
+/// Creates a memo. The closure is boxed so that `Memo` is compiled once per value type, not once per closure.
 pub(crate) fn memo<T: PartialEq + Send + Sync + 'static>(value: impl Fn() -> T + Send + Sync + 'static) -> Memo<T> {
     fn from_boxed<T: PartialEq + Send + Sync + 'static>(value: Box<dyn Fn() -> T + Send + Sync>) -> Memo<T> {
         Memo::new(move |_| value())

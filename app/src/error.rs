@@ -1,5 +1,6 @@
-//! The error of every server function: a domain `Problem` and nothing more. Invariant: its words are for a person;
-//! causes were logged where they happened and are not in here.
+//! The error type of all server functions, a wrapper around `Problem`.
+//!
+//! Its message is meant for users. The underlying cause is logged where it occurs and is not included.
 
 use crate::json;
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
@@ -7,7 +8,7 @@ use quorate_domain::{Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What a server function answers when it cannot do what was asked.
+/// The error response of a server function.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct AppError(pub Problem);
@@ -34,8 +35,8 @@ impl From<quorate_core::error::CoreError> for AppError {
     }
 }
 
-/// The answer carries the problem's status instead of a bare 500; a page that cannot show its object does, too. A form
-/// that was posted without wasm is left alone: it is sent back to its page with the problem in the URL.
+/// Sets the HTTP status from the problem instead of a generic 500, also for pages that fail to load. A form posted
+/// without wasm is exempt, because it is redirected to its page with the problem in the URL.
 #[cfg(feature = "ssr")]
 fn set_response_status(kind: ProblemKind) {
     let response = leptos::prelude::use_context::<leptos_axum::ResponseOptions>();

@@ -1,5 +1,6 @@
-//! Numbers, sizes, times and ids as a person reads them. Invariant: pure; the same input gives the same text on the
-//! server and in the browser (no locale, no clock), so that hydration finds what was rendered.
+//! Formats numbers, sizes, times and IDs for display.
+//!
+//! These functions use no locale or clock. The server and the browser must produce the same text for hydration to work.
 
 /// Bytes in binary units: `410 KiB`, `1.5 GiB`.
 pub fn bytes(value: u64) -> String {
@@ -36,12 +37,12 @@ pub fn ago(millis: u64) -> String {
     if millis < 1000 { "just now".into() } else { format!("{} ago", age(millis)) }
 }
 
-/// A moment to come, in a sentence: `now`, `in 4 min`.
+/// A future time in a sentence: `now`, `in 4 min`.
 pub fn until(millis: u64) -> String {
     if millis < 1000 { "now".into() } else { format!("in {}", age(millis)) }
 }
 
-/// How long something took: `0.3 s`, `12 s`, `4 min 10 s`, `1 h`.
+/// A duration: `0.3 s`, `12 s`, `4 min 10 s`, `1 h`.
 pub fn duration(millis: u64) -> String {
     match millis {
         0..=9999 => format!("{}.{} s", millis / 1000, millis % 1000 / 100),
@@ -51,7 +52,7 @@ pub fn duration(millis: u64) -> String {
     }
 }
 
-/// `4 min 10 s`; without the second where there is none of it.
+/// Formats two units, such as `4 min 10 s`. The smaller unit is omitted if it is zero.
 fn two_units((major, major_unit): (u64, &str), (minor, minor_unit): (u64, &str)) -> String {
     if minor == 0 { format!("{major} {major_unit}") } else { format!("{major} {major_unit} {minor} {minor_unit}") }
 }
@@ -61,7 +62,7 @@ pub fn millis(micros: u32) -> String {
     format!("{}.{} ms", micros / 1000, micros % 1000 / 100)
 }
 
-/// An id cut in the middle when it is long: `986395…28fe`.
+/// Truncates a long ID in the middle: `986395…28fe`.
 pub fn short_id(id: &str) -> String {
     let chars: Vec<char> = id.chars().collect();
     if chars.len() <= 13 {
@@ -121,7 +122,7 @@ pub fn check_label(name: &str) -> String {
     label.to_owned()
 }
 
-/// The label of a `KeyFile::why`, without the ID of the operation that saved the file.
+/// The label of a `KeyFile::origin`, without the ID of the operation that saved the file.
 pub fn key_file_origin(source: &str) -> String {
     let with_id = source.rsplit_once(' ').filter(|(_, id)| id.parse::<quorate_domain::OperationId>().is_ok());
     match with_id.map_or(source, |(origin, _)| origin) {

@@ -1,6 +1,8 @@
-//! Reading JSON. Invariant: text is parsed into one `Value` first, and every type is read from that by one reader whose
-//! error is empty: a page can only say that it does not fit the console, so the code that would word each mismatch
-//! (serde's own reader of values has it for every type: 150 KiB of wasm) is never compiled.
+//! A size-optimized JSON reader.
+//!
+//! Text is parsed into a `Value`, and every type is read from that by one deserializer whose error has no details. A
+//! page can only report that it does not match the console's version, so it needs no messages for mismatches.
+//! serde_json generates those for every type, which would add 150 KiB of wasm.
 
 use leptos::server_fn::{Bytes, ContentType, Decodes, Encodes, Format, FormatType};
 use serde::{
@@ -13,18 +15,18 @@ use serde::{
 use serde_json::{Map, Value, map};
 use std::{fmt, slice};
 
-/// The value of a text; none when it is no JSON.
+/// Returns `None` if `text` is not valid JSON.
 pub(crate) fn parse(text: &str) -> Option<Value> {
     serde_json::from_str(text).ok()
 }
 
-/// The `T` in a value; none when it is another thing.
+/// Returns `None` if `value` does not match `T`.
 pub(crate) fn from_value<T: DeserializeOwned>(value: Value) -> Option<T> {
     T::deserialize(Reader(&value)).ok()
 }
 
-/// How errors of server functions are read: by the same reader. serde_json's own, which leptos' `JsonEncoding` brings,
-/// would be in the wasm a second time for bytes (2 KB packed).
+/// Decodes server function errors with this module's reader. Leptos' `JsonEncoding` would add a second serde_json
+/// parser, for byte slices, to the wasm (2 KB compressed).
 pub struct Encoding;
 
 impl ContentType for Encoding {
@@ -51,7 +53,7 @@ impl<T: DeserializeOwned> Decodes<T> for Encoding {
     }
 }
 
-/// It is another thing; which one nobody is told.
+/// The JSON does not match the expected type. It deliberately has no details.
 #[derive(Debug)]
 pub struct DecodeError;
 
@@ -90,12 +92,14 @@ impl Error for DecodeError {
     }
 }
 
-/// Reads from a value. Objects are structs and maps, never arrays; enums are a name, or an object of one name. It borrows:
-/// what is owned would have to be dropped on each of the many ways out, and that is code, too.
+/// Deserializes from a `Value`. Structs and maps must be objects, never arrays. An enum is a string or an object with
+/// one key.
+///
+/// It borrows the value, because an owned one would need drop code on every early return.
 #[derive(Clone, Copy)]
 struct Reader<'a>(&'a Value);
 
-/// What an enum of a bare name has as its content.
+/// The content of a unit variant.
 static NULL: Value = Value::Null;
 
 impl<'de> Deserializer<'de> for Reader<'_> {

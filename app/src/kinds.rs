@@ -5,17 +5,17 @@ use quorate_domain::{Action, ClusterId, MemberId, keys::Key, operation::Operatio
 
 /// How a kind gets its parameters.
 pub(crate) enum EntryPoint {
-    /// From the path of the shared review page, which has this button.
+    /// The shared review page, which takes the parameters from its path. The string is the start button's label.
     Review(&'static str),
-    /// From a form for one member, below this path segment of the cluster.
+    /// A form for one member, under this path segment of the cluster.
     MemberForm(&'static str),
-    /// From a form for the whole cluster.
+    /// From a form that applies to the entire cluster.
     ClusterForm(fn(&ClusterId) -> String),
-    /// From a page that is not reached through a cluster alone.
+    /// From a page whose path needs more than a cluster ID.
     Elsewhere,
 }
 
-/// How `kind` starts, and its name in the command palette if it is listed there.
+/// Returns where `kind` starts, and its label in the command palette if it is listed there.
 pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static str>) {
     use OperationKind as K;
     match kind {
@@ -57,7 +57,7 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
     }
 }
 
-/// The page that starts `kind` for one member, or for all.
+/// Returns the path of the page that starts `kind` for one member, or for all members.
 pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>) -> String {
     let member = member.map_or_else(|| "all".to_owned(), |id| id.to_string());
     match entry_point(kind).0 {
@@ -68,7 +68,7 @@ pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>
     }
 }
 
-/// The permission for which the UI offers `kind`.
+/// Returns the permission that a user needs for the UI to offer `kind`.
 pub(crate) fn permission(kind: OperationKind) -> Action {
     let traits = kind.traits();
     if traits.changes_keys { Action::WriteKeys } else { traits.class.action() }

@@ -1,7 +1,7 @@
-//! Quorate's pages: rendered on the server, live in the browser. This file is the whole site on one screen.
+//! Quorate's web UI, rendered on the server and hydrated in the browser. This file has the route table.
 //!
-//! Invariant: every page is complete HTML before wasm comes (`SsrMode::Async`); the only way to data is `rpc`, which
-//! calls `quorate_core::Console`. HTTP, cookies and headers live in the server crate.
+//! Every page is complete HTML before the wasm loads (`SsrMode::Async`). Pages get data only through `rpc`, which calls
+//! `quorate_core::Console`. HTTP, cookies and headers belong to the server crate.
 
 #![recursion_limit = "256"]
 
@@ -45,7 +45,7 @@ use pages::{
 };
 use parts::{AdminPage as A, ChangePage as C, KeyPage as K, Page};
 
-/// The HTML around every page.
+/// The HTML document around every page.
 pub fn shell(options: LeptosOptions) -> impl IntoView {
     view! {
         <!DOCTYPE html>
@@ -65,7 +65,7 @@ pub fn shell(options: LeptosOptions) -> impl IntoView {
     }
 }
 
-/// The site: what every page shares, and the route table.
+/// The root component: shared contexts and the route table.
 #[component]
 pub fn App() -> impl IntoView {
     provide_meta_context();

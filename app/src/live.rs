@@ -1,8 +1,8 @@
-//! What this tab knows of the world right now: the page's HTML seeds it, one event stream keeps it.
+//! The tab's store of live data. The server-rendered page seeds it and one event stream updates it.
 //!
-//! Invariant: there is one EventSource a tab (`live::stream`), closed while the tab is hidden; a cluster's view is
-//! replaced whole, and each cell on screen is a memo of its own part, so that only what changed is rendered again.
-//! Rules that need no browser (which view is newer, when one is stale) are plain functions, tested here.
+//! Each tab has one EventSource (`live::stream`), which is closed while the tab is hidden. An update replaces a
+//! cluster's entire view, and each cell is a memo, so only changed cells are rendered again. The rules for ordering and
+//! staleness are plain functions that are tested without a browser.
 
 mod backups;
 mod message;
@@ -20,70 +20,65 @@ use std::{
     time::Duration,
 };
 
-/// A view is stale after this many missed ticks (design §5).
+/// A view is stale after this many missed polls.
 const MISSED_TICKS: u64 = 3;
-/// Shortest tick that counts for staleness: at 250 ms, three ticks are less than a slow network's hiccup.
+/// The minimum poll interval used for staleness. At 250 ms, a brief network delay would exceed three polls.
 const MIN_TICK_MILLIS: u64 = 1000;
 
-/// Views of clusters are put on the page at most this often: with hundreds of them, each one by itself would be work for nobody's
-/// eyes. The first after a pause does not wait.
+/// Cluster views are applied in batches at this interval, because rendering each update of hundreds of clusters is
+/// wasted work. The first view after an idle period is applied immediately.
 const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a stream still carries journals that nobody reads any more: the next page may have it opened anew by itself.
+/// How long the stream keeps an unused journal subscription. The next page may reopen the stream anyway.
 const JOURNAL_RELEASE_DELAY: Duration = Duration::from_secs(2);
 
-/// What a page wants from the stream beside the picture of everything.
+/// An additional topic that a page requests from the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subscription {
-    /// The output of an operation, after this line.
+    /// The output of an operation, after the line with this sequence number.
     Output(OperationId, i64),
-    /// What a cluster's members write to their journals.
+    /// The systemd journals of a cluster's members.
     Journals(ClusterId),
-    /// Changes of a cluster's keys below a prefix.
+    /// Changes to a cluster's keys under a prefix.
     Keys(ClusterId, Key),
 }
 
-/// How the event stream stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamState {
-    /// Not started: the page is what the server rendered.
+    /// Not started: the page shows the server-rendered data.
     Off,
-    /// Being opened.
     Connecting,
-    /// Open.
     Live,
-    /// Broken; it is opened again by itself.
+    /// Disconnected. The stream reconnects automatically.
     Lost,
     /// The tab is hidden.
     Paused,
-    /// The session is over.
+    /// The session has ended.
     Ended,
-    /// The console has another version than this page.
+    /// The console's version differs from this page's.
     Outdated,
 }
 
-/// Since when a view is stale; none while it is fresh.
+/// Returns the time since which a view has been stale, or `None` if it is fresh.
 pub(crate) fn stale_since(taken_at: Timestamp, now: Timestamp, tick_millis: u32) -> Option<Timestamp> {
     let tick = u64::from(tick_millis).max(MIN_TICK_MILLIS);
-    // Half a tick more for the answer's own way here.
+    // Allow half a tick more for network latency.
     (now.since(taken_at) > MISSED_TICKS * tick + tick / 2).then_some(taken_at)
 }
 
-/// Whether `new` replaces `old`. Time decides, not `seq`: that one starts again with the console.
+/// Whether `new` replaces `old`. Compares timestamps, because `seq` resets when the console restarts.
 fn supersedes(new: &ClusterView, old: &ClusterView) -> bool {
     new.taken_at >= old.taken_at && new != old
 }
 
-/// One cluster's own signal.
 pub(crate) type ClusterSignal = ArcRwSignal<ClusterView>;
-/// Who wants to hear every message.
+/// A listener's ID and the callback that receives every message.
 type Listener = (u32, Callback<LiveMessage>);
 
-/// Bounds that a closure needs to be stored in a `Callback`.
+/// The bounds that a closure needs to be stored in a `Callback`.
 pub(crate) trait Handler: Send + Sync + 'static {}
 impl<T: Send + Sync + 'static> Handler for T {}
 
-/// The tab's one store of live data.
 #[derive(Clone, Copy)]
 pub(crate) struct Live {
     clusters: RwSignal<BTreeMap<ClusterId, ClusterSignal>>,
@@ -92,21 +87,21 @@ pub(crate) struct Live {
     state: RwSignal<StreamState>,
     listeners: StoredValue<(u32, Vec<Listener>)>,
     subscription: StoredValue<Option<Subscription>>,
-    /// What the stream that is open was opened for.
+    /// The subscription that the current stream was opened with.
     active_subscription: StoredValue<Option<Subscription>>,
     stream: StoredValue<Option<SendWrapper<stream::Stream>>>,
-    /// A stream was open before this one.
+    /// Whether an earlier stream has connected.
     connected_before: StoredValue<bool>,
-    /// There was a time without a stream, and nobody was told yet.
+    /// Whether there was a disconnection that listeners have not been told about yet.
     interrupted: StoredValue<bool>,
-    /// Views that wait to be put on the page, the newest of each; none while nothing is put for a while.
+    /// The latest view of each cluster for the next batch. `None` while no batch timer is running.
     pending_views: StoredValue<Option<Vec<ClusterView>>>,
     clock: Clock,
     session: Session,
 }
 
 impl Live {
-    /// Makes the store and, in a browser with a session, opens the stream once the page is hydrated.
+    /// Provides the store. In a browser with a session, opens the stream after hydration.
     pub(crate) fn provide(clock: Clock, session: Session) -> Self {
         let live = Self {
             clusters: RwSignal::new(BTreeMap::new()),
@@ -138,59 +133,54 @@ impl Live {
         live
     }
 
-    /// The store of this tab.
     pub(crate) fn get() -> Self {
         expect_context()
     }
 
-    /// How the stream stands.
     pub(crate) fn state(self) -> StreamState {
         self.state.get()
     }
 
-    /// Whether no stream tells what happens.
+    /// Whether the stream is not delivering updates. This read is untracked.
     pub(crate) fn is_offline(self) -> bool {
         self.state.get_untracked() != StreamState::Live
     }
 
-    /// The same; none when the tab is gone.
+    /// Like `is_offline`, but returns `None` if the store was disposed.
     pub(crate) fn try_is_offline(self) -> Option<bool> {
         self.state.try_get_untracked().map(|state| state != StreamState::Live)
     }
 
-    /// All clusters, in no order.
+    /// Returns all clusters in arbitrary order.
     pub(crate) fn clusters(self) -> Vec<ClusterView> {
         let signals = self.clusters.get();
         signals.values().map(|view| view.get()).collect()
     }
 
-    /// All clusters by id and name, in no order.
+    /// Returns the ID and name of every cluster in arbitrary order.
     pub(crate) fn names(self) -> Vec<(ClusterId, String)> {
         let id_and_name = |(id, view): (&ClusterId, &ClusterSignal)| (id.clone(), view.with(|view| view.name.clone()));
         self.clusters.with(|clusters| clusters.iter().map(id_and_name).collect())
     }
 
-    /// One cluster's signal, if the tab knows it.
     pub(crate) fn cluster(self, id: &ClusterId) -> Option<ClusterSignal> {
         self.clusters.with(|clusters| clusters.get(id).cloned())
     }
 
-    /// How the backups of clusters stand.
     pub(crate) fn backups(self) -> BackupHealthStore {
         self.backups
     }
 
-    /// How many operations are unfinished.
     pub(crate) fn unfinished_operations(self) -> usize {
         self.operations.with(|operations| operations.iter().filter(|o| o.state.is_unfinished()).count())
     }
 
-    /// How many requests wait for a second person.
+    /// Counts the requests that are waiting for approval.
     pub(crate) fn pending_approvals(self) -> usize {
         self.clusters.get().values().map(|view| view.with(|view| view.notes.requests as usize)).sum()
     }
 
-    /// Takes over what a page was rendered with. `whole`: clusters that are not in `views` are gone.
+    /// Seeds the store with a page's data. If `complete` is true, clusters that are not in `views` are removed.
     pub(crate) fn seed(self, views: Vec<ClusterView>, complete: bool) {
         if complete {
             let present: BTreeSet<&ClusterId> = views.iter().map(|view| &view.id).collect();
@@ -216,7 +206,7 @@ impl Live {
         }
     }
 
-    /// Puts a view on the page, now or with others that come meanwhile.
+    /// Applies a view now, or queues it if a batch timer is running.
     fn upsert_batched(self, view: ClusterView) {
         let immediate = self.pending_views.try_update_value(|pending| match pending {
             Some(pending) => {
@@ -238,7 +228,7 @@ impl Live {
     fn flush_pending(self) {
         let pending = self.pending_views.try_update_value(|pending| {
             let views = pending.take().unwrap_or_default();
-            // Those that come while these are put wait again.
+            // Keep batching if this batch was not empty.
             *pending = (!views.is_empty()).then(Vec::new);
             views
         });
@@ -285,16 +275,16 @@ impl Live {
         });
     }
 
-    /// For whoever hears a `Hello`: whether there was no stream before it (a hidden tab, a restart of the console), and not only another
-    /// one for a moment, as for [`Live::watch`].
+    /// For handlers of `Hello`: whether the stream was down (a hidden tab or a console restart), rather than briefly
+    /// reopened by [`Live::watch`].
     pub(crate) fn was_interrupted(self) -> bool {
         self.interrupted.get_value()
     }
 
-    /// Asks the stream for what else it can carry, until the current owner is gone. One thing at a time.
+    /// Subscribes to a topic until the current owner is dropped. Only one subscription is active at a time.
     pub(crate) fn watch(self, topic: Subscription) {
         self.subscription.set_value(Some(topic.clone()));
-        // Keys that are told already go on being told, without a gap.
+        // Do not reopen a stream that already watches these keys, because that would leave a gap.
         let already_watching = matches!(topic, Subscription::Keys(..))
             && self.state.get_untracked() == StreamState::Live
             && self.active_subscription.with_value(|active| active.as_ref() == Some(&topic));
@@ -307,7 +297,7 @@ impl Live {
                     *subscription = None;
                 }
             });
-            // Never on the server, where no stream was opened.
+            // Always false on the server, which opens no stream.
             let started = self.state.try_get_untracked().is_some_and(|state| state != StreamState::Off);
             if started && matches!(topic, Subscription::Journals(_)) {
                 set_timeout(move || self.release_journals(), JOURNAL_RELEASE_DELAY);
@@ -315,8 +305,7 @@ impl Live {
         });
     }
 
-    /// Opens the stream anew without journals that nobody reads any more: for as long as it carries them, every member's host is asked for
-    /// its own each second.
+    /// Reopens the stream without an unused journal subscription, which would poll every member's host each second.
     fn release_journals(self) {
         let journals = self.active_subscription.with_value(|active| matches!(active, Some(Subscription::Journals(_))));
         if journals && !self.is_offline() && self.subscription.with_value(Option::is_none) {
@@ -324,7 +313,6 @@ impl Live {
         }
     }
 
-    /// Applies one message of the stream.
     fn apply(self, message: LiveMessage) {
         match &message {
             LiveMessage::Hello { version } => {
@@ -345,7 +333,8 @@ impl Live {
                 operations.retain(|existing| existing.id != summary.id);
                 operations.push(summary.clone());
             }),
-            // Also said where only what the user may has changed: then the session goes on, and so does a new stream.
+            // The server also sends this when the user's permissions change. The session is then still valid, so
+            // reconnect.
             LiveMessage::Goodbye { .. } => {
                 self.interrupted.set_value(true);
                 self.state.set(StreamState::Lost);
@@ -364,8 +353,8 @@ impl Live {
             | LiveMessage::Findings
             | LiveMessage::ConsoleBackups => {}
         }
-        // What came while there was no stream (a hidden tab, a restart) is in no later message: pages read again then, but
-        // not at the first stream, when they have just been made.
+        // Messages missed during a disconnection are not replayed, so pages reload their data on `Hello`. Skip that for
+        // the first stream, because the page has just been loaded.
         if matches!(message, LiveMessage::Hello { .. }) && !self.connected_before.get_value() {
             self.connected_before.set_value(true);
             self.interrupted.set_value(false);

@@ -1,44 +1,45 @@
-//! Going to another page from a callback, without a load. Invariant: requests for it may be made anywhere (after an
-//! await, too); the router, whose handle belongs to one thread, is touched by one effect in the browser only. A page on which something
-//! is not saved is asked before it is left, whichever link, callback or button of the browser leads away.
+//! Client-side navigation from callbacks, with a guard for unsaved changes.
+//!
+//! Navigation can be requested anywhere, including after an await. The router's handle is not `Send`, so only one
+//! browser-side effect uses it. A page with unsaved changes can intercept links, callbacks and the browser's Back and
+//! Forward buttons.
 
 use leptos::{ev, prelude::*};
 use leptos_router::{NavigateOptions, hooks::use_navigate};
 use wasm_bindgen::{JsCast, JsValue};
 use web_sys::Element;
 
-/// The links that the router follows; the browser asks by itself before it loads another page.
+/// Selects the links that the router handles. For other links, the browser shows its own `beforeunload` prompt.
 const ROUTER_LINK_SELECTOR: &str = "a[href]:not([target]):not([download]):not([rel~=external])";
 
-/// A page on which something can be typed that is not saved.
+/// A page that can have unsaved changes.
 #[derive(Clone, Copy)]
 struct GuardedPage {
-    /// Whether something is.
     unsaved: RwSignal<bool>,
-    /// Hears where somebody wants to go.
+    /// Receives the destination of a blocked navigation.
     on_blocked: Callback<String>,
-    /// Says the page's address as it is now.
+    /// Returns the page's current URL.
     current_url: Callback<(), String>,
 }
 
-/// The page that is asked before it is left, if it is one.
+/// The currently guarded page, if any.
 #[derive(Clone, Copy)]
 pub(crate) struct NavigationGuard(StoredValue<Option<GuardedPage>>);
 
 impl NavigationGuard {
-    /// Makes it. Before the router: the window tells its listeners in the order in which they came (some browsers tell capturing ones no
-    /// earlier), and once the router heard of the browser's Back the page is gone.
+    /// Must be called before the router is created. The window calls listeners in registration order (in some browsers,
+    /// even capturing ones), and the page is unmounted as soon as the router sees a Back event.
     pub(crate) fn provide() {
         let guard = Self(StoredValue::new(None));
         provide_context(guard);
         if cfg!(feature = "hydrate") {
-            // For as long as the tab is open.
+            // The listener lives as long as the tab.
             window_event_listener(ev::popstate, move |event| guard.on_popstate(&event));
         }
     }
 
-    /// Somebody went back or forward, and the browser is at that address already. Where the page stays, its own comes after that one, as if it
-    /// was opened from there.
+    /// Handles Back and Forward, after the browser has already changed its URL. If navigation is blocked, the page's
+    /// own URL is pushed onto the history again.
     fn on_popstate(self, event: &ev::Event) {
         let Some((current_url, path)) = self.unsaved_url().zip(browser_url()) else { return };
         if self.intercept(&path) {
@@ -49,26 +50,25 @@ impl NavigationGuard {
         }
     }
 
-    /// The address of the page, while something on it is not saved.
+    /// Returns the guarded page's URL if it has unsaved changes.
     fn unsaved_url(self) -> Option<String> {
         let page = self.0.get_value()?;
         if page.unsaved.try_get_untracked() == Some(true) { page.current_url.try_run(()) } else { None }
     }
 
-    /// Whether somebody is asked before this page is left for `path`.
+    /// Returns true, and notifies the page, if navigation to `path` needs confirmation.
     fn intercept(self, path: &str) -> bool {
         self.unsaved_url().is_some_and(|current_url| leaves_page(&current_url, path))
             && self.0.get_value().is_some_and(|page| page.on_blocked.try_run(path.to_owned()).is_some())
     }
 }
 
-/// Where the browser is.
+/// Returns the path, query and fragment in the address bar.
 fn browser_url() -> Option<String> {
     let location = window().location();
     Some([location.pathname().ok()?, location.search().ok()?, location.hash().ok()?].concat())
 }
 
-/// Takes the page elsewhere.
 #[derive(Clone, Copy)]
 pub(crate) struct Navigator {
     requested: RwSignal<Option<(String, bool)>>,
@@ -76,7 +76,7 @@ pub(crate) struct Navigator {
 }
 
 impl Navigator {
-    /// Makes it; inside the router.
+    /// Must be called inside the router.
     pub(crate) fn provide() -> Self {
         let requested = RwSignal::new(None::<(String, bool)>);
         let navigate = use_navigate();
@@ -91,12 +91,11 @@ impl Navigator {
         navigator
     }
 
-    /// The one of this page.
     pub(crate) fn get() -> Self {
         expect_context()
     }
 
-    /// Goes to `path`, unless something would be lost by that.
+    /// Navigates to `path`, unless the guard intercepts it.
     pub(crate) fn go(self, path: impl Into<String>) {
         let path = path.into();
         if !self.guard.intercept(&path) {
@@ -104,13 +103,13 @@ impl Navigator {
         }
     }
 
-    /// Goes to `path` in place of where the tab is: no page to go back to.
+    /// Navigates to `path`, replacing the current history entry.
     pub(crate) fn replace(self, path: impl Into<String>) {
         self.requested.set(Some((path.into(), true)));
     }
 
-    /// While `unsaved` is true nobody is taken to another page: `ask` hears where to instead, and `here` says the page's address. All are the
-    /// page's, and end this with it.
+    /// Blocks navigation while `unsaved` is true and passes the destination to `on_blocked` instead. `current_url`
+    /// returns the page's URL. The guard ends when the page, which owns all three arguments, is unmounted.
     pub(crate) fn guard(
         self,
         unsaved: RwSignal<bool>,
@@ -128,7 +127,7 @@ impl Navigator {
         });
     }
 
-    /// Hears of a click before the router does, which follows no link whose click was prevented.
+    /// Handles a click before the router does. The router ignores a click whose default action was prevented.
     pub(crate) fn on_click(self, event: &ev::MouseEvent) {
         let has_modifier = event.ctrl_key() || event.meta_key() || event.shift_key() || event.alt_key();
         if has_modifier || event.button() != 0 || event.default_prevented() {
@@ -142,7 +141,7 @@ impl Navigator {
     }
 }
 
-/// Whether `path` is another page than the one at `here`, and not another place on it.
+/// Whether `path` is a different page from `current_url`, ignoring the query and fragment.
 fn leaves_page(current_url: &str, path: &str) -> bool {
     let page = |path: &str| path.split(['?', '#']).next().unwrap_or_default().to_owned();
     !page(path).is_empty() && page(path) != page(current_url)

@@ -1,5 +1,7 @@
-//! One file a page. Invariant: a page loads its data at its top, seeds the live store with it, and renders whole
-//! HTML on the server; rules and texts that can be wrong are plain functions with tests.
+//! The pages of the console, one module per page.
+//!
+//! Each page loads its data in its top-level component, seeds the live store with it, and renders complete HTML on the
+//! server. Logic and messages are plain functions, so that they can be tested.
 
 pub(crate) mod add_hosts;
 pub(crate) mod approvals;
@@ -28,12 +30,12 @@ use leptos::prelude::*;
 use leptos_meta::Title;
 use leptos_router::hooks::use_params_map;
 
-/// Leaves for another page with a full load: the session changed, so nothing of this page may stay.
+/// Navigates with a full page load. Use this after a session change, when no client state may be kept.
 pub(crate) fn navigate_with_reload(path: &str) {
     let _ = window().location().set_href(path);
 }
 
-/// The heading of a page with its buttons, and the tab's title.
+/// Renders the page heading with its action buttons, and sets the browser tab's title.
 pub(crate) fn page_head(title: &'static str, actions: AnyView) -> AnyView {
     view! {
         <Title text=title/>
@@ -45,31 +47,33 @@ pub(crate) fn page_head(title: &'static str, actions: AnyView) -> AnyView {
     .boxed()
 }
 
-/// The tab's title, following `text`. On the server it is what `text` says now: leptos asks for the title again when the page
-/// is rendered, on whatever thread has the request by then, where the page's signals cannot be read (it panics).
+/// Binds the browser tab's title to `text`.
+///
+/// The server evaluates `text` immediately. Leptos reads the title again during rendering, possibly on another thread,
+/// where reading the page's signals panics.
 pub(crate) fn tab_title(text: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
     #[cfg(feature = "ssr")]
     let text = untrack(text);
     view! { <Title text=text/> }.boxed()
 }
 
-/// The path's `id`.
+/// The `id` parameter of the current route.
 pub(crate) fn path_id() -> Memo<String> {
     path_param("id")
 }
 
-/// A named part of the path.
+/// A named parameter of the current route.
 pub(crate) fn path_param(name: &'static str) -> Memo<String> {
     let params = use_params_map();
     memo(move || params.with(|params| params.get_str(name).unwrap_or_default().to_owned()))
 }
 
-/// What to answer when the path's id is none.
+/// The error for a route parameter that is not a valid ID.
 pub(crate) fn not_found_error(resource: &str) -> crate::error::AppError {
     quorate_domain::Problem::new(quorate_domain::ProblemKind::NotFound, format!("No such {resource}")).into()
 }
 
-/// Any other path.
+/// The fallback page for unknown routes.
 #[component]
 pub(crate) fn NotFound() -> AnyView {
     let problem = not_found_error("page").0;

@@ -1,9 +1,9 @@
-//! Which pages come in parts of their own: what a browser loads first has the frame, logins, the clusters and one cluster;
-//! every other page belongs to one of a few parts, which is loaded when such a page is opened.
+//! Code splitting. The main module has the layout, login pages, cluster list and cluster overview. Every other page
+//! belongs to one of a few parts, which is loaded on demand.
 //!
-//! Invariant: pages of a part are named in that part's function and nowhere else, or the splitter (`app/bundle`) finds them
-//! needed from the start. The server says in the head of a page which part it is of; that part is there before hydration begins
-//! (`hydrate`), so that pages hydrate in one go. A part that does not come makes the browser load the whole page.
+//! A part's pages must be referenced only in that part's function, or the splitter (`app/bundle`) puts them into the
+//! main module. The server names the page's part in the HTML head, and `hydrate` loads it first so that the page
+//! hydrates in one pass. If a part fails to load, the browser does a full page load.
 
 use crate::{
     pages::{
@@ -50,20 +50,16 @@ use leptos::{
 use leptos_router::ChooseView;
 use std::{future::Future, pin::Pin};
 
-/// A page of the site, and where its code is.
+/// A page, and the wasm part that contains its code.
 #[derive(Clone, Copy)]
 pub(crate) enum Page {
-    /// In what is loaded first.
+    /// In the main module.
     Main(fn() -> AnyView),
-    /// In the part `keys`.
     Keys(KeyPage),
-    /// In the part `changes`.
     Changes(ChangePage),
-    /// In the part `upkeep`.
     Admin(AdminPage),
 }
 
-/// Pages about keys.
 #[derive(Clone, Copy)]
 pub(crate) enum KeyPage {
     Browser,
@@ -76,7 +72,7 @@ pub(crate) enum KeyPage {
     CompareSnapshot,
 }
 
-/// Wizards, and operations as they run.
+/// Wizards, operations and approvals.
 #[derive(Clone, Copy)]
 pub(crate) enum ChangePage {
     Adopt,
@@ -100,7 +96,7 @@ pub(crate) enum ChangePage {
     Approval,
 }
 
-/// Hosts, snapshots, logs, the trail, and the console itself.
+/// Pages for hosts, snapshots, logs, the audit log and console settings.
 #[derive(Clone, Copy)]
 pub(crate) enum AdminPage {
     ClusterConfig,
@@ -204,11 +200,11 @@ impl ChooseView for Page {
     async fn preload(&self) {}
 }
 
-/// The page, which is there already; its head asks for its part early.
+/// Renders the page on the server, and adds preload links for its part to the head.
 #[cfg(feature = "ssr")]
 async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
     use leptos_meta::{Link, Meta};
-    // Written into the head by being rendered; the browser has no such elements to hydrate.
+    // Rendering these elements adds them to the head. The browser does not hydrate them.
     let _ = view! { <Meta name=PART_META_NAME content=part/> }.to_html();
     for file in use_context::<PartFiles>().map(|files| files.0(part)).unwrap_or_default() {
         let href = format!("/pkg/{file}");
@@ -217,16 +213,16 @@ async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
     loading.await.unwrap_or_else(|e| e.to_string().into_any())
 }
 
-/// Which files (below `/pkg/`) a part needs; provided by the server.
+/// Returns the files under `/pkg/` that a part needs. The server provides it as context.
 #[cfg(feature = "ssr")]
 #[derive(Clone, Copy)]
 pub struct PartFiles(pub fn(&str) -> Vec<String>);
 
-/// The name in a page's head of the part that it belongs to.
+/// The name of the `<meta>` element that identifies the page's part.
 const PART_META_NAME: &str = "part";
 
-/// The page, once its part is there. When it does not come (most of the time because the console is a newer one by now), the
-/// browser leaves for the page with a full load, which brings everything anew.
+/// Returns the page when its part has loaded. If loading fails, usually because the console was upgraded, falls back to
+/// a full page load.
 #[cfg(not(feature = "ssr"))]
 async fn await_part(_: &'static str, loading: PartFuture) -> AnyView {
     let url = target_url();
@@ -236,17 +232,17 @@ async fn await_part(_: &'static str, loading: PartFuture) -> AnyView {
     match result {
         Ok(view) => view,
         Err(_) => {
-            // Somebody who went elsewhere meanwhile stays there.
+            // Do nothing if the user has navigated elsewhere in the meantime.
             if url == target_url() {
                 full_page_load(&url);
             }
-            // The page before stays until the browser has left.
+            // Keep showing the previous page until the browser has navigated.
             std::future::pending().await
         }
     }
 }
 
-/// Where the router is going, which the address bar says only later.
+/// Returns the router's destination. The address bar is updated only later.
 #[cfg(not(feature = "ssr"))]
 fn target_url() -> String {
     let to = leptos_router::hooks::use_location();
@@ -259,11 +255,12 @@ fn target_url() -> String {
 fn full_page_load(path: &str) {
     let location = window().location();
     let current = [location.pathname(), location.search(), location.hash()].into_iter().flatten().collect::<String>();
-    // To where it is already a browser goes by scrolling.
+    // Navigating to the current URL would only scroll, so reload instead.
     let _ = if current == path { location.reload() } else { location.set_href(path) };
 }
 
-/// Says on the frame whether a page is on its way (`style/_frame.scss` waits a moment before it shows that).
+/// Sets `aria-busy` on the main element while a part loads. `style/_frame.scss` shows the indicator after a short
+/// delay.
 #[cfg(not(feature = "ssr"))]
 fn set_busy(busy: bool) {
     if let Some(main) = document().get_element_by_id("main") {
@@ -271,8 +268,8 @@ fn set_busy(busy: bool) {
     }
 }
 
-/// Makes the server's page live as soon as its part is there, and calls `done`. A page whose part does not come stays as the
-/// server wrote it, which works as without scripts.
+/// Loads the page's part, hydrates the page and calls `on_hydrated`. If the part fails to load, the page stays static
+/// and works as it does without scripts.
 #[cfg(feature = "hydrate")]
 pub fn hydrate(on_hydrated: fn()) {
     let element = document().query_selector(&["meta[name=", PART_META_NAME, "]"].concat()).ok().flatten();

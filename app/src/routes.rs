@@ -1,5 +1,5 @@
-//! Paths of the site, as links are written. Invariant: `lib.rs` has the route table, everything else asks here, so
-//! that a path is spelled in two places at most.
+//! Paths for links. `lib.rs` has the route table and all other code uses this module, so each path is written in at
+//! most two places.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quorate_domain::{
@@ -24,9 +24,8 @@ pub(crate) const USERS: &str = "/settings/users";
 pub(crate) const TOKENS: &str = "/settings/tokens";
 pub(crate) const SIGN_ON: &str = "/settings/single-sign-on";
 pub(crate) const SSH_KEY: &str = "/settings/ssh-key";
-/// The wizard that changes the console's own SSH key for another.
 pub(crate) const ROTATE_SSH_KEY: &str = "/settings/ssh-key/rotate";
-/// The same for hosts that were left behind.
+/// Finishes a rotation on the hosts that it skipped.
 pub(crate) const FINISH_SSH_KEY: &str = "/settings/ssh-key/rotate?finish=yes";
 pub(crate) const NOTIFICATIONS: &str = "/settings/notifications";
 pub(crate) const CONSOLE_BACKUPS: &str = "/settings/backups";
@@ -34,14 +33,14 @@ pub(crate) const LOGIN: &str = "/login";
 pub(crate) const LOGIN_CODE: &str = "/login/code";
 pub(crate) const ENROL: &str = "/login/enrol";
 pub(crate) const REAUTH_RESULT: &str = "/login/again";
-/// To the provider of single sign-on, to log in; the server's own route.
+/// Redirects to the identity provider. The server handles this route.
 pub(crate) const SSO_LOGIN: &str = "/login/oidc";
-/// The same to prove anew who is logged in.
+/// Like `SSO_LOGIN`, for reauthentication.
 pub(crate) const SSO_REAUTH: &str = "/login/oidc/again";
 pub(crate) const SETUP: &str = "/setup";
 pub(crate) const INVITE: &str = "/invite";
 
-/// The pages of the settings: path, words, and what one has to be allowed to do to see it.
+/// The path, label and required permission of each settings page.
 pub(crate) const SETTINGS_PAGES: [(&str, &str, Option<Action>); 7] = [
     (SETTINGS, "Account", None),
     (USERS, "Users", Some(Action::ViewUsers)),
@@ -52,22 +51,18 @@ pub(crate) const SETTINGS_PAGES: [(&str, &str, Option<Action>); 7] = [
     (CONSOLE_BACKUPS, "Console backups", None),
 ];
 
-/// Overview of a cluster.
 pub(crate) fn cluster(id: &ClusterId) -> String {
     format!("/clusters/{id}")
 }
 
-/// Metric history of a cluster.
 pub(crate) fn cluster_metrics(id: &ClusterId) -> String {
     format!("/clusters/{id}/metrics")
 }
 
-/// Configuration of a cluster.
 pub(crate) fn cluster_config(id: &ClusterId) -> String {
     format!("/clusters/{id}/config")
 }
 
-/// Certificates, etcd users and client configuration of a cluster.
 pub(crate) fn cluster_maintenance(id: &ClusterId) -> String {
     format!("/clusters/{id}/maintenance")
 }
@@ -81,32 +76,29 @@ pub(crate) fn set_authentication(id: &ClusterId, enabled: bool) -> String {
     format!("/clusters/{id}/change/set_authentication/{}", if enabled { "on" } else { "off" })
 }
 
-/// The wizard that takes a cluster down to fewer voters.
+/// The wizard that reduces the number of voting members.
 pub(crate) fn shrink(id: &ClusterId) -> String {
     format!("/clusters/{id}/shrink")
 }
 
-/// What the members of a cluster log.
 pub(crate) fn cluster_logs(id: &ClusterId) -> String {
     format!("/clusters/{id}/logs")
 }
 
-/// The same as a file.
+/// The download of a cluster's journals.
 pub(crate) fn cluster_logs_file(id: &ClusterId) -> String {
     format!("/transfers/clusters/{id}/journals")
 }
 
-/// Keys of a cluster.
 pub(crate) fn cluster_keys(id: &ClusterId) -> String {
     format!("/clusters/{id}/keys")
 }
 
-/// One key of a cluster.
 pub(crate) fn cluster_key(id: &ClusterId, key: &Key) -> String {
     format!("/clusters/{id}/keys?key={}", escape(&key.to_string()))
 }
 
-/// Pages about many keys of a cluster at once.
+/// The pages for bulk key operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BulkPage {
     Import,
@@ -115,7 +107,7 @@ pub(crate) enum BulkPage {
     Delete,
 }
 
-/// Such a page, for the keys that start with `prefix`.
+/// A bulk page for the keys that start with `prefix`.
 pub(crate) fn bulk_keys(id: &ClusterId, page: BulkPage, prefix: &Key) -> String {
     let page = match page {
         BulkPage::Import => "import-keys",
@@ -126,25 +118,24 @@ pub(crate) fn bulk_keys(id: &ClusterId, page: BulkPage, prefix: &Key) -> String 
     format!("/clusters/{id}/{page}?prefix={}", escape(&prefix.to_string()))
 }
 
-/// Leases of a cluster.
 pub(crate) fn cluster_leases(id: &ClusterId) -> String {
     format!("/clusters/{id}/leases")
 }
 
-/// A whole value as a file; `reveal` for one that is masked.
+/// The download of a full value. `reveal` is required if the value is masked.
 pub(crate) fn value_file(id: &ClusterId, key: &Key, reveal: bool) -> String {
     let reveal = if reveal { "&reveal=true" } else { "" };
     format!("/transfers/clusters/{id}/value?key={}{reveal}", escape(&key.to_string()))
 }
 
-/// Keys below a prefix as a file; `reveal` for those with masked values, too.
+/// The export of the keys under a prefix. `reveal` includes masked values.
 pub(crate) fn export_file(id: &ClusterId, prefix: &Key, format: &str, revision: Option<u64>, reveal: bool) -> String {
     let revision = revision.map_or_else(String::new, |revision| format!("&revision={revision}"));
     let reveal = if reveal { "&reveal=true" } else { "" };
     format!("/transfers/clusters/{id}/export?prefix={}&format={format}{revision}{reveal}", escape(&prefix.to_string()))
 }
 
-/// Where a file of keys called `name` is sent.
+/// The upload endpoint for a key file.
 pub(crate) fn upload_key_file(id: &ClusterId, name: &str, options: ImportOptions) -> String {
     let format = options.format.map(|format| format!("&format={}", format.as_str())).unwrap_or_default();
     let decode = options.decode.map(|decode| format!("&decode={}", decode.as_str())).unwrap_or_default();
@@ -152,133 +143,125 @@ pub(crate) fn upload_key_file(id: &ClusterId, name: &str, options: ImportOptions
     format!("/transfers/clusters/{id}/keys/files?name={}{format}{decode}{backslashes}", escape(name))
 }
 
-/// A kept file of keys; `reveal` for one with masked values, too.
+/// The download of a stored key file. `reveal` is required if it has masked values.
 pub(crate) fn key_file(id: &ClusterId, file: &KeyFileId, reveal: bool) -> String {
     let reveal = if reveal { "?reveal=true" } else { "" };
     format!("/transfers/clusters/{id}/keys/files/{file}{reveal}")
 }
 
-/// The wizard that imports a kept file of keys.
+/// The wizard that imports a stored key file.
 pub(crate) fn import_stored_file(id: &ClusterId, file: &KeyFileId) -> String {
     format!("/clusters/{id}/import-keys?file={file}")
 }
 
-/// The wizard that copies keys from one cluster to another one.
+/// The wizard that copies keys between clusters.
 pub(crate) fn copy_keys_to(from: &ClusterId, to: &ClusterId, prefix: &Key) -> String {
     format!("{}&to={to}", bulk_keys(from, BulkPage::Copy, prefix))
 }
 
-/// `text` as a part of a query (RFC 3986: all but unreserved bytes are escaped; `/` and `:` may stay and are easier to read).
+/// Percent-encodes a query value (RFC 3986). `/` and `:` are allowed in a query and stay readable.
 pub(crate) fn escape(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':');
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// `%XX` and `+` as browsers write them; none when it is no UTF-8.
+/// Decodes `%XX` and `+`. Returns `None` if the result is not UTF-8.
 pub(crate) fn unescape(text: &str) -> Option<String> {
     percent_decode_str(&text.replace('+', " ")).decode_utf8().ok().map(Cow::into_owned)
 }
 
-/// The wizard that changes settings of a cluster.
 pub(crate) fn cluster_settings(id: &ClusterId) -> String {
     format!("/clusters/{id}/settings")
 }
 
-/// Backups of a cluster.
 pub(crate) fn cluster_backups(id: &ClusterId) -> String {
     format!("/clusters/{id}/backups")
 }
 
-/// A snapshot's page.
 pub(crate) fn snapshot(id: &SnapshotId) -> String {
     format!("/snapshots/{id}")
 }
 
-/// The keys in a snapshot.
 pub(crate) fn snapshot_keys(id: &SnapshotId) -> String {
     format!("/snapshots/{id}/keys")
 }
 
-/// A snapshot as a file.
+/// The download of a snapshot.
 pub(crate) fn snapshot_file(id: &SnapshotId) -> String {
     format!("/transfers/snapshots/{id}")
 }
 
-/// Where a database is sent: of a cluster of the console, or else called `name`; `vault` is the id of where it goes.
+/// The upload endpoint for a snapshot. It belongs to `cluster`, or is listed under `name` if `cluster` is empty.
+/// `vault` is the ID of the destination vault.
 pub(crate) fn upload_snapshot(cluster: &str, name: &str, vault: &str) -> String {
     let owner =
         if cluster.is_empty() { format!("name={}", escape(name)) } else { format!("cluster={}", escape(cluster)) };
     format!("/transfers/snapshots?{owner}&vault={}", escape(vault))
 }
 
-/// The wizard that puts a snapshot in the place of a cluster's data.
+/// The wizard that replaces a cluster's data with a snapshot.
 pub(crate) fn restore_in_place(id: &ClusterId, snapshot: &SnapshotId) -> String {
     format!("/clusters/{id}/restore?snapshot={snapshot}")
 }
 
-/// The wizard that makes a new cluster of a snapshot.
+/// The wizard that creates a new cluster from a snapshot.
 pub(crate) fn restore_new(snapshot: &SnapshotId) -> String {
     format!("/snapshots/{snapshot}/restore-new")
 }
 
-/// Operations of a cluster.
 pub(crate) fn cluster_operations(id: &ClusterId) -> String {
     format!("/clusters/{id}/operations")
 }
 
-/// The comparison of an opened snapshot with a cluster or another one.
+/// Compares an opened snapshot with a cluster or another snapshot.
 pub(crate) fn compare_snapshot(id: &SnapshotId, prefix: &Key) -> String {
     format!("/snapshots/{id}/compare?prefix={}", escape(&prefix.to_string()))
 }
 
-/// The wizard that brings a cluster without quorum back.
+/// The quorum recovery wizard.
 pub(crate) fn rescue(id: &ClusterId) -> String {
     format!("/clusters/{id}/rescue")
 }
 
-/// The wizard that adds members to a cluster.
 pub(crate) fn add_member(id: &ClusterId) -> String {
     format!("/clusters/{id}/add-member")
 }
 
-/// The review that brings back what the restore with this token set aside.
+/// The review that reverts the restore identified by `token`.
 pub(crate) fn return_from_restore(id: &ClusterId, token: &str) -> String {
     format!("/clusters/{id}/change/return_from_restore/{}", escape(token))
 }
 
-/// A host's page.
 pub(crate) fn host(id: &HostId) -> String {
     format!("/hosts/{id}")
 }
 
-/// The review of what is left to be done on a host.
+/// The review of a pending cleanup task on a host.
 pub(crate) fn finish_removal(host: &HostId, task: &HostTaskId) -> String {
     format!("/hosts/{host}/change/finish_removal/{task}")
 }
 
-/// An operation's page.
 pub(crate) fn operation(id: &OperationId) -> String {
     format!("/operations/{id}")
 }
 
-/// A request for approval.
 pub(crate) fn approval(id: &ApprovalId) -> String {
     format!("/approvals/{id}")
 }
 
-/// Whether a page stands alone: one card, no rail, nobody logged in.
+/// Whether a page is shown as a single card, without the sidebar or a session.
 pub(crate) fn is_standalone(path: &str) -> bool {
     [LOGIN, LOGIN_CODE, ENROL, REAUTH_RESULT, SETUP, INVITE].contains(&path)
 }
 
-/// Where a login goes on to: a path of this site, never another one.
+/// Returns the redirect target after login. It is always a local path, to prevent open redirects.
 pub fn safe_next(next: &str) -> &str {
     let is_local = next.starts_with('/') && !next.starts_with("//") && !next.contains(['\\', '\r', '\n', '\t']);
     if is_local && !is_standalone(next) { next } else { FLEET }
 }
 
-/// Where a login goes on to whose password was right.
+/// Returns the next page after a correct password.
 pub fn after_login(step: LoginStep, next: &str) -> String {
     let next = safe_next(next);
     match step {
@@ -288,7 +271,7 @@ pub fn after_login(step: LoginStep, next: &str) -> String {
     }
 }
 
-/// Whether the rail's entry `entry` is the place where `path` is.
+/// Whether `path` belongs to the sidebar entry `entry`.
 pub(crate) fn is_in_section(entry: &str, path: &str) -> bool {
     match entry {
         FLEET => path == FLEET || path.starts_with("/clusters"),

@@ -1,6 +1,7 @@
-//! Server functions: who calls → one service method → its answer. Invariant: each body is at most ten lines and
-//! decides nothing; endpoints have stable names under `/rpc`, so that an open tab survives a new release.
-//! Both ways speak JSON (`wire`); forms that the browser posts by itself are understood, too.
+//! Server functions. Each one authorizes the caller, calls a service method and returns its result.
+//!
+//! Bodies have at most ten lines and no logic of their own. Endpoints have stable names under `/rpc`, so an open tab
+//! keeps working after an upgrade. Requests and responses are JSON (`wire`); native form posts are also accepted.
 
 pub(crate) mod access;
 pub(crate) mod account;
@@ -42,19 +43,19 @@ mod prelude {
     };
     use quorate_domain::SnapshotId;
 
-    /// The service layer and the caller's permit for `A` on the whole console.
+    /// Returns the console and the caller's console-wide permit for `A`.
     pub(super) async fn permitted<A: Act>() -> Result<(Console, Permit<A>), AppError> {
         permitted_in(Scope::Global).await
     }
 
-    /// The service layer and the caller's permit for `A` with a snapshot.
+    /// Returns the console and the caller's permit for `A` on a snapshot.
     pub(super) async fn permitted_snapshot<A: Act>(id: &SnapshotId) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
         let permit = console.auth.permit_snapshot::<A>(&actor, id).await?;
         Ok((console, permit))
     }
 
-    /// The service layer and the caller's permit for `A` in `scope`.
+    /// Returns the console and the caller's permit for `A` in `scope`.
     pub(super) async fn permitted_in<A: Act>(scope: Scope) -> Result<(Console, Permit<A>), AppError> {
         let (console, actor) = caller()?;
         let permit = console.auth.permit::<A>(&actor, scope).await?;

@@ -1,4 +1,4 @@
-//! Values for unit tests of this crate. Invariant: compiled for tests only.
+//! Sample values for this crate's unit tests.
 
 use quorate_domain::{
     ApprovalId, ClusterId, HostId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId, VaultId,
@@ -19,7 +19,7 @@ use quorate_domain::{
     version::Version,
 };
 
-/// A good snapshot of the cluster `demo`.
+/// A verified snapshot of the cluster `demo`.
 pub(crate) fn snapshot() -> Snapshot {
     Snapshot {
         cluster: Some(ClusterId::from_random([1; 10])),
@@ -38,7 +38,7 @@ pub(crate) fn snapshot() -> Snapshot {
     }
 }
 
-/// The same, open.
+/// The sample snapshot, opened for browsing.
 pub(crate) fn opened_snapshot() -> OpenedSnapshot {
     let source = snapshot();
     OpenedSnapshot {
@@ -58,7 +58,7 @@ pub(crate) fn opened_snapshot() -> OpenedSnapshot {
     }
 }
 
-/// A vault on the console's disk that encrypts, without the identity.
+/// An encrypted local vault without a stored age identity.
 pub(crate) fn vault() -> Vault {
     Vault {
         id: VaultId::from_random([5; 10]),
@@ -72,7 +72,7 @@ pub(crate) fn vault() -> Vault {
     }
 }
 
-/// A schedule that is on, every six hours, without drills.
+/// An enabled schedule that runs every six hours, without drills.
 pub(crate) fn schedule() -> Schedule {
     Schedule {
         id: ScheduleId::from_random([6; 10]),
@@ -95,7 +95,7 @@ pub(crate) fn schedule() -> Schedule {
     }
 }
 
-/// What is known of a key that was written once, at revision 5.
+/// The metadata of a key that was written once, at revision 5.
 pub(crate) fn key_meta() -> KeyMeta {
     let revision = JsonU64(5);
     KeyMeta {
@@ -108,7 +108,7 @@ pub(crate) fn key_meta() -> KeyMeta {
     }
 }
 
-/// A file of keys that somebody brought.
+/// An uploaded key file.
 pub(crate) fn key_file() -> KeyFile {
     KeyFile {
         id: KeyFileId::from_random([1; 10]),
@@ -124,12 +124,10 @@ pub(crate) fn key_file() -> KeyFile {
     }
 }
 
-/// A key in a list.
 pub(crate) fn key_entry(name: &str) -> KeyEntry {
     KeyEntry { name: Key::raw(name), meta: Some(key_meta()), keys: None }
 }
 
-/// A folder in a list.
 pub(crate) fn key_folder(name: &str, keys: u64) -> KeyEntry {
     KeyEntry { name: Key::raw(name), meta: None, keys: Some(JsonU64(keys)) }
 }
@@ -147,7 +145,6 @@ pub(crate) fn key_page(entries: Vec<KeyEntry>, next: Option<&str>) -> KeyPage {
     }
 }
 
-/// A value as text.
 pub(crate) fn key_value(name: &str, text: &str) -> ValueView {
     ValueView {
         forms: vec![ValueFormat::Text, ValueFormat::Hex, ValueFormat::Base64],
@@ -158,7 +155,6 @@ pub(crate) fn key_value(name: &str, text: &str) -> ValueView {
     }
 }
 
-/// A change of a key.
 pub(crate) fn key_change(name: &str, revision: u64) -> KeyChange {
     KeyChange {
         key: Key::raw(name),
@@ -170,7 +166,7 @@ pub(crate) fn key_change(name: &str, revision: u64) -> KeyChange {
     }
 }
 
-/// A cluster of `voters`, of which the first `healthy` answer.
+/// A cluster with `voters` members, of which the first `healthy` are reachable.
 pub(crate) fn view(name: &str, voters: u8, healthy: u8) -> ClusterView {
     ClusterView {
         id: ClusterId::from_random([name.len() as u8; 10]),
@@ -186,7 +182,7 @@ pub(crate) fn view(name: &str, voters: u8, healthy: u8) -> ClusterView {
     }
 }
 
-/// A label, and a maintenance that began now and lasts an hour.
+/// A label and a one-hour maintenance window that starts at `now`.
 pub(crate) fn notes(now: Timestamp) -> ClusterNotes {
     let maintenance = Maintenance {
         from: now,
@@ -198,7 +194,7 @@ pub(crate) fn notes(now: Timestamp) -> ClusterNotes {
     ClusterNotes { labels: vec!["env=prod".into()], maintenance: Some(maintenance), ..ClusterNotes::default() }
 }
 
-/// What the removal of the third of three left on its host.
+/// A pending cleanup after the removal of the third of three members.
 pub(crate) fn host_task() -> HostTask {
     HostTask { created_at: Timestamp(1_700_000_000_000), ..quorate_domain::fixtures::host_task() }
 }
@@ -232,7 +228,7 @@ fn member(n: u8, reachable: bool) -> MemberView {
     }
 }
 
-/// What `member` logged at these moments.
+/// A journal of `member` with one line at each timestamp.
 pub(crate) fn journal(member: &str, at: &[i64]) -> MemberJournal {
     let line = |at: &i64| JournalLine {
         at: Timestamp(*at),
@@ -250,7 +246,7 @@ pub(crate) fn journal(member: &str, at: &[i64]) -> MemberJournal {
     }
 }
 
-/// A host that was trusted, without facts.
+/// A trusted host without facts.
 pub(crate) fn host(n: u8) -> HostSummary {
     HostSummary {
         id: HostId::from_random([n; 10]),
@@ -274,7 +270,7 @@ pub(crate) fn operation(n: u8) -> OperationSummary {
     }
 }
 
-/// A plan of two steps, the second of which may be skipped.
+/// A plan with two steps. The second is skippable.
 pub(crate) fn plan() -> PlanView {
     let step = |index, skippable| PlanStep {
         index,
@@ -319,7 +315,7 @@ pub(crate) fn plan() -> PlanView {
     }
 }
 
-/// A request that waits.
+/// A pending approval request.
 pub(crate) fn approval() -> ApprovalRequest {
     ApprovalRequest {
         id: ApprovalId::from_random([8; 10]),

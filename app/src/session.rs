@@ -1,7 +1,7 @@
-//! Who is asking: the request's context on the server, the session's state in the page.
+//! The caller's identity: the request context on the server and the session state in the page.
 //!
-//! Invariant: server functions learn the actor from `RequestContext` and from nowhere else; what a page hides by
-//! `Session::may` the server refuses all the same. Cookies live in the server crate, behind `SessionPort`.
+//! Server functions get the actor only from `RequestContext`. `Session::can` only hides controls; the server enforces
+//! permissions itself. Cookies are handled in the server crate, behind `SessionPort`.
 
 use crate::rpc;
 use leptos::{prelude::*, task::spawn_local};
@@ -12,18 +12,16 @@ use std::fmt;
 #[cfg(feature = "ssr")]
 pub use request::*;
 
-/// A secret on its way from a form to the server; its `Debug` shows nothing, and it is never in an answer.
+/// A secret sent from a form to the server. `Debug` redacts it, and it never appears in a response.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SecretInput(String);
 
 impl SecretInput {
-    /// Wraps what was typed.
     pub fn new(text: String) -> Self {
         Self(text)
     }
 
-    /// The value for the service layer.
     #[cfg(feature = "ssr")]
     pub fn into_secret(self) -> secrecy::SecretString {
         self.0.into()
@@ -36,16 +34,16 @@ impl fmt::Debug for SecretInput {
     }
 }
 
-/// The logged-in person as the page knows it.
+/// The page's view of the logged-in user.
 #[derive(Clone, Copy)]
 pub(crate) struct Session {
     info: RwSignal<Option<SessionInfo>>,
-    /// The server said that it is over; the page stays readable until the person logs in again.
+    /// Set when the server reports that the session has ended. The page stays readable until the user logs in again.
     ended: RwSignal<bool>,
 }
 
 impl Session {
-    /// Takes the session that the server rendered the page for.
+    /// Provides the session that the page was rendered for.
     pub(crate) fn provide() -> Self {
         let initial = SharedValue::new(initial_session).into_inner();
         let session = Self { info: RwSignal::new(initial), ended: RwSignal::new(false) };
@@ -53,17 +51,16 @@ impl Session {
         session
     }
 
-    /// The session of this page.
     pub(crate) fn get() -> Self {
         expect_context()
     }
 
-    /// Whether somebody is logged in.
+    /// Whether a user is logged in and the session has not ended. This read is untracked.
     pub(crate) fn is_active(self) -> bool {
         self.info.with_untracked(Option::is_some) && !self.ended.get_untracked()
     }
 
-    /// Whether the page was rendered for somebody.
+    /// Whether the page was rendered for a logged-in user.
     pub(crate) fn has_user(self) -> bool {
         self.info.with(Option::is_some)
     }
@@ -73,27 +70,26 @@ impl Session {
         self.ended.get()
     }
 
-    /// The user's name; empty when nobody is logged in.
+    /// The user's name, or an empty string without a session.
     pub(crate) fn name(self) -> String {
         self.info.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone()))
     }
 
-    /// The user's role, if somebody is logged in.
     pub(crate) fn role(self) -> Option<Role> {
         self.info.with(|s| s.as_ref().map(|s| s.role))
     }
 
-    /// Whether the button for `action` is worth showing, where it is about the whole console.
+    /// Whether the user has console-wide permission for `action`.
     pub(crate) fn can(self, action: Action) -> bool {
         self.allows(action, &Scope::Global)
     }
 
-    /// The same about one cluster, or about what belongs to none.
+    /// Whether the user has permission for `action` in `cluster`, or console-wide for `None`.
     pub(crate) fn can_in(self, cluster: Option<&ClusterId>, action: Action) -> bool {
         self.allows(action, &cluster.map_or(Scope::Global, |cluster| Scope::Cluster(cluster.clone())))
     }
 
-    /// The role that counts for what belongs to `cluster`, or to none.
+    /// The user's role in `cluster`, or the console role for `None`.
     pub(crate) fn role_in(self, cluster: Option<&ClusterId>) -> Option<Role> {
         let rights = self.rights()?;
         cluster.map_or(Some(rights.role), |cluster| rights.role_in(cluster))
@@ -103,7 +99,7 @@ impl Session {
         self.rights().is_some_and(|rights| rights.allows(action, scope))
     }
 
-    /// What the user may: where, and with which keys.
+    /// The user's console role, cluster roles and key rules.
     pub(crate) fn rights(self) -> Option<Rights> {
         self.info.with(|s| {
             let s = s.as_ref()?;
@@ -112,17 +108,16 @@ impl Session {
         })
     }
 
-    /// Whether the user has a second factor.
     pub(crate) fn has_second_factor(self) -> bool {
         self.info.with(|s| s.as_ref().is_some_and(|s| s.second_factor))
     }
 
-    /// Whether the user has a password; without one, a provider proves who it is.
+    /// Whether the user has a password. A user without one authenticates through single sign-on.
     pub(crate) fn has_password(self) -> bool {
         self.info.with(|s| s.as_ref().is_none_or(|s| s.password))
     }
 
-    /// The user has a second factor from now on, or none any more.
+    /// Records that the user has added or removed a second factor.
     pub(crate) fn set_second_factor(self, enabled: bool) {
         self.info.update(|s| {
             if let Some(s) = s {
@@ -131,25 +126,25 @@ impl Session {
         });
     }
 
-    /// The server said that the session is over. A refused login ends nothing, and neither does a request that was under way while the
-    /// session took a new id: so it is asked once more.
+    /// Handles an `Unauthenticated` error by checking the session again. That error also occurs after a failed login,
+    /// or if the session ID was rotated while a request was in flight.
     pub(crate) fn recheck(self) {
         spawn_local(async move {
             self.confirm_ended().await;
         });
     }
 
-    /// Asks whether the session is over, and has the page say so if it is. No answer ends nothing.
+    /// Checks whether the session has ended and, if so, marks it as ended. A failed request does not end it.
     pub(crate) async fn confirm_ended(self) -> bool {
         let ended = self.query_ended().await;
-        // Where nobody was logged in, nothing ended.
+        // A page without a user has no session to end.
         if ended && self.info.with_untracked(Option::is_some) {
             let _ = self.ended.try_set(true);
         }
         ended
     }
 
-    /// Asks whether the session is over, or the browser's is somebody else's by now, and leaves the page as it is.
+    /// Checks whether the session has ended or now belongs to another user, without updating the page.
     pub(crate) async fn query_ended(self) -> bool {
         let Some(user) = self.info.with_untracked(|s| s.as_ref().map(|s| s.user.clone())) else { return true };
         let current = rpc::access::current_session().await;
@@ -175,45 +170,39 @@ mod request {
     use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, users::LoginStep};
     use std::sync::Arc;
 
-    /// What the cookie layer does when a server function asks for it.
+    /// The cookie session operations that server functions need.
     #[async_trait::async_trait]
     pub trait SessionPort: Send + Sync {
-        /// Starts a session with a new id.
+        /// Starts a session under a new ID.
         async fn log_in(&self, user: LoggedIn) -> Result<(), Problem>;
-        /// Keeps a login that lacks its second factor, with a new id.
+        /// Stores a login that still needs its second factor, under a new session ID.
         async fn set_pending_login(&self, pending: PendingLogin) -> Result<(), Problem>;
-        /// The login of this request that lacks its second factor.
+        /// Returns the login that is waiting for its second factor, if any.
         fn pending_login(&self) -> Option<PendingLogin>;
-        /// Why the last login through a provider failed in this browser.
+        /// Returns the error from this browser's last single sign-on attempt.
         async fn sso_error(&self) -> Result<Option<Problem>, Problem>;
-        /// Who was logged in with this browser before.
+        /// Returns the record of an earlier login from this browser.
         async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem>;
-        /// What lists call this session.
+        /// Returns the ID under which this session appears in session lists.
         fn public_id(&self) -> Option<SessionId>;
-        /// Ends this session.
         async fn log_out(&self) -> Result<(), Problem>;
-        /// Notes until when destructive operations need no new password; the session goes on under a new id.
+        /// Records when the reauthentication expires, and rotates the session ID.
         async fn set_reauthenticated(&self, until: Timestamp) -> Result<(), Problem>;
     }
 
-    /// One request, as pages and server functions see it. The server provides it by context for both.
+    /// The request context that the server provides to pages and server functions.
     #[derive(Clone)]
     pub struct RequestContext {
-        /// The service layer.
         pub console: Console,
-        /// Who asks; none before login.
+        /// The caller, or `None` before login.
         pub actor: Option<Actor>,
-        /// The cookie's session.
         pub session: Arc<dyn SessionPort>,
-        /// The client's address, for throttling and audit rows.
+        /// The client's address, for rate limiting and the audit log.
         pub source: String,
     }
 
     impl RequestContext {
-        /// Goes as far as was proved: into a session, or halfway to one.
-        ///
-        /// # Errors
-        /// The session could not be kept.
+        /// Stores the outcome of a password check as either a session or a pending login.
         pub(crate) async fn apply_login(&self, outcome: LoginOutcome) -> Result<LoginStep, AppError> {
             let step = outcome.step();
             match outcome {
@@ -223,34 +212,25 @@ mod request {
             Ok(step)
         }
 
-        /// The login that is halfway.
-        ///
-        /// # Errors
-        /// `Unauthenticated` without one.
+        /// Returns the pending login, or `Unauthenticated` if there is none.
         pub(crate) fn pending_login(&self) -> Result<PendingLogin, AppError> {
             let timed_out = || Problem::new(ProblemKind::Unauthenticated, "Login timed out. Log in again");
             Ok(self.session.pending_login().ok_or_else(timed_out)?)
         }
     }
 
-    /// Puts `context` where pages and server functions find it.
+    /// Makes `context` available to pages and server functions.
     pub fn provide(context: RequestContext) {
         provide_context(context);
     }
 
-    /// The context of this request.
-    ///
-    /// # Errors
-    /// `Internal` when the server did not provide it.
+    /// Returns the context of the current request.
     pub(crate) fn request() -> Result<RequestContext, AppError> {
         use_context()
             .ok_or_else(|| Problem::new(ProblemKind::Internal, "Internal error: missing request context").into())
     }
 
-    /// The service layer and who asks it.
-    ///
-    /// # Errors
-    /// `Unauthenticated` when nobody is logged in.
+    /// Returns the console and the caller, or `Unauthenticated` without a session.
     pub(crate) fn caller() -> Result<(Console, Actor), AppError> {
         let context = request()?;
         let actor = context.actor.ok_or_else(|| {
@@ -262,7 +242,7 @@ mod request {
         Ok((context.console, actor))
     }
 
-    /// Whether this request is a form that the browser posted by itself.
+    /// Whether this request is a native form post, sent without wasm.
     pub(crate) fn is_native_form_post() -> bool {
         use_context::<http::request::Parts>().is_some_and(|parts| {
             let accept = parts.headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
@@ -270,7 +250,7 @@ mod request {
         })
     }
 
-    /// After a form that was posted without wasm, goes to `path`; with wasm the page does that itself.
+    /// Redirects a native form post to `path`. With wasm, the page navigates by itself.
     pub(crate) fn redirect_form(path: &str) {
         if is_native_form_post() {
             leptos_axum::redirect(path);

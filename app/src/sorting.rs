@@ -1,9 +1,9 @@
-//! Sorting lists. Invariant: stable; one sort is compiled for all of them (over positions), because the standard
-//! library's is compiled anew for each type (4 KiB of wasm apiece).
+//! Stable sorting with small code size.
+//!
+//! All lists share one sort over indices, because the standard library's sort adds 4 KiB of wasm per element type.
 
 use std::cmp::Ordering;
 
-/// Sorts `items`; equal ones keep their order.
 pub(crate) fn sort_by<T>(items: &mut Vec<T>, compare: impl Fn(&T, &T) -> Ordering) {
     let mut indices: Vec<usize> = (0..items.len()).collect();
     sort_indices(&mut indices, &|a, b| compare(&items[a], &items[b]));
@@ -11,7 +11,6 @@ pub(crate) fn sort_by<T>(items: &mut Vec<T>, compare: impl Fn(&T, &T) -> Orderin
     items.extend(indices.into_iter().filter_map(|index| slots[index].take()));
 }
 
-/// Sorts `items` by what `key` makes of each.
 pub(crate) fn sort_by_key<T, K: Ord>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
     sort_by(items, |a, b| key(a).cmp(&key(b)));
 }

@@ -1,5 +1,7 @@
-//! Wizards: one file a kind of operation, named as the kind. Invariant: each gathers parameters and ends in the one
-//! shared plan review. Kinds that ask for nothing but a member share `change_member`.
+//! Wizards, with one file per operation kind.
+//!
+//! Each wizard collects parameters and ends in the shared plan review. Kinds whose parameters all come from the path
+//! share `change_member`.
 
 pub(crate) mod add_member;
 pub(crate) mod adopt_cluster;
@@ -48,15 +50,15 @@ use quorate_domain::{
 use serde::Serialize;
 use std::time::Duration;
 
-/// A quota is typed in these.
+/// Quotas are entered in MiB.
 const MIB: u64 = 1 << 20;
 
-/// A value of a choice and its words.
+/// A (value, label) pair for a `Select`.
 fn option(value: &str, label: &str) -> (String, String) {
     (value.to_owned(), label.to_owned())
 }
 
-/// Where binaries may come from.
+/// The options for the source of the etcd binaries.
 fn source_options() -> Vec<(String, String)> {
     vec![
         option("download", "Download on each host"),
@@ -66,32 +68,30 @@ fn source_options() -> Vec<(String, String)> {
     ]
 }
 
-/// How the console gets to the client ports.
 fn connection_options() -> Vec<(String, String)> {
     vec![option("direct", "Directly to the client port"), option("ssh", "Through each host's SSH connection")]
 }
 
-/// A choice of `reach_options`.
 fn parse_connection_mode(value: &str) -> ConnectionMode {
     if value == "ssh" { ConnectionMode::Ssh } else { ConnectionMode::Direct }
 }
 
-/// Where binaries come from, for kinds that bring etcd to hosts.
+/// The binary source fields of the wizards that install etcd on hosts.
 #[derive(Clone, Copy)]
 struct SourceFields {
     source: RwSignal<String>,
     download_url: RwSignal<String>,
-    /// Whether the empty choice is offered.
+    /// Whether to offer the empty option, which matches the existing members.
     automatic: bool,
 }
 
 impl SourceFields {
-    /// Downloaded by each host, from the console's own setting.
+    /// Defaults to a download on each host from the console's default URL.
     fn new() -> Self {
         Self { source: RwSignal::new("download".into()), download_url: RwSignal::new(String::new()), automatic: false }
     }
 
-    /// Starts with the empty choice, which leaves the source to the planner.
+    /// Starts with the empty option, which leaves the source to the planner.
     fn for_new_members() -> Self {
         Self { source: RwSignal::new(String::new()), automatic: true, ..Self::new() }
     }
@@ -120,7 +120,7 @@ impl SourceFields {
     }
 }
 
-/// A chosen member without the spaces around what was typed.
+/// Returns the member with its name and address trimmed.
 fn trim_member(member: &InstallMember) -> InstallMember {
     InstallMember {
         host: member.host.clone(),
@@ -129,7 +129,7 @@ fn trim_member(member: &InstallMember) -> InstallMember {
     }
 }
 
-/// The end of each form: what is wrong with none of its fields, and the button.
+/// The general error and the submit button at the end of every wizard form.
 fn form_footer(task: Task) -> AnyView {
     view! {
         <ProblemBox problem=task.general_error()/>
@@ -138,7 +138,7 @@ fn form_footer(task: Task) -> AnyView {
     .into_any()
 }
 
-/// The path's cluster and all hosts.
+/// Loads the cluster in the URL path and all hosts.
 fn cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
     PageData::keyed(path_id(), |id| async move {
         let page = rpc::clusters::cluster(id.parse().map_err(|_| not_found_error("cluster"))?).await?;
@@ -155,7 +155,7 @@ fn running_versions(cluster: &ClusterView) -> Vec<Version> {
     versions
 }
 
-/// The path's cluster.
+/// Loads the cluster in the URL path.
 fn load_cluster() -> PageData<ClusterView> {
     PageData::keyed(path_id(), |id| async move {
         let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
@@ -163,34 +163,35 @@ fn load_cluster() -> PageData<ClusterView> {
     })
 }
 
-/// The plan of a wizard, once there is one. The router keeps a page where only a part of its path becomes another: from the restart of
-/// one cluster the palette leads to that of another, and the tab's history does, too. Under a path that says something else the plan of
-/// before could be started, so the page is loaded anew.
+/// Returns the signal for a wizard's plan, and reloads the page when a path parameter changes.
+///
+/// The router keeps a page mounted if only a parameter changes, for example when the palette or the history leads from
+/// one cluster's restart to another's. Without the reload, the old plan could be started under the new URL.
 fn plan_signal() -> RwSignal<Option<PlanView>> {
     let (plan, path) = (RwSignal::new(None), use_params_map());
     Effect::new(move |previous_run: Option<()>| {
-        // Read, and not only followed: a memo that nobody reads tells nothing.
+        // Read the memo rather than only tracking it, because an unread memo does not notify.
         path.with(|_| ());
         if previous_run.is_some() {
             plan.set(None);
-            // The address bar may say the new path a moment later than the router.
+            // The address bar may be updated slightly later than the router.
             set_timeout(|| _ = window().location().reload(), Duration::ZERO);
         }
     });
     plan
 }
 
-/// What the link to a wizard says of `name`; empty when it says nothing.
+/// Returns the query parameter `name`, or an empty string.
 fn query_param(name: &str) -> String {
     use_query_map().with_untracked(|query| query.get_str(name).unwrap_or_default().to_owned())
 }
 
-/// What keys start with, as the link says it: the written form of a key, to be typed on.
+/// Returns an editable signal that starts with the `prefix` query parameter, in escaped key notation.
 pub(crate) fn prefix_from_query() -> RwSignal<String> {
     RwSignal::new(query_param("prefix"))
 }
 
-/// A loud note while nothing stands in the field `prefix`, which means all keys.
+/// A warning that is shown while `prefix` is empty, which selects all keys.
 fn empty_prefix_warning(prefix: RwSignal<String>, message: String) -> AnyView {
     let is_empty = memo(move || prefix.with(String::is_empty));
     let note = move || {
@@ -208,7 +209,6 @@ fn empty_prefix_warning(prefix: RwSignal<String>, message: String) -> AnyView {
     view! { <div role="status">{move || note()}</div> }.boxed()
 }
 
-/// A choice of `source_options`.
 fn parse_binary_source(value: &str) -> BinarySource {
     match value {
         "push" => BinarySource::Push,
@@ -218,32 +218,28 @@ fn parse_binary_source(value: &str) -> BinarySource {
     }
 }
 
-/// The request for a plan of `kind`.
-///
-/// # Errors
-/// Parameters that cannot be written as JSON (they always can).
 fn plan_request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequest, Vec<FieldError>> {
     let params =
         serde_json::to_value(params).map_err(|e| vec![FieldError { field: String::new(), message: e.to_string() }])?;
     Ok(PlanRequest { kind: kind.name().into(), params })
 }
 
-/// Asks for the plan; problems land at the fields of `task`'s form.
+/// Requests a plan. Validation errors appear at the fields of `task`'s form.
 fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
     task.run(move || {
         let request = request.clone();
         async move {
             let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
             let response = rpc::operations::plan(request).await?;
-            // The page may be gone by now.
+            // The page may have been unmounted by now.
             let _ = plan.try_set(Some(response));
             Ok(())
         }
     });
 }
 
-/// The page of a kind that has nothing to ask, so that its plan is made at once: by the browser, because a page that is rendered on the
-/// server never asks hosts. `looking` is said until it is there.
+/// The page of a kind without a form, whose plan is requested immediately. The browser requests it, because server-side
+/// rendering never contacts hosts. `loading_text` is shown until the plan arrives.
 fn review_page(
     (heading, run_label): (&'static str, &'static str),
     (task, plan): (Task, RwSignal<Option<PlanView>>),
@@ -261,7 +257,7 @@ fn review_page(
     .boxed()
 }
 
-/// The three stages with the form until there is a plan, and its review then.
+/// Renders the wizard's progress steps, followed by the form or, once there is a plan, its review.
 fn wizard_stages(
     plan: RwSignal<Option<PlanView>>,
     run_label: &'static str,

@@ -1,5 +1,7 @@
-//! `/api/v1`: everything the browser can do, for scripts. Invariant: a route is in the OpenAPI document because it is
-//! served (utoipa-axum makes both from one line), and it is in the access table because a test compares the two.
+//! `/api/v1`: the REST API, which offers scripts everything that the UI can do.
+//!
+//! utoipa-axum registers each route and its OpenAPI entry together. A test checks that every route is in the access
+//! table.
 
 pub mod caller;
 pub mod problem;
@@ -52,7 +54,6 @@ use utoipa::{
 };
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Where the document is.
 pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
 
 #[derive(OpenApi)]
@@ -72,7 +73,7 @@ pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
 )]
 struct ApiDoc;
 
-/// What every operation shares: the token, and problems as answers.
+/// Adds the bearer token scheme and the schemas of operation parameters to the document.
 struct SharedComponents;
 
 impl Modify for SharedComponents {
@@ -248,7 +249,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
     (router, document)
 }
 
-/// Words for each answer (the format asks for them), and problems as the answer to everything else.
+/// Fills in the response descriptions that OpenAPI requires, and adds the default error response.
 fn complete_responses(operation: &mut Operation) {
     for (status, response) in &mut operation.responses.responses {
         if let RefOr::T(response) = response
@@ -272,12 +273,11 @@ fn complete_responses(operation: &mut Operation) {
     operation.responses.responses.insert("default".to_owned(), RefOr::T(response));
 }
 
-/// The OpenAPI document.
 pub fn document() -> utoipa::openapi::OpenApi {
     router_and_document().1
 }
 
-/// All of `/api/v1`.
+/// The router for all of `/api/v1`.
 pub fn router(state: &AppState) -> Router<AppState> {
     let (router, document) = router_and_document();
     router

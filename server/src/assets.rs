@@ -1,6 +1,7 @@
-//! The browser half and the styles, out of the binary. Invariant: what is served is what was built in; the ETag is the
-//! content's hash, and browsers ask again each time (`no-cache`), so that an open tab never mixes two releases. Parts of the
-//! browser half have that hash in their name, and browsers keep them without asking.
+//! Serves the embedded wasm, scripts and styles.
+//!
+//! The ETag is the content hash, and browsers revalidate on every use (`no-cache`), so an open tab never mixes two
+//! releases. Lazily loaded wasm parts have the hash in their name and are cached without revalidation.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 #[allow_missing = true]
 struct EmbeddedSite;
 
-/// Whether `path` is a file of the site.
+/// Whether `path` is an embedded file.
 pub fn is_asset(path: &str) -> bool {
     asset_key(path).is_some_and(|key| EmbeddedSite::get(key).is_some())
 }
@@ -25,7 +26,7 @@ fn asset_key(path: &str) -> Option<&str> {
     path.strip_prefix('/').filter(|key| !key.is_empty() && !key.ends_with(".br") && !key.ends_with(".gz"))
 }
 
-/// Answers a request for a file of the site; none when there is no such file.
+/// Serves an embedded file, or returns `None` if there is no such file.
 pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Response> {
     let key = asset_key(path)?;
     let uncompressed = EmbeddedSite::get(key)?;
@@ -65,14 +66,15 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
     Some(response)
 }
 
-/// Whether a file is a part of the browser half: `pkg/NAME.HASH.wasm`.
+/// Whether a file is a content-hashed wasm part: `pkg/NAME.HASH.wasm`.
 fn is_content_hashed(key: &str) -> bool {
     let name = key.strip_prefix("pkg/").and_then(|name| name.strip_suffix(".wasm"));
     let hash = name.and_then(|name| name.rsplit_once('.')).map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 16 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-/// Which files below `/pkg/` a part of the browser half needs, as `app/bundle` noted them; none in a site without parts.
+/// Returns the files under `/pkg/` that a wasm part needs, from the manifest that `app/bundle` writes. Empty if the
+/// site has no parts.
 pub fn part_files(part: &str) -> Vec<String> {
     let manifest = EmbeddedSite::get("pkg/parts.json").and_then(|manifest| serde_json::from_slice(&manifest.data).ok());
     manifest.and_then(|mut manifest: HashMap<String, Vec<String>>| manifest.remove(part)).unwrap_or_default()

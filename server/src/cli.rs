@@ -1,5 +1,7 @@
-//! The command line. Invariant: every command but `serve` and `restore` works beside a running `serve` (the database takes both);
-//! passwords come on standard input, never as arguments; a token is printed once, on standard output, alone.
+//! The command line.
+//!
+//! Every command except `serve` and `restore` can run while the console is serving. Passwords are read from standard
+//! input, never from arguments. A token is printed once, as the only content of standard output.
 
 mod accounts;
 mod audit;
@@ -23,8 +25,8 @@ use tracing_subscriber::EnvFilter;
 
 /// Web console to install, monitor, manage, back up and recover etcd clusters on Linux servers.
 ///
-/// Run `quorate serve --data-dir DIR` and open the link it prints. The data directory holds all state: the database and the
-/// master key that encrypts its secrets. Keep a copy of the master key (`master.key`) on another machine.
+/// Run `quorate serve --data-dir DIR` and open the link it prints. The data directory holds all state: the database and
+/// the master key that encrypts its secrets. Keep a copy of the master key (`master.key`) on another machine.
 #[derive(Parser)]
 #[command(name = "quorate", version, max_term_width = 100)]
 #[command(
@@ -38,7 +40,7 @@ struct Cli {
     command: Command,
 }
 
-/// How long tasks that nobody waits for may take to end.
+/// How long background tasks may take to stop at exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[derive(Args)]
@@ -62,9 +64,9 @@ enum Command {
     /// Run the console
     ///
     /// Listens on loopback by default. For remote access, serve TLS (`--listen 0.0.0.0:8443 --public-url
-    /// https://quorate.example.net:8443 --tls-cert FILE --tls-key FILE`) or use a TLS-terminating proxy (`--trusted-proxy
-    /// 10.0.0.5 --public-url https://quorate.example.net`). Stops within five seconds of SIGINT or SIGTERM. Running
-    /// operations resume at the next start.
+    /// https://quorate.example.net:8443 --tls-cert FILE --tls-key FILE`) or use a TLS-terminating proxy
+    /// (`--trusted-proxy 10.0.0.5 --public-url https://quorate.example.net`). Stops within five seconds of SIGINT or
+    /// SIGTERM. Running operations resume at the next start.
     Serve(Box<ServeArgs>),
     /// Migrate the database to this version and exit (serve migrates automatically)
     Migrate,
@@ -76,9 +78,9 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a console backup on this machine or a new one
     ///
-    /// Verifies the backup, master key and schema before writing anything. Operations that were running at the time of the
-    /// backup are paused for review. All users are logged out. For example:
-    /// quorate restore --data-dir /var/lib/quorate --from quorate.copy --key master.key
+    /// Verifies the backup, master key and schema before writing anything. Operations that were running at the time of
+    /// the backup are paused for review. All users are logged out. For example: quorate restore --data-dir
+    /// /var/lib/quorate --from quorate.copy --key master.key
     Restore(backup::RestoreArgs),
     /// Manage users and roles, and recover locked-out accounts
     #[command(subcommand)]
@@ -139,7 +141,7 @@ struct ServeArgs {
     audit: AuditForwardingArgs,
 }
 
-/// TLS by the console itself.
+/// Options for serving TLS directly.
 #[derive(Args)]
 #[command(next_help_heading = "TLS")]
 struct TlsArgs {
@@ -149,13 +151,13 @@ struct TlsArgs {
     /// Private key of the certificate (PEM)
     #[arg(long, env = "QUORATE_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// Serve TLS with a self-signed certificate, generated once and stored in the data directory; verify its fingerprint in
-    /// the browser
+    /// Serve TLS with a self-signed certificate, generated once and stored in the data directory; verify its
+    /// fingerprint in the browser
     #[arg(long, env = "QUORATE_TLS_SELF_SIGNED", value_parser = clap::builder::FalseyValueParser::new())]
     tls_self_signed: bool,
 }
 
-/// Where audit rows are sent to, beside the database.
+/// Options for forwarding the audit log.
 #[derive(Args)]
 #[command(next_help_heading = "Audit log forwarding")]
 struct AuditForwardingArgs {
@@ -174,7 +176,7 @@ struct AuditForwardingArgs {
     audit_ca: Option<PathBuf>,
 }
 
-/// The unit, as it is installed.
+/// The systemd unit that `quorate unit` prints.
 const SYSTEMD_UNIT: &str = include_str!("../quorate.service");
 
 /// The definition of all commands and flags.
@@ -182,7 +184,7 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
-/// Runs the command line of this process.
+/// Parses the process arguments and runs the command.
 pub fn run() -> ExitCode {
     let cli = Cli::parse();
     match start(cli) {
@@ -229,16 +231,17 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
     }
     let settings = Settings::load(config.as_deref(), &overrides)?;
     log_to_stderr(&settings, &command);
-    // Few processors must not mean few workers: rendering and hashing may each hold one for a while.
+    // Use at least four workers, because rendering and password hashing can each block one for a while.
     let workers = std::thread::available_parallelism().map_or(4, usize::from).max(4);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
-        // Without optimisation every future of a deep call lies on the stack by itself.
+        // Debug builds keep every future of a deep call chain on the stack separately.
         .thread_stack_size(4 << 20)
         .enable_all()
         .build()
         .map_err(|source| StartError::System { context: "cannot start the async runtime", source })?;
-    // Held until every task is gone: the next console must not meet one of this one's at a host.
+    // The lock is held until all tasks have stopped, so that the next console never acts on a host at the same time as
+    // this one.
     let lock = match &command {
         Command::Serve(_) => {
             settings.check_exposure()?;
@@ -248,7 +251,7 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
         _ => None,
     };
     let code = runtime.block_on(dispatch(command, settings));
-    // A name that is being resolved would otherwise hold the end up for as long as the resolver likes.
+    // Without a timeout, a pending DNS lookup could delay the exit indefinitely.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     drop(lock);
     code
@@ -284,11 +287,11 @@ fn log_to_stderr(settings: &Settings, command: &Command) {
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(ansi).with_writer(std::io::stderr).init();
 }
 
-/// Libraries whose words mislead, and from which level on they are heard all the same.
+/// Libraries with misleading log messages, and the minimum level that is still logged for each.
 const NOISY_LIBRARIES: [(&str, &str); 2] = [
-    // Says "Listening" about a socket that nobody asked for, which reads like the console's own line.
+    // Logs "Listening" for an internal socket, which looks like the console's own startup message.
     ("ssh_agent_lib", "warn"),
-    // Calls it suspicious when a browser still has the id of a session that ended; browsers keep it until the next login.
+    // Warns when a browser sends the ID of an ended session, which browsers keep until the next login.
     ("tower_sessions", "error"),
 ];
 

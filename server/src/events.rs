@@ -1,6 +1,9 @@
-//! The event streams: one a tab at `/events` (cookie), one an operation under `/api/v1` (token). Invariant: a stream
-//! ends within five seconds of the end of what it was opened with, at once when the process stops, and says nothing more after the
-//! moment at which a token ends; it never counts as activity; a message that the role in its cluster does not let see is not sent.
+//! Server-sent event streams: one per tab at `/events` (cookie), and streams for an operation or a key prefix under
+//! `/api/v1` (token).
+//!
+//! A stream ends within five seconds after its session or token ends, and immediately at shutdown. It sends no data
+//! after its token has expired. It never counts as session activity, and it omits messages that the caller's role in
+//! the cluster may not see.
 
 use crate::{
     api::{
@@ -45,27 +48,27 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How often a stream asks whether it may go on.
+/// How often a stream checks that its session or token is still valid.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A comment this often keeps proxies from closing a silent stream.
+/// The interval of keep-alive comments, which stop proxies from closing an idle stream.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-/// After it said something a stream gathers for so long, and at most so many events.
+/// After each write, a stream batches events for this long, up to `MAX_BATCH_SIZE` events.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 const MAX_BATCH_SIZE: usize = 64;
 
-/// What a tab wants besides the picture of everything.
+/// The topics that a tab subscribes to in addition to the general updates.
 #[derive(Debug, Deserialize)]
 pub struct EventsQuery {
-    /// The operation whose output it shows.
+    /// Stream the output of this operation.
     pub operation: Option<OperationId>,
-    /// The cluster whose journals it reads along with.
+    /// Stream the journals of this cluster's members.
     pub journals: Option<ClusterId>,
-    /// The cluster whose keys it watches.
+    /// Watch the keys of this cluster.
     pub keys: Option<ClusterId>,
-    /// Only keys that start with this, escaped; all of them without.
+    /// The prefix of the watched keys, in escaped notation. Empty for all keys.
     #[serde(default)]
     pub key_prefix: Key,
-    /// The last line of the operation's output that the tab has.
+    /// The sequence number of the last output line that the tab has received.
     #[serde(default)]
     pub after: i64,
     /// Send a `delta` event instead of a full cluster view when only numbers changed.
@@ -73,7 +76,7 @@ pub struct EventsQuery {
     pub deltas: bool,
 }
 
-/// `GET /events`: the one stream of a tab.
+/// `GET /events`: the event stream of a browser tab.
 pub async fn tab_stream(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -98,7 +101,7 @@ pub async fn tab_stream(
         let scope = Scope::Keys(cluster.clone(), query.key_prefix.0.clone());
         match state.console.auth.permit::<act::ReadValues>(&actor, scope).await {
             Ok(permit) => state.console.keys.follow_keys(&permit, &mut live).await?,
-            // It hears of all else as before: a tab without a stream would ask for ever.
+            // Keep serving the other events. A tab whose stream is refused would reconnect forever.
             Err(error) => live.attach_channel(key_watch_refusal(cluster, query.key_prefix, error)),
         }
     }
@@ -106,7 +109,7 @@ pub async fn tab_stream(
     let access_check: AccessCheck = Arc::new(move || {
         let (console, session, original_actor) = (console.clone(), session.clone(), original_actor.clone());
         Box::pin(async move {
-            // A database that is busy for a moment ends nobody's stream; a session that is gone does.
+            // A temporary database error does not end the stream. Only an ended session does.
             let valid = session::is_still_valid(&console, &session, &original_actor).await.unwrap_or(true);
             (!valid).then(|| "The session ended; log in again".to_owned())
         })
@@ -116,18 +119,17 @@ pub async fn tab_stream(
     Ok(into_response(event_stream))
 }
 
-/// Says once why a tab hears of no keys.
+/// Returns a channel with one message that explains why the key watch was refused.
 fn key_watch_refusal(cluster: ClusterId, prefix: Key, error: CoreError) -> mpsc::Receiver<LiveMessage> {
     let (sender, receiver) = mpsc::channel(1);
     let (changes, missed, problem) = (Vec::new(), String::new(), Problem::from(error).title);
     let news = KeyWatchEvents { prefix, changes, revision: JsonU64(0), missed, problem };
-    // There is room for it, and it stays there when nothing more can come.
+    // The channel has capacity for this message and keeps it after the sender is dropped.
     let _ = sender.try_send(LiveMessage::Keys { cluster, news });
     receiver
 }
 
-/// The events of one operation for a script: how it stands, its output from after `after`, then what happens, until
-/// it ends.
+/// Streams one operation for the API: its state, its output after `after`, and then live events until it ends.
 pub async fn operation_stream(
     state: &AppState,
     caller: &Caller,
@@ -138,7 +140,7 @@ pub async fn operation_stream(
     let (console, actor) = (&state.console, &caller.0);
     let clusters = caller.permit::<act::ViewClusters>(console).await?;
     let permit = console.auth.permit_operation::<act::ViewOperations>(actor, &operation).await?;
-    // First listen, then look, so that nothing falls in between.
+    // Subscribe before reading the state, so that no event is missed in between.
     let mut live = console.clusters.subscribe(&clusters, state.stop.child_token())?;
     let detail = console.operations.operation(&permit, &operation).await?;
     let ended = !detail.summary.state.is_unfinished();
@@ -155,7 +157,7 @@ pub async fn operation_stream(
     Ok(into_response(event_stream))
 }
 
-/// The changes below a prefix for a script, as they come, until it hangs up.
+/// Streams the changes under a prefix for the API, until the client disconnects.
 pub async fn key_stream(
     state: &AppState,
     caller: &Caller,
@@ -173,7 +175,7 @@ pub async fn key_stream(
     Ok(into_response(event_stream))
 }
 
-/// Whether the token that a stream was opened with still stands for what it stood for then.
+/// Returns a check that the stream's token is still valid and has the same permissions.
 fn token_check(console: &Console, actor: &Actor, headers: &HeaderMap) -> AccessCheck {
     let token = headers.get(http::header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let token = token.and_then(|value| value.split_once(' ')).map(|(_, token)| token.trim().to_owned());
@@ -185,7 +187,7 @@ fn token_check(console: &Console, actor: &Actor, headers: &HeaderMap) -> AccessC
     })
 }
 
-/// All output of an operation that has ended.
+/// Reads the output of a finished operation after line `after`.
 async fn replay(
     console: &Console,
     permit: &Permit<act::ViewOperations>,
@@ -201,21 +203,21 @@ async fn replay(
     }
 }
 
-/// `Last-Event-ID`, as an `EventSource` sends it when it connects again.
+/// Parses the `Last-Event-ID` header, which an `EventSource` sends when it reconnects.
 pub fn last_event_id(headers: &HeaderMap) -> Option<i64> {
     headers.get("last-event-id")?.to_str().ok()?.trim().parse().ok()
 }
 
-/// Says why a stream must not go on; nothing while it may.
+/// Returns the reason why a stream must end, or `None` if it may continue.
 type AccessCheck = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
-/// What a stream carries besides its first and last words.
+/// The messages that a stream carries in addition to `Hello` and `Goodbye`.
 enum StreamTopic {
-    /// All that the role may see.
+    /// Every message that the caller may see.
     Everything,
-    /// One operation, with which it ends.
+    /// One operation. The stream ends when the operation ends.
     Operation(OperationId),
-    /// Changes of keys.
+    /// Key changes.
     Keys,
 }
 
@@ -224,10 +226,10 @@ struct EventStream {
     rights: Rights,
     access_check: AccessCheck,
     console: Console,
-    /// When what it was opened with ends by itself.
+    /// When the stream's credential expires.
     ends_at: Option<Timestamp>,
     stop: CancellationToken,
-    /// Goes out before anything live.
+    /// Messages to send before any live message.
     backlog: VecDeque<LiveMessage>,
     topic: StreamTopic,
     recheck: Interval,
@@ -265,19 +267,19 @@ impl EventStream {
         Some(Event::default().event("delta").data(shared.delta_from(&previous)?))
     }
 
-    /// The last word of a stream that must not go on; none while it may.
+    /// Returns the `Goodbye` message if the stream must end.
     async fn goodbye(&mut self) -> Option<Arc<SerializedMessage>> {
         let reason = (self.access_check)().await?;
         self.finished = true;
         Some(SerializedMessage::new(LiveMessage::Goodbye { reason }))
     }
 
-    /// Whether the moment has come at which it ends by itself.
+    /// Whether the stream's credential has expired.
     fn is_expired(&self) -> bool {
         self.ends_at.is_some_and(|end| self.console.now() >= end)
     }
 
-    /// The next message; none when the stream is over.
+    /// Returns the next message, or `None` when the stream has ended.
     async fn next(&mut self) -> Option<Arc<SerializedMessage>> {
         while !self.finished {
             if let Some(message) = self.backlog.pop_front() {
@@ -332,7 +334,7 @@ impl EventStream {
     }
 }
 
-/// What a message is about.
+/// Returns the scope in which a message is authorized.
 fn scope_of(message: &LiveMessage) -> Scope {
     let cluster = match message {
         LiveMessage::Cluster { view } => Some(&view.id),
@@ -343,7 +345,7 @@ fn scope_of(message: &LiveMessage) -> Scope {
         LiveMessage::Operation { summary, .. } => summary.cluster.as_ref(),
         LiveMessage::Approval { request } => Some(&request.cluster),
         LiveMessage::Snapshot { snapshot } => snapshot.owning_cluster(),
-        // Output comes to whoever got a permit for its operation; the others hold an id and nothing else.
+        // Output is sent only to subscribers with a permit for its operation. The other messages contain at most an ID.
         LiveMessage::Output { .. }
         | LiveMessage::HostChanged { .. }
         | LiveMessage::HostSweep { .. }
@@ -356,7 +358,7 @@ fn scope_of(message: &LiveMessage) -> Scope {
     cluster.map_or(Scope::Global, |cluster| Scope::Cluster(cluster.clone()))
 }
 
-/// What one has to be allowed to do to see a message.
+/// Returns the permission that is required to receive a message.
 fn required_action(message: &LiveMessage) -> Action {
     match message {
         LiveMessage::Operation { .. } | LiveMessage::Output { .. } | LiveMessage::Approval { .. } => {
@@ -367,7 +369,8 @@ fn required_action(message: &LiveMessage) -> Action {
             Action::ViewSnapshots
         }
         LiveMessage::Journal { .. } => Action::CheckHosts,
-        // Only whoever had a permit for these values follows them, perhaps by rules of keys that no role says.
+        // Only subscribers with a permit for these values receive them. That permit may come from key rules rather than
+        // from a role.
         LiveMessage::Keys { .. } => Action::ViewKeys,
         LiveMessage::Hello { .. }
         | LiveMessage::Cluster { .. }
@@ -388,11 +391,12 @@ fn into_response(event_stream: EventStream) -> Response {
     sse(batched(events))
 }
 
-/// The same events in fewer writes: one for each view of hundreds of clusters to each tab is most of what a console does then. The first
-/// after a silence does not wait.
+/// Batches events into fewer writes. With hundreds of clusters, one write per view and tab would dominate the console's
+/// load. The first event after an idle period is sent immediately.
 fn batched<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
     let (sender, mut receiver) = mpsc::channel(MAX_BATCH_SIZE);
-    // A task of its own, which waits between events only: a client that stalls must not keep a read of the database halfway.
+    // Poll the source in its own task, which blocks only between events. A stalled client must not suspend a database
+    // read halfway.
     tokio::spawn(async move {
         tokio::select! {
             () = sender.closed() => {}
@@ -407,7 +411,7 @@ fn batched<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) ->
 fn sse(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
     let keep_alive = KeepAlive::new().interval(HEARTBEAT).text("keep-alive");
     let mut response = Sse::new(events).keep_alive(keep_alive).into_response();
-    // nginx would hold events back until its buffer is full.
+    // Without this header, nginx holds events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", http::HeaderValue::from_static("no"));
     response
 }
@@ -416,7 +420,7 @@ fn sse_event(shared: &SerializedMessage) -> Event {
     let (name, text) = shared.text();
     let event = Event::default().event(name).data(text);
     match shared.message() {
-        // Only output is replayed, so only output moves the id that a browser sends back.
+        // Only output is replayed, so only output sets the event ID that a browser sends back.
         LiveMessage::Output { lines, .. } => match lines.last() {
             Some(line) => event.id(line.seq.to_string()),
             None => event,

@@ -1,5 +1,7 @@
-//! For balancers and Prometheus. Invariant: `/healthz` and `/readyz` say a word and nothing about the console;
-//! `/metrics` takes a token, or a request that comes from this machine itself and not through a proxy.
+//! Endpoints for load balancers and Prometheus.
+//!
+//! `/healthz` and `/readyz` reveal nothing about the console. `/metrics` requires a token, unless the request comes
+//! from localhost and not through a proxy.
 
 use crate::{
     api::{caller, problem::ApiProblem},
@@ -15,12 +17,12 @@ use quorate_core::permit::act;
 use quorate_domain::Scope;
 use std::time::Duration;
 
-/// The process answers.
+/// Liveness: the process responds.
 pub async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// The database can be read and written.
+/// Readiness: the database is readable and writable.
 pub async fn readyz(State(state): State<AppState>) -> Response {
     let result = tokio::time::timeout(Duration::from_secs(2), state.console.ready()).await;
     match result {
@@ -29,7 +31,7 @@ pub async fn readyz(State(state): State<AppState>) -> Response {
     }
 }
 
-/// The console's own counters and what it knows of every cluster, in Prometheus' text form; from memory.
+/// Serves the console's and all clusters' metrics from memory, in the Prometheus text format.
 pub async fn metrics(State(state): State<AppState>, request: Request) -> Result<Response, ApiProblem> {
     let local = request.extensions().get::<ClientAddress>().is_some_and(|source| source.0.is_loopback());
     let (headers, source) = (request.headers().clone(), client_address(request.extensions()));

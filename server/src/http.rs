@@ -1,5 +1,7 @@
-//! What every request passes before a handler sees it. Invariant: layers decide on headers and addresses alone, and
-//! none of them reads a body; who the caller is lives in `session` (cookies) and `api::caller` (tokens).
+//! Middleware that runs before every handler.
+//!
+//! It decides by headers and addresses only and never reads a body. Authentication is in `session` (cookies) and
+//! `api::caller` (tokens).
 
 pub mod cidr;
 pub mod csrf;

@@ -1,8 +1,7 @@
-//! The HTTP half of the console: router, cookies, event streams, API, assets, and the command line.
+//! The console's HTTP server and command line: router, sessions, event streams, API and assets.
 //!
-//! Invariant: handlers translate; whatever decides, remembers or reaches out is a method of `core::Console`. The
-//! binary is `main.rs`, which does nothing but call [`cli::run`]; this library exists so that tests can start the
-//! very same console in their own process.
+//! Handlers only adapt HTTP to `core::Console`, which has all logic, state and outbound connections. `main.rs` only
+//! calls [`cli::run`]. This is a library so that tests can run the same console in their own process.
 
 pub mod api;
 pub mod assets;

@@ -1,4 +1,4 @@
-//! `quorate`: see `quorate --help`. Everything is in the library.
+//! The `quorate` binary. All logic is in the library.
 
 use std::process::ExitCode;
 

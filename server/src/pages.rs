@@ -1,5 +1,7 @@
-//! The pages and server functions of `quorate-app`. Invariant: they learn who asks from the `RequestContext` that is
-//! made here out of the request, and from nothing else; a page's scripts carry the nonce of its header.
+//! Serves the pages and server functions of `quorate-app`.
+//!
+//! They learn the caller only from the `RequestContext` that this module builds. A page's scripts carry the nonce from
+//! its CSP header.
 
 use crate::{
     assets,
@@ -24,7 +26,7 @@ use quorate_core::{KnownBrowser, LoggedIn, PendingLogin};
 use quorate_domain::{Problem, SessionId, Timestamp};
 use std::sync::{Arc, OnceLock};
 
-/// Pages and `/rpc`.
+/// The router for pages and `/rpc`.
 pub fn router(state: &AppState) -> Router {
     let options = LeptosOptions::builder().output_name("quorate").site_root("target/site").site_pkg_dir("pkg").build();
     let context = {
@@ -45,8 +47,8 @@ pub fn router(state: &AppState) -> Router {
         .with_state(options)
 }
 
-/// The routes of the site. Walking the site sets a flag of the whole process while it lasts, so it happens once and
-/// before anything is rendered.
+/// Returns the app's routes. Generating them temporarily sets a process-wide flag, so it must happen once, before
+/// anything is rendered.
 fn routes() -> Vec<AxumRouteListing> {
     static ROUTES: OnceLock<Vec<AxumRouteListing>> = OnceLock::new();
     ROUTES.get_or_init(|| generate_route_list(App)).clone()
@@ -59,7 +61,7 @@ fn not_found(mut response: Response) -> Response {
     response
 }
 
-/// Runs for every page and every server function, after Leptos has provided the request's head.
+/// Provides the contexts for a page or server function. Runs after Leptos has provided the request parts.
 fn provide(state: &AppState) {
     let Some(parts) = use_context::<http::request::Parts>() else { return };
     let extensions = &parts.extensions;

@@ -1,5 +1,7 @@
-//! Which layers stand before which routes. Invariant: cookies reach pages, `/rpc` and `/events` only, tokens `/api`
-//! only; every answer passes `http::headers`; every request passes the `Host` check first.
+//! The router and the order of its middleware.
+//!
+//! Cookies apply only to the browser routes (pages, `/rpc`, `/events`), and tokens only to `/api`. Every request passes
+//! the `Host` check first, and every response passes `http::headers`.
 
 use crate::{
     api, assets, events, health,
@@ -22,34 +24,36 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_domain::{Problem, ProblemKind, keys::MAX_FILE_BYTES};
 use std::time::Duration;
 
-/// The largest body of any request but those that carry values or bring a file of keys.
+/// The body limit of all requests except value writes, merges and file uploads.
 const BODY_LIMIT: usize = 1 << 20;
-/// The largest body that writes a value. etcd recommends a `--max-request-bytes` of at most 10 MiB, which is 13.4 MiB in
+/// The body limit for writing a value. etcd recommends a `--max-request-bytes` of at most 10 MiB, which is 13.4 MiB in
 /// base64. Within this limit, etcd decides whether a value is too large.
 const VALUE_BODY_LIMIT: usize = 16 << 20;
-/// The largest body of a merge: three escaped texts of `MERGE_MAX` bytes.
+/// The body limit of a merge: three escaped texts of `MAX_MERGE_BYTES` bytes.
 const MERGE_BODY_LIMIT: usize = 12 << 20;
-/// The largest body that brings a file; more than a file may have, so that whoever reads it says what is wrong.
+/// The body limit of a key file upload. It exceeds the file size limit, so that the file parser can report the specific
+/// error.
 const FILE_BODY_LIMIT: usize = MAX_FILE_BYTES as usize + (1 << 20);
-/// A refused body of no more than this is read all the same: whoever is still sending hears the answer only then.
+/// A rejected body up to this size is still read, because a client that is sending receives the response only after it
+/// has finished.
 const MAX_DRAIN_BYTES: usize = 2 * VALUE_BODY_LIMIT;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest a page, a server function or an API call may take; checks of many hosts are the slowest. Files that come in
-/// take as long as their bytes keep coming.
+/// The timeout for pages, server functions and API calls. Bulk host checks are the slowest of these. Uploads are
+/// exempt.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Server functions for those who are not logged in (yet).
+/// The server functions that need no session.
 const PUBLIC_RPC: [&str; 6] =
     ["/rpc/login", "/rpc/login_offer", "/rpc/setup", "/rpc/invite", "/rpc/setup_needed", "/rpc/session"];
-/// Server functions for those whose login is halfway.
+/// The server functions that are available while a login waits for its second factor.
 const PENDING_LOGIN_RPC: [&str; 3] = ["/rpc/finish_login", "/rpc/begin_enrolment", "/rpc/finish_enrolment"];
 
-/// The page that asks for a code of the second factor.
+/// The page that asks for a second-factor code.
 const CODE_PAGE: &str = "/login/code";
-/// The page that makes a second factor.
+/// The second-factor enrolment page.
 const ENROL_PAGE: &str = "/login/enrol";
 
-/// The whole site.
+/// Builds the router with all routes and middleware.
 pub fn build(state: &AppState) -> Router {
     let https = state.peer_policy.public_url.is_https();
     let browser = pages::router(state)
@@ -95,7 +99,7 @@ fn body_limit(path: &str) -> usize {
         path if merges_values(path) => MERGE_BODY_LIMIT,
         path if writes_a_value(path) => VALUE_BODY_LIMIT,
         path if transfers::files::is_key_file_upload(path) => FILE_BODY_LIMIT,
-        // Its vault's budget and disk bound it.
+        // Limited by the vault's budget and free space instead.
         path if transfers::snapshots::is_snapshot_upload(path) => usize::MAX,
         _ => BODY_LIMIT,
     }
@@ -109,12 +113,12 @@ async fn enforce_timeout(request: Request, next: Next) -> Response {
     result.unwrap_or_else(|_| StatusCode::GATEWAY_TIMEOUT.into_response())
 }
 
-/// Reads a body to its end and throws it away.
+/// Reads and discards the rest of a body.
 async fn drain(mut body: Body) {
     while let Some(Ok(_)) = body.frame().await {}
 }
 
-/// Refuses a body that says it is too large, and breaks off one that turns out to be.
+/// Rejects a body whose declared length is too large, and aborts one that exceeds the limit while it is read.
 async fn limit_body(request: Request, next: Next) -> Response {
     let limit = body_limit(request.uri().path());
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
@@ -146,7 +150,7 @@ async fn static_files(request: Request, next: Next) -> Response {
     }
 }
 
-/// Sends whoever may not see a page to where the way in is, and keeps strangers off the server functions.
+/// Redirects unauthenticated page requests to login or setup, and rejects unauthenticated calls of server functions.
 async fn require_login(State(state): State<AppState>, request: Request, next: Next) -> Response {
     let logged_in = request.extensions().get::<session::SessionActor>().is_some_and(|actor| actor.0.is_some());
     let pending = request.extensions().get::<session::SessionPendingLogin>().and_then(|pending| pending.0.as_ref());
@@ -156,7 +160,7 @@ async fn require_login(State(state): State<AppState>, request: Request, next: Ne
         if logged_in || PUBLIC_RPC.contains(&path) || (pending_page.is_some() && PENDING_LOGIN_RPC.contains(&path)) {
             return next.run(request).await;
         }
-        // As the page reads it: the problem itself, not RFC 9457's form of it.
+        // Pages expect a plain `Problem`, not its RFC 9457 form.
         return (StatusCode::UNAUTHORIZED, axum::Json(session::not_logged_in())).into_response();
     }
     if path == "/events" || !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -168,7 +172,7 @@ async fn require_login(State(state): State<AppState>, request: Request, next: Ne
     }
 }
 
-/// Where `uri` leads instead; `step` is the page of a login that is halfway.
+/// Returns the redirect for `uri`, if any. `pending_page` is the next page of a pending login.
 async fn login_redirect(
     state: &AppState,
     logged_in: bool,
@@ -197,7 +201,7 @@ pub(crate) fn percent_encoded(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// Paths only: a query can hold what a person typed.
+/// Logs each request. The query is omitted because it can contain user input.
 async fn log_request(request: Request, next: Next) -> Response {
     let span = tracing::info_span!("request", method = %request.method(), path = request.uri().path());
     let started = tokio::time::Instant::now();

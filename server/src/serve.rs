@@ -1,5 +1,7 @@
-//! Starting and stopping. Invariant: the data directory is locked before anything in it is touched; after the signal
-//! no new request is taken, open streams end, and the process is gone within five seconds whatever clients do.
+//! Startup and shutdown.
+//!
+//! The data directory is locked before anything in it is accessed. After a stop signal, no new request is accepted,
+//! open streams end, and the process exits within five seconds regardless of clients.
 
 use crate::{
     http::peer::PeerPolicy,
@@ -29,76 +31,58 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How long open requests get after the signal.
+/// How long in-flight requests may continue after the stop signal.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
-/// How long the console gets to close its connections after that.
+/// How long the console may then take to close its connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Why the console does not start.
+/// An error from starting the console or from a command.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting.
     #[error(transparent)]
     Settings(#[from] SettingsError),
-    /// The data directory.
     #[error("cannot use the data directory {}", path.display())]
     DataDir {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// Key, lock or database.
+    /// An error with the master key, the lock or the database.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The port belongs to somebody else.
     #[error("{0} is in use by another program; choose another address with --listen (or QUORATE_LISTEN)")]
     PortBusy(SocketAddr),
-    /// The address cannot be listened on.
     #[error("cannot listen on {address}; choose another address with --listen (or QUORATE_LISTEN)")]
     Listen {
-        /// Which.
         address: SocketAddr,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// The certificate.
     #[error("cannot serve TLS")]
     Tls(#[from] TlsError),
-    /// The service layer.
     #[error(transparent)]
     Core(#[from] CoreError),
-    /// What was asked for is not done; nothing was changed.
+    /// The command was refused, and nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A file that was named on the command line.
+    /// An I/O error on a file that was named on the command line.
     #[error("{action} {} failed", path.display())]
     File {
-        /// What was being done.
         action: &'static str,
-        /// Which.
         path: PathBuf,
-        /// Why it failed.
         #[source]
         source: std::io::Error,
     },
-    /// Something of the operating system's.
+    /// Another operating system error.
     #[error("{context}")]
     System {
-        /// What was being done.
         context: &'static str,
-        /// Why it failed.
         #[source]
         source: std::io::Error,
     },
 }
 
-/// Makes the data directory if it is not there, for its owner only.
-///
-/// # Errors
-/// It cannot be made or is no directory.
+/// Creates the data directory if it is missing, accessible only to its owner.
 pub fn create_data_dir(data_dir: &Path) -> Result<(), StartError> {
     use std::os::unix::fs::DirBuilderExt;
     let io_error = |source| StartError::DataDir { path: data_dir.to_owned(), source };
@@ -108,10 +92,7 @@ pub fn create_data_dir(data_dir: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Opens the database of a data directory; `serve` and the other commands share this.
-///
-/// # Errors
-/// Missing or wrong master key, a database that is locked, read-only or broken.
+/// Opens and migrates the database, for `serve` and the other commands.
 pub async fn open_store(settings: &Settings) -> Result<Store, StartError> {
     let data_dir = &settings.data_dir;
     create_data_dir(data_dir)?;
@@ -121,15 +102,12 @@ pub async fn open_store(settings: &Settings) -> Result<Store, StartError> {
     Ok(store)
 }
 
-/// Where the master key is, if not in the data directory.
+/// Returns the path of the master key if it is outside the data directory.
 pub fn key_file(settings: &Settings) -> Option<PathBuf> {
     credential().or_else(|| settings.master_key.clone())
 }
 
-/// Opens it as it is, without bringing it to this release's schema: for a copy that is taken before that.
-///
-/// # Errors
-/// As [`open`].
+/// Opens the database without migrating it, so that it can be backed up before an upgrade.
 pub(crate) async fn open_unmigrated(settings: &Settings) -> Result<Store, StartError> {
     let key = MasterKey::load(&settings.data_dir, key_file(settings).as_deref())?;
     Ok(Store::open_without_migrating(&settings.data_dir, key).await?)
@@ -141,7 +119,7 @@ fn credential() -> Option<PathBuf> {
     path.is_file().then_some(path)
 }
 
-/// A console over an opened store.
+/// Creates a console on an opened store.
 pub fn console(store: Store, settings: &Settings, clock: Arc<dyn Clock>) -> Console {
     Console::new(store, clock, config(settings))
 }
@@ -159,27 +137,22 @@ fn config(settings: &Settings) -> Config {
     config
 }
 
-/// Only debug builds can be told to die.
+/// The crash injection point for tests. It is always `None` in release builds.
 fn crash_point() -> Option<u32> {
     let value = std::env::var("QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES").ok()?;
     cfg!(debug_assertions).then(|| value.parse().ok()).flatten()
 }
 
-/// Takes a data directory for one `serve`.
-///
-/// # Errors
-/// Another one has it, or it cannot be made.
+/// Creates the data directory if needed and locks it. Fails if another process holds the lock.
 pub fn lock(data_dir: &Path) -> Result<DataDirLock, StartError> {
     create_data_dir(data_dir)?;
     Ok(DataDirLock::acquire(data_dir)?)
 }
 
-/// Runs the console until it is told to stop; the caller holds the data directory's lock.
-///
-/// # Errors
-/// See [`StartError`]; nothing was overwritten then.
+/// Runs the console until a stop signal arrives. The caller must hold the data directory's lock. A failed start
+/// overwrites nothing.
 pub async fn serve(settings: Settings) -> Result<(), StartError> {
-    // Certificates that cannot be served are said before anything is begun.
+    // Report an unusable certificate before anything else starts.
     certificates(&settings)?;
     let store = open_store(&settings).await?;
     // Without systemd credentials, the key is in a directory that the service cannot write to.
@@ -201,7 +174,7 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
         signals.wait().await;
         tracing::info!("stopping");
         on_signal.cancel();
-        // A second signal is an order.
+        // A second signal forces an immediate exit.
         signals.wait().await;
         std::process::exit(130);
     });
@@ -211,10 +184,7 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
     run(listener, console, &settings, stop).await
 }
 
-/// Serves on a bound listener until `stop` is cancelled, then ends within five seconds.
-///
-/// # Errors
-/// The listener broke.
+/// Serves on a bound listener until `stop` is cancelled, then shuts down within five seconds.
 pub async fn run(
     listener: TcpListener,
     console: Console,
@@ -245,14 +215,14 @@ pub async fn run(
     result.map_err(|source| StartError::System { context: "the listener failed", source })
 }
 
-/// The certificates that are served; none in the clear.
+/// Loads the certificate to serve, or returns `None` without TLS.
 fn certificates(settings: &Settings) -> Result<Option<Arc<Certificates>>, StartError> {
     let Some(tls) = settings.tls()? else { return Ok(None) };
     create_data_dir(&settings.data_dir)?;
     Ok(Some(Arc::new(Certificates::open(&tls, &settings.data_dir, &settings.public_url(), SystemClock.now())?)))
 }
 
-/// The listener as the settings want it: in the clear, or with a certificate that is kept fresh.
+/// Wraps the listener for plain HTTP or TLS. With TLS, also starts the task that reloads the certificate.
 fn wrap_listener(
     listener: TcpListener,
     console: &Console,
@@ -301,7 +271,7 @@ impl Signals {
     }
 }
 
-/// An error for the terminal: all its causes, and what to do where that is known.
+/// Formats an error for the terminal, with its causes and any advice.
 pub fn error_message(error: &StartError) -> String {
     match error {
         StartError::Core(CoreError::Problem(problem)) if !problem.detail.is_empty() => {

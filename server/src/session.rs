@@ -1,8 +1,11 @@
-//! Browser sessions: cookie, limits, and who is behind them. Invariant: a session lives 30 minutes after its last
-//! request (the event stream is none) and 12 hours at most, gets a new id at login and whenever somebody proves anew who they are, and
-//! is looked up in the database on every request, so that ending it counts at once. A login that is halfway is no session: nobody is
-//! behind it, and it gets another id, too. There is a row only for whoever has shown a right password, or was vouched for; what
-//! browsers of strangers need to keep is in `jar`. Whether a session's user is still good is `core::sessions`' answer.
+//! Browser sessions: the cookie, the timeouts and the user behind them.
+//!
+//! A session expires 30 minutes after its last request, not counting the event stream, and after 12 hours at most. Its
+//! ID is rotated at login and at every reauthentication. Every request looks it up in the database, so revocation takes
+//! effect immediately. `core` decides whether the user is still valid.
+//!
+//! A login that waits for its second factor has no actor, and its ID is rotated too. A row is created only after a
+//! correct password or single sign-on. State for unauthenticated browsers is in signed cookies (`jar`).
 
 pub mod jar;
 pub mod store;
@@ -28,11 +31,9 @@ use serde::{Deserialize, Serialize};
 use store::DbSessionStore;
 use tower_sessions::{Expiry, Session, SessionManagerLayer, cookie::SameSite};
 
-/// How long a session lives without a request.
 pub const IDLE_TIMEOUT_MILLIS: i64 = 30 * 60 * 1000;
-/// How long a session lives at most.
 pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
-/// The last request is written down at most this often.
+/// The time of the last request is written at most this often.
 const ACTIVITY_INTERVAL_MILLIS: u64 = 60_000;
 /// Open pages repeat these requests without the user, so they do not postpone the idle timeout.
 const BACKGROUND_PATHS: [&str; 6] = [
@@ -43,74 +44,71 @@ const BACKGROUND_PATHS: [&str; 6] = [
     "/rpc/fleet_findings",
     "/rpc/list_clusters",
 ];
-/// The key of a login in a session's data.
+/// The key of the `Login` in a session's data.
 pub(crate) const LOGIN_KEY: &str = "login";
-/// The key of a login that is halfway; never beside the other one.
+/// The key of a pending login. A session never has both keys.
 const PENDING_LOGIN_KEY: &str = "halfway";
-/// The most characters of the words for why a login failed that a browser keeps.
+/// The maximum length of a single sign-on error message that is stored in a cookie.
 const MAX_ERROR_CHARS: usize = 500;
 
-/// The cookie's name over TLS: browsers take it from this very host over TLS only.
+/// The cookie's name over HTTPS. The `__Host-` prefix makes browsers accept it only from this exact host, over TLS.
 pub const SECURE_COOKIE: &str = "__Host-quorate";
-/// How the cookie's name begins on loopback; the port follows, because browsers do not tell ports apart and two
-/// consoles on one machine would log each other out.
+/// The prefix of the cookie's name over plain HTTP. The port is appended because browsers share cookies between ports,
+/// so two consoles on one host would log each other out.
 pub const PLAIN_COOKIE: &str = "quorate-";
 
-/// What a session holds.
+/// The data of an authenticated session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// What lists and streams know it by, whatever its id is.
+    /// The stable ID that session lists and event streams use. It survives rotation of the cookie's ID.
     #[serde(rename = "listed")]
     pub public_id: SessionId,
-    /// Whose it is.
     pub user: UserId,
-    /// Ends with the user's epoch.
+    /// The session ends when the user's epoch changes.
     pub auth_epoch: i64,
-    /// When the login was.
     #[serde(rename = "born")]
     pub logged_in_at: Timestamp,
-    /// Last request, by the grain.
+    /// The time of the last request, accurate to `ACTIVITY_INTERVAL_MILLIS`.
     #[serde(rename = "seen")]
     pub last_seen: Timestamp,
-    /// Until when the password counts as given again.
+    /// When the last reauthentication expires.
     pub reauthenticated_until: Option<Timestamp>,
-    /// Where the login came from.
+    /// The client's address at login.
     #[serde(default)]
     pub source: String,
-    /// What it came with, in words.
+    /// A short description of the browser.
     #[serde(default)]
     pub browser: String,
 }
 
-/// The login that is halfway behind the cookie of this request, if any.
+/// Request extension: the pending login behind the cookie, if any.
 #[derive(Clone, Debug)]
 pub struct SessionPendingLogin(pub Option<PendingLogin>);
 
-/// What lists call the session of this request, if somebody is logged in.
+/// Request extension: the session's public ID, if a user is logged in.
 #[derive(Clone, Debug)]
 pub struct PublicSessionId(pub Option<SessionId>);
 
-/// The actor behind the cookie of this request, if any.
+/// Request extension: the actor behind the cookie, if any.
 #[derive(Clone, Debug)]
 pub struct SessionActor(pub Option<Actor>);
 
 impl SessionActor {
-    /// Who it is.
-    ///
-    /// # Errors
-    /// Nobody is logged in.
+    /// Returns the actor, or `Unauthenticated` if there is none.
     pub fn require(self) -> Result<Actor, Problem> {
         self.0.ok_or_else(not_logged_in)
     }
 }
 
-/// What is answered to nobody.
+/// The error for a request without a valid session.
 pub fn not_logged_in() -> Problem {
     Problem::new(ProblemKind::Unauthenticated, "You are not logged in, or the session ended")
 }
 
-/// The cookie layer. `Lax` and not `Strict`, so that a link to an operation in a chat opens that page instead of the
-/// login; what `Lax` leaves open is closed by `http::csrf`, for reading server functions too.
+/// The session cookie layer.
+///
+/// The cookie is `SameSite=Lax` rather than `Strict`, so that a link from a chat opens its page instead of the login
+/// page. `http::csrf` blocks the requests that `Lax` allows, including read-only server functions.
 pub fn layer(console: Console, url: &PublicUrl) -> SessionManagerLayer<DbSessionStore> {
     SessionManagerLayer::new(DbSessionStore::new(console))
         .with_name(cookie_name(url))
@@ -125,7 +123,7 @@ fn cookie_name(url: &PublicUrl) -> String {
     if url.is_https() { SECURE_COOKIE.to_owned() } else { format!("{PLAIN_COOKIE}{}", url.port()) }
 }
 
-/// Finds the actor behind the cookie and notes that the session is in use.
+/// Middleware that resolves the cookie to an actor and records the session's activity.
 pub async fn load(State(state): State<AppState>, mut request: Request, next: Next) -> Response {
     let Some(session) = request.extensions().get::<Session>().cloned() else {
         return ApiProblem(Problem::new(ProblemKind::Internal, "Sessions are not configured for this route"))
@@ -169,8 +167,10 @@ async fn current_actor(
     Ok(actor.map(|actor| (actor, login.public_id)))
 }
 
-/// Notes that the session is in use. A database that cannot be written just now costs the note and not the page: the layer
-/// would save a changed session after the answer is made, and give an empty one instead when that fails.
+/// Records the session's activity, and only logs a failure.
+///
+/// This writes to the store directly. The session layer would save a modified session after the response is built, and
+/// would replace the response with an empty one if the database were unwritable.
 async fn record_activity(console: &Console, session: &Session) {
     let Some(id) = session.id() else { return };
     if let Err(error) = store::record_activity(console, &id).await {
@@ -185,7 +185,8 @@ async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Opti
     console.auth.actor_for_session(&login.user, login.auth_epoch, login.reauthenticated_until, source).await
 }
 
-/// Whether the session that a stream was opened with is still good, whatever its id is by now, and its user may what `then` says.
+/// Whether a stream's session is still valid, even after ID rotation, and its user still has the rights of
+/// `original_actor`.
 pub async fn is_still_valid(console: &Console, session: &SessionId, original_actor: &Actor) -> Result<bool, CoreError> {
     let Some(data) = console.auth.listed_session(session).await? else { return Ok(false) };
     match store::decode_login(&data) {
@@ -204,7 +205,7 @@ fn session_error(error: tower_sessions::session::Error) -> CoreError {
     Problem::new(ProblemKind::Unavailable, "Session storage is temporarily unavailable").with_detail(reason).into()
 }
 
-/// What server functions may do to the session of their request.
+/// Gives server functions access to their request's session.
 #[derive(Clone)]
 pub struct SessionHandle {
     session: Session,
@@ -217,7 +218,7 @@ pub struct SessionHandle {
 }
 
 impl SessionHandle {
-    /// The port of the request with this head.
+    /// Returns `None` if the session layers did not run for this request.
     pub fn from_parts(parts: &http::request::Parts, console: Console) -> Option<Self> {
         let extensions = &parts.extensions;
         let agent = parts.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
@@ -232,32 +233,24 @@ impl SessionHandle {
         })
     }
 
-    /// The login of this request that is halfway.
+    /// Returns the login that is waiting for its second factor, if any.
     pub fn pending_login(&self) -> Option<PendingLogin> {
         self.pending_login.clone()
     }
 
-    /// Who was logged in with this browser before.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the record of an earlier login from this browser.
     pub async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem> {
         let Some(text) = self.jar.raw_value(CookieKind::KnownBrowser) else { return Ok(None) };
         Ok(self.console.auth.known_browser(&text).await?)
     }
 
-    /// Why the last login through a provider failed.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the error from this browser's last single sign-on attempt.
     pub async fn sso_error(&self) -> Result<Option<Problem>, Problem> {
         Ok(self.jar.read(&self.console, CookieKind::SsoError).await?)
     }
 
-    /// Lets the browser keep a login that goes to a provider until the way back.
-    ///
-    /// # Errors
-    /// The storage failed, or there is too much to keep.
+    /// Stores a single sign-on attempt in a cookie until the provider's callback. Fails if the attempt is too large for
+    /// a cookie.
     pub async fn store_attempt(&self, attempt: &OidcAttempt) -> Result<(), Problem> {
         self.jar.remove(CookieKind::SsoError);
         if self.jar.store(&self.console, CookieKind::SsoAttempt, attempt).await? {
@@ -266,10 +259,7 @@ impl SessionHandle {
         Err(Problem::new(ProblemKind::Invalid, "The redirect URL is too long; start again from the login page"))
     }
 
-    /// Takes the login out that an answer with this state belongs to: there is none for the next one.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Removes and returns the attempt that matches `state`, so that it can be used only once.
     pub async fn take_attempt(&self, state: &str) -> Result<Option<OidcAttempt>, Problem> {
         let stored: Option<OidcAttempt> = self.jar.read(&self.console, CookieKind::SsoAttempt).await?;
         let attempt = stored.filter(|attempt| attempt.matches_state(state));
@@ -279,10 +269,7 @@ impl SessionHandle {
         Ok(attempt)
     }
 
-    /// Lets the browser keep why a login through a provider failed, for the page that says so.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Stores a single sign-on error in a cookie, for the login page to show.
     pub async fn store_sso_error(&self, problem: &Problem) -> Result<(), Problem> {
         let truncate = |text: &str| text.chars().take(MAX_ERROR_CHARS).collect::<String>();
         let truncated = Problem::new(problem.kind, truncate(&problem.title)).with_detail(truncate(&problem.detail));
@@ -290,23 +277,18 @@ impl SessionHandle {
         Ok(())
     }
 
-    /// What lists call the session of this request.
+    /// Returns the ID under which this session appears in session lists.
     pub fn public_id(&self) -> Option<SessionId> {
         self.public_id.clone()
     }
 
-    /// Keeps a login that is halfway, under a new id.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Stores a pending login under a new session ID.
     pub async fn start_pending_login(&self, pending: PendingLogin) -> Result<(), Problem> {
         self.replace(PENDING_LOGIN_KEY, pending).await
     }
 
-    /// Starts a session under a new id; whatever id the browser sent is worth nothing from now on. The browser is known by it later.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Starts a session under a new ID, which invalidates the ID that the browser sent. Also marks the browser as known
+    /// for later logins.
     pub async fn start(&self, logged_in: LoggedIn) -> Result<(), Problem> {
         let now = self.console.now();
         let browser_cookie = self.console.auth.remember_browser(&logged_in).await?;
@@ -329,7 +311,7 @@ impl SessionHandle {
         Ok(())
     }
 
-    /// Goes on under a new id with `value` and nothing else.
+    /// Rotates the session ID and replaces all session data with `value`.
     async fn replace(&self, key: &str, value: impl Serialize) -> Result<(), Problem> {
         let save = async {
             self.session.cycle_id().await?;
@@ -340,10 +322,7 @@ impl SessionHandle {
         save.await.map_err(|error| session_error(error).into())
     }
 
-    /// Ends the session, and takes what its pages left in the browser.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Ends the session and clears the browser storage that its pages used.
     pub async fn end(&self) -> Result<(), Problem> {
         self.jar.clear_storage();
         self.session.flush().await.map_err(|error| Problem::from(session_error(error)))?;
@@ -351,11 +330,8 @@ impl SessionHandle {
         Ok(())
     }
 
-    /// Notes until when the password counts as given again. The session goes on under a new id: whoever had the old one has nothing of
-    /// that.
-    ///
-    /// # Errors
-    /// The storage failed, or the session ended meanwhile.
+    /// Records when the reauthentication expires. Also rotates the session ID, so that a holder of the old ID does not
+    /// benefit. Fails if the session has ended in the meantime.
     pub async fn record_reauthentication(&self, until: Timestamp) -> Result<(), Problem> {
         let login = self.session.get::<Login>(LOGIN_KEY).await.map_err(|error| Problem::from(session_error(error)))?;
         let ended = || Problem::new(ProblemKind::Unauthenticated, "The session ended");

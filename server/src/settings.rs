@@ -1,5 +1,7 @@
-//! What the console was told: defaults, then the config file, then the environment, then the command line. Invariant:
-//! read once at start; a word that is not known is an error, never ignored.
+//! The console's settings. In increasing precedence, they come from defaults, the config file, the environment and the
+//! command line.
+//!
+//! Settings are read once at startup. An unknown key is an error.
 
 use crate::http::{cidr::Cidr, public_url::PublicUrl};
 use figment::{
@@ -14,58 +16,55 @@ use std::{
     path::PathBuf,
 };
 
-/// Everything that can be set, as it stands in a config file.
+/// All settings, as they appear in the config file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {
-    /// Where the database, its key and caches are.
+    /// The directory for the database, the master key and caches.
     pub data_dir: PathBuf,
-    /// Address and port to listen on.
     #[serde(deserialize_with = "deserialize_listen")]
     pub listen: SocketAddr,
-    /// The URL people type; `http://<listen>` if left out.
+    /// The URL at which users reach the console. Defaults to `http://<listen>`.
     pub public_url: Option<PublicUrl>,
-    /// Proxies whose `X-Forwarded-For` is believed.
+    /// The proxies whose `X-Forwarded-For` header is accepted.
     pub trusted_proxy: Vec<Cidr>,
-    /// Where etcd's releases are downloaded from.
+    /// The base URL for etcd release downloads.
     pub etcd_download_url: String,
     /// How long a step waits for an unavailable host or member before the operation pauses.
     pub reboot_wait_seconds: u32,
     /// Patroni namespaces to search in addition to `/service/`.
     pub patroni_namespace: Vec<String>,
-    /// What is logged, in `tracing`'s filter words.
+    /// The log filter, in `tracing` syntax.
     pub log: String,
-    /// Where the master key is, if not in the data directory.
+    /// The path of the master key, if it is outside the data directory.
     pub master_key: Option<PathBuf>,
-    /// A certificate (PEM, with those that vouch for it) to serve TLS with.
+    /// The certificate chain (PEM) for serving TLS.
     pub tls_cert: Option<PathBuf>,
-    /// Its key (PEM).
+    /// The private key (PEM) of `tls_cert`.
     pub tls_key: Option<PathBuf>,
-    /// Serve TLS with a certificate that the console makes itself.
+    /// Serve TLS with a self-signed certificate.
     pub tls_self_signed: bool,
-    /// A syslog server that audit rows are sent to.
+    /// A syslog server that receives the audit log.
     pub audit_syslog: Option<SyslogServer>,
-    /// A URL that audit rows are posted to.
+    /// A URL that receives the audit log as POST requests.
     pub audit_webhook: Option<WebhookUrl>,
-    /// A file with the secret that batches for it are signed with.
+    /// A file with the secret for signing webhook requests.
     pub audit_webhook_secret: Option<PathBuf>,
-    /// A file with the only authorities (PEM) that may vouch for both, instead of the system's.
+    /// A file with the CA certificates (PEM) for the syslog server and the webhook. They replace the system trust
+    /// store.
     pub audit_ca: Option<PathBuf>,
     /// Buckets that may use the AWS credentials of this process.
     pub aws_credential_buckets: Vec<String>,
 }
 
-/// How TLS is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsMode {
-    /// With somebody's certificate.
+    /// With a certificate from the operator.
     Files {
-        /// The certificate, followed by those that vouch for it.
+        /// The certificate, followed by its intermediates.
         certificate: PathBuf,
-        /// Its key.
         key: PathBuf,
     },
-    /// With the console's own.
     SelfSigned,
 }
 
@@ -93,108 +92,80 @@ impl Default for Settings {
     }
 }
 
-/// The same with everything optional: one source's share.
+/// The [`Settings`] from the environment and the command line. Unset fields keep their values from the config file or
+/// the defaults.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Overrides {
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_dir: Option<PathBuf>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen: Option<SocketAddr>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_url: Option<PublicUrl>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_proxy: Vec<Cidr>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_download_url: Option<String>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reboot_wait_seconds: Option<u32>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub patroni_namespace: Vec<String>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub master_key: Option<PathBuf>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cert: Option<PathBuf>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_key: Option<PathBuf>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_self_signed: bool,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_syslog: Option<SyslogServer>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_webhook: Option<WebhookUrl>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_webhook_secret: Option<PathBuf>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit_ca: Option<PathBuf>,
-    /// See [`Settings`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub aws_credential_buckets: Vec<String>,
 }
 
-/// Why the settings cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    /// The config file is not there; it was named, so it is not optional.
+    /// A config file that was specified explicitly does not exist.
     #[error("config file {0} not found")]
     Missing(PathBuf),
-    /// A value cannot be read.
     #[error("invalid setting: {0}")]
     Value(#[source] Box<figment::Error>),
-    /// Passwords would cross a network in the clear.
+    /// Passwords would cross the network unencrypted.
     #[error(
         "{0} is not a loopback address, and passwords would cross the network in plain text; serve TLS (--tls-cert FILE \
          --tls-key FILE, or --tls-self-signed), listen on 127.0.0.1, or put a TLS-terminating proxy in front and name both: \
          --trusted-proxy <its address> --public-url https://…"
     )]
     PlainText(SocketAddr),
-    /// Half of TLS.
     #[error("--tls-cert and --tls-key must be used together and cannot be combined with --tls-self-signed")]
     InvalidTlsOptions,
-    /// The name would not be the one that is served.
     #[error("--public-url must start with https:// when TLS is enabled, but is {0}")]
     PlainUrl(PublicUrl),
-    /// Nobody would know by which name people come.
     #[error("--listen {0} is a wildcard address; set the console's URL with --public-url https://NAME[:PORT]")]
     MissingPublicUrl(SocketAddr),
-    /// Batches that nobody could trust.
     #[error("--audit-webhook requires a signing secret; set --audit-webhook-secret FILE")]
     NoSecret,
-    /// A named file cannot be used.
     #[error("cannot read {}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// The secret is none.
     #[error("the secret in {} must be at least 16 characters long", .0.display())]
     ShortSecret(PathBuf),
 }
 
-/// Parses `ADDRESS:PORT`, `NAME:PORT`, `:PORT` (all IPv4 addresses) or `PORT` (loopback). A name resolves to IPv4 if it can.
-///
-/// # Errors
-/// The text has none of these forms, or the name does not resolve.
+/// Parses `ADDRESS:PORT`, `NAME:PORT`, `:PORT` (all IPv4 addresses) or `PORT` (loopback). A name resolves to IPv4 if it
+/// can.
 pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
     let address = match text.rsplit_once(':') {
         None => format!("127.0.0.1:{text}"),
@@ -214,10 +185,7 @@ fn deserialize_listen<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Resu
 }
 
 impl Settings {
-    /// Merges the sources; `overrides` holds what environment and command line gave.
-    ///
-    /// # Errors
-    /// See [`SettingsError`].
+    /// Merges the defaults, the config file and `overrides`, which come from the environment and the command line.
     pub fn load(config: Option<&std::path::Path>, overrides: &Overrides) -> Result<Self, SettingsError> {
         let mut figment = Figment::from(Serialized::defaults(Settings::default()));
         if let Some(path) = config {
@@ -228,17 +196,15 @@ impl Settings {
         }
         let merged = figment.merge(Serialized::defaults(overrides));
         let mut settings: Self = merged.extract().map_err(|error| SettingsError::Value(Box::new(error)))?;
-        // ssh is told where its sockets and known hosts are, and works from elsewhere.
+        // ssh gets the paths of its sockets and known_hosts file from here, and runs in another working directory.
         if let Ok(absolute) = std::path::absolute(&settings.data_dir) {
             settings.data_dir = absolute;
         }
         Ok(settings)
     }
 
-    /// What only `serve` needs: that nobody's password crosses a network in the clear.
-    ///
-    /// # Errors
-    /// [`SettingsError::PlainText`], and what is wrong about TLS.
+    /// Checks that no password would cross the network unencrypted, and that the TLS options are consistent. Only
+    /// `serve` needs this.
     pub fn check_exposure(&self) -> Result<(), SettingsError> {
         let url = self.public_url();
         if self.tls()?.is_some() {
@@ -257,10 +223,7 @@ impl Settings {
         }
     }
 
-    /// How TLS is served; none when it is not.
-    ///
-    /// # Errors
-    /// [`SettingsError::HalfTls`].
+    /// Returns the TLS mode, or `None` for plain HTTP.
     pub fn tls(&self) -> Result<Option<TlsMode>, SettingsError> {
         match (&self.tls_cert, &self.tls_key, self.tls_self_signed) {
             (None, None, false) => Ok(None),
@@ -272,16 +235,13 @@ impl Settings {
         }
     }
 
-    /// The URL people type.
+    /// Returns the configured public URL, or one derived from the listen address.
     pub fn public_url(&self) -> PublicUrl {
         let https = matches!(self.tls(), Ok(Some(_)));
         self.public_url.clone().unwrap_or_else(|| PublicUrl::from_listen(self.listen, https))
     }
 
-    /// Where audit rows are sent to, with the files that this names read.
-    ///
-    /// # Errors
-    /// A webhook without its secret; a file that cannot be read.
+    /// Returns the audit log destinations, after reading their secret and CA files.
     pub fn audit_sinks(&self) -> Result<Vec<AuditSink>, SettingsError> {
         let read = |path: &PathBuf| {
             std::fs::read_to_string(path).map_err(|source| SettingsError::File { path: path.clone(), source })

@@ -1,5 +1,7 @@
-//! The way in before there is a user. Invariant: the code is shown to whoever can see this terminal or read this
-//! directory, and never logged; it stands in the URL's fragment, which browsers do not send.
+//! The setup link for creating the first user.
+//!
+//! The code is printed to the terminal or written to a private file, and is never logged. It is in the URL fragment,
+//! which browsers do not send.
 
 use crate::http::public_url::PublicUrl;
 use quorate_core::{Console, error::CoreError};
@@ -13,15 +15,15 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How often it is looked whether the set-up has happened.
+/// How often to check whether setup is complete.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Where the link goes when there is no terminal.
+/// The file that receives the link if there is no terminal.
 pub fn link_file(data_dir: &Path) -> PathBuf {
     data_dir.join("setup-code")
 }
 
-/// Shows a link while there is no user, a new one whenever the last ran out, and cleans up when there is one.
+/// Publishes a setup link while there is no user, and replaces it when it expires. Deletes the link file after setup.
 pub async fn publish_until_set_up(console: Console, url: PublicUrl, data_dir: PathBuf, stop: CancellationToken) {
     let path = link_file(&data_dir);
     let mut current: Option<OneTimeCode> = None;
@@ -85,7 +87,7 @@ fn show(url: &PublicUrl, code: &OneTimeCode, path: &Path) {
     }
 }
 
-/// Through a fresh file, so that one that somebody else opened before never gets the code.
+/// Writes through a new file, so that a process that already has the old file open cannot read the code.
 fn write_private(path: &Path, link: &str) -> std::io::Result<()> {
     let temp_path = path.with_extension("new");
     let _ = fs::remove_file(&temp_path);

@@ -1,6 +1,8 @@
-//! `/login/oidc`: to the provider of single sign-on and back. Invariant: these are page loads of a browser; the only thing that
-//! the way back believes is the attempt that this browser keeps, signed, which it takes back first; whoever comes in gets a session;
-//! whoever does not leaves none, and reads why on the page of the login. What is asked of the provider is `core::oidc`'s.
+//! `/login/oidc`: the browser redirects to and from the identity provider. `core` implements the OpenID Connect
+//! protocol.
+//!
+//! The callback trusts only the attempt in this browser's signed cookie, and consumes it first. A successful login
+//! creates a session. A failed one creates none and shows its error on the login page.
 
 use crate::{
     http::peer::client_address,
@@ -20,28 +22,27 @@ use quorate_core::{Actor, LoginOutcome, OidcAttempt, OidcCallback, OidcOutcome};
 use quorate_domain::Problem;
 use serde::Deserialize;
 
-/// Where a login through the provider begins.
+/// Starts a single sign-on login.
 pub const START: &str = "/login/oidc";
-/// Where somebody who is logged in begins to prove it anew. Other sites cannot send there (`http::csrf`).
+/// Starts reauthentication for a logged-in user. `http::csrf` blocks cross-site requests to this path.
 pub const REAUTH: &str = "/login/oidc/again";
-/// Where the provider sends people back to.
+/// The redirect URI that the provider returns to.
 pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK_PATH;
 
-/// The page that says that somebody was proved anew, or why not.
+/// The page that shows the result of a reauthentication.
 const REAUTH_RESULT: &str = "/login/again";
 
 #[derive(Default, Deserialize)]
 struct StartQuery {
-    /// Where it goes on to.
+    /// The path to open after login.
     #[serde(default)]
     next: String,
-    /// It was begun under another name of the console already.
+    /// Whether the request was already redirected to the public URL.
     #[serde(default)]
     #[serde(rename = "moved")]
     redirected: bool,
 }
 
-/// The three routes.
 pub fn router(state: &AppState) -> Router {
     Router::new()
         .route(START, routing::get(start))
@@ -55,7 +56,7 @@ async fn start(State(state): State<AppState>, Query(query): Query<StartQuery>, p
     if actor(&parts).is_some() {
         return Redirect::to(next).into_response();
     }
-    // The provider sends back to the one URL that it knows, and only there is the cookie.
+    // The provider returns only to the public URL, so the cookie must be set on that host.
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let url = &state.peer_policy.public_url;
     if !query.redirected && !url.is_host(host) {
@@ -118,7 +119,7 @@ async fn callback(State(state): State<AppState>, Query(response): Query<OidcCall
     }
 }
 
-/// To the page that says why not.
+/// Stores the error and redirects to the page that shows it.
 async fn redirect_with_error(session: &SessionHandle, problem: &Problem, is_reauth: bool, next: &str) -> Response {
     if let Err(problem) = session.store_sso_error(problem).await {
         return crate::api::problem::ApiProblem(problem).into_response();

@@ -1,7 +1,8 @@
-//! TLS by the console itself. Invariant: whatever becomes of the files after the start, a pair that fits is served: a new pair is
-//! taken over when it is whole, and until then the old one stays and the log and the settings page say why. An expired certificate
-//! is served, too, because a console that cannot be reached helps nobody; it is said. One that the console made for itself is made
-//! anew in time.
+//! TLS termination, with certificate reloading.
+//!
+//! A matching certificate and key are always served. If changed files are invalid, the previous pair stays in use, and
+//! the log and the settings page show the error. An expired certificate is still served, with an error in the log, so
+//! that the console stays reachable. A self-signed certificate is renewed before it expires.
 
 mod listener;
 mod pair;
@@ -27,40 +28,34 @@ use std::{
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// How often it is looked whether the files changed.
+/// How often to check the files for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How often it is said that a certificate is at its end.
+/// How often to log the expiry warning.
 const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// From so many days before its end on.
+/// The warning starts this many days before expiry.
 const EXPIRY_WARNING_DAYS: i64 = 14;
 
 /// Inode, modification time and size of the certificate file and the key file.
 type FileStamps = [Option<(u64, i64, i64, u64)>; 2];
 
-/// Why a certificate cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file cannot be read or written.
     #[error("cannot access {}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// A file does not hold what it should.
+    /// A file has invalid content.
     #[error("{} {problem}", path.display())]
     Content {
-        /// Which.
         path: PathBuf,
-        /// What is wrong, as the end of a sentence.
+        /// The problem, phrased to follow the file's path in a sentence.
         problem: String,
     },
-    /// Certificate and key are each fine and do not belong together, or are of a kind that is not known.
+    /// The certificate and key are each valid, but they do not match or use an unsupported algorithm.
     #[error("the private key does not match the certificate or is not supported")]
     Pair(#[source] rustls::Error),
-    /// TLS itself.
     #[error("cannot configure TLS")]
     Setup(#[source] rustls::Error),
 }
@@ -72,11 +67,11 @@ impl TlsError {
     }
 }
 
-/// The certificate that is served just now, and where it comes from.
+/// The certificate that is being served, and its source files.
 pub struct Certificates {
     certificate: PathBuf,
     key: PathBuf,
-    /// Where the console keeps the one that it made for itself.
+    /// The data directory if the certificate is self-signed, and `None` otherwise.
     self_signed_dir: Option<PathBuf>,
     current: RwLock<Arc<CertificatePair>>,
 }
@@ -88,10 +83,8 @@ impl fmt::Debug for Certificates {
 }
 
 impl Certificates {
-    /// Reads the files; makes them first where the console signs for itself and has none that is good at `now`.
-    ///
-    /// # Errors
-    /// The files are not there, cannot be read, or do not fit each other.
+    /// Loads the certificate and key. In self-signed mode, first generates them if there is no certificate that is
+    /// valid at `now`.
     pub fn open(tls: &TlsMode, data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<Self, TlsError> {
         let (certificate, key, self_signed_dir) = match tls {
             TlsMode::Files { certificate, key } => (certificate.clone(), key.clone(), None),
@@ -104,10 +97,7 @@ impl Certificates {
         Ok(Self { certificate, key, self_signed_dir, current })
     }
 
-    /// How connections are encrypted.
-    ///
-    /// # Errors
-    /// The provider does not do what rustls wants of it.
+    /// Builds the rustls configuration, which always uses the current certificate.
     pub fn config(self: &Arc<Self>) -> Result<ServerConfig, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(provider);
@@ -122,7 +112,7 @@ impl Certificates {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What is said of it.
+    /// Returns the status for the settings page and the API.
     fn status(&self, url: &PublicUrl, problem: &str) -> ServingInfo {
         let mut certificate = self.current().info.clone();
         certificate.self_signed = self.self_signed_dir.is_some();
@@ -130,7 +120,7 @@ impl Certificates {
         ServingInfo { url: url.to_string(), certificate: Some(certificate) }
     }
 
-    /// What tells one state of the files from another.
+    /// Returns the file metadata that is used to detect changes.
     fn file_stamps(&self) -> FileStamps {
         [&self.certificate, &self.key].map(|path| {
             let meta = std::fs::metadata(path).ok()?;
@@ -144,7 +134,7 @@ impl Certificates {
         Ok(())
     }
 
-    /// Makes the console's own certificate anew if it is time; it is taken over as any new file is.
+    /// Renews the self-signed certificate if it is due. The new file is then loaded like any other change.
     fn renew(&self, url: &PublicUrl, now: Timestamp) -> Result<(), TlsError> {
         match &self.self_signed_dir {
             Some(data_dir) if self_signed::renewal_reason(&self.current().info, url, now).is_some() => {
@@ -154,15 +144,16 @@ impl Certificates {
         }
     }
 
-    /// Says what is served from now on.
+    /// Publishes and logs the certificate that is being served.
     pub fn announce(&self, console: &Console, url: &PublicUrl) {
         console.auth.set_serving(self.status(url, ""));
         self.log_certificate(console);
     }
 
-    /// Takes new files over when they change, or when the process is told to by SIGHUP, and says when the end comes near.
+    /// Reloads the files when they change or on SIGHUP, and warns as the certificate nears expiry.
     pub fn auto_reload(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
-        // Before the first poll: until then, SIGHUP would terminate the process and a file change would be missed.
+        // Do this before the future is first polled. Until then, SIGHUP would terminate the process and a file change
+        // would be missed.
         let (sighup, last_stamps) = (signal(SignalKind::hangup()).ok(), self.file_stamps());
         async move { self.watch(console, url, sighup, last_stamps).await }
     }
@@ -229,12 +220,13 @@ impl Certificates {
     }
 }
 
-/// Why the console's own certificate could not be made anew the last time; empty when it could.
+/// The last error from renewing the self-signed certificate. Empty after a success.
 #[derive(Default)]
 struct RenewalErrors(String);
 
 impl RenewalErrors {
-    /// What there is to say of one more: why it failed, and that once.
+    /// Records a renewal's result. Returns its error only if it differs from the previous one, so that it is logged
+    /// once.
     fn record(&mut self, result: Result<(), TlsError>) -> Option<&str> {
         let message = result.err().map(|error| chain(&error)).unwrap_or_default();
         let changed = message != self.0;

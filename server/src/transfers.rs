@@ -1,5 +1,6 @@
-//! `/transfers`: files for the browser, behind its cookie. Invariant: what is sent is text or bytes to be saved, never
-//! something that the browser would show as a page of this site.
+//! `/transfers`: uploads and downloads for the browser, authenticated by its cookie.
+//!
+//! Every download is an attachment, so a browser never renders it as a page of this site.
 
 pub mod audit;
 pub mod files;
@@ -24,10 +25,10 @@ use quorate_domain::{
     journal::{JournalLine, MemberJournal},
 };
 
-/// The most lines of each member in one file.
+/// The maximum number of lines per member in a journal download.
 const MAX_JOURNAL_LINES: u32 = 5000;
 
-/// All of `/transfers`.
+/// The router for all of `/transfers`.
 pub fn router(state: &AppState) -> Router {
     Router::new()
         .route("/transfers/audit", routing::get(audit::export))
@@ -41,12 +42,12 @@ pub fn router(state: &AppState) -> Router {
         .with_state(state.clone())
 }
 
-/// Whether a request brings a file, which takes as long as its bytes keep coming.
+/// Whether a path is an upload endpoint, which is exempt from the request timeout.
 pub fn is_upload(path: &str) -> bool {
     files::is_key_file_upload(path) || snapshots::is_snapshot_upload(path)
 }
 
-/// The last lines of the journals, merged by time.
+/// Downloads the latest journal lines of all members, merged by time.
 async fn journals(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -61,7 +62,7 @@ async fn journals(
     Ok((headers, merge_journals(&journals)).into_response())
 }
 
-/// One line each: time, member, level, text; those that cannot be read say so first.
+/// Formats one line per entry: time, member, level and text. Errors for unreadable journals come first.
 fn merge_journals(journals: &[MemberJournal]) -> String {
     let problems = journals.iter().filter_map(|j| Some(format!("# {}: {}\n", j.member, j.problem.as_ref()?)));
     let mut text: String = problems.collect();

@@ -1,6 +1,6 @@
-//! The site folder: writes assets with their compressed twins, removes what no run made, prints the sizes.
+//! Writes assets and their compressed variants to the site directory, removes stale files and prints the sizes.
 //!
-//! Invariant: a file of the site is replaced by rename, never written in place; a console that reads the folder sees old or new.
+//! Files are replaced by rename and never written in place, so a running console never reads a partial file.
 
 use crate::stamp::{Stamps, files_below, fingerprint};
 use anyhow::{Context, Result, ensure};
@@ -11,23 +11,21 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Endings whose content is compressed already.
+/// Extensions of file formats that are already compressed.
 const COMPRESSED_EXTENSIONS: [&str; 5] = ["png", "jpg", "ico", "woff2", "webp"];
 
-/// One file of the site: its path below the site folder and its bytes.
 pub struct Asset {
     path: String,
     bytes: Vec<u8>,
 }
 
 impl Asset {
-    /// An asset at a path relative to the site folder, with `/` between folders.
+    /// `path` is relative to the site directory and uses `/` as the separator.
     pub fn new(path: String, bytes: Vec<u8>) -> Self {
         Self { path, bytes }
     }
 }
 
-/// The site folder during one run.
 pub struct SiteDir {
     root: PathBuf,
     stamps: Stamps,
@@ -36,14 +34,14 @@ pub struct SiteDir {
 }
 
 impl SiteDir {
-    /// Opens (and creates) the folder and reads what the last run made. `quick` compresses fast instead of well.
+    /// Creates the directory if needed and loads the previous run's stamps. `quick` trades compression ratio for speed.
     pub fn open(root: &Path, quick: bool) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("creating {}", root.display()))?;
         let stamps = Stamps::read(root.with_extension("stamps"));
         Ok(Self { root: root.to_owned(), stamps, files: BTreeSet::new(), quick })
     }
 
-    /// Makes one part of the site, or keeps it when its inputs are the ones of the last run and its files are still there.
+    /// Builds one part of the site, unless its inputs are unchanged and its output files still exist.
     pub fn build_part(
         &mut self,
         name: &str,
@@ -77,7 +75,7 @@ impl SiteDir {
                 vec![("br", brotli(&asset.bytes, self.quick)?), ("gz", gzip(&asset.bytes)?)]
             };
             for (extension, bytes) in variants {
-                // A twin that saves nothing would only cost the embedded binary.
+                // A variant that is not smaller would only enlarge the server binary, which embeds the site.
                 if bytes.len() < asset.bytes.len() {
                     let path = format!("{}.{extension}", asset.path);
                     self.write(&path, &bytes)?;
@@ -101,7 +99,7 @@ impl SiteDir {
             .with_context(|| format!("writing {}", target.display()))
     }
 
-    /// Removes files that no part made, saves the stamps and prints one line a file.
+    /// Removes stale files, saves the stamps and prints the size of each file.
     pub fn finish(self, started: Instant) -> Result<()> {
         for file in files_below(&self.root)? {
             let path = file.strip_prefix(&self.root)?.to_string_lossy().into_owned();
@@ -121,7 +119,7 @@ impl SiteDir {
     }
 }
 
-/// All files of a folder as assets, with their paths below it; hidden files are left out.
+/// Reads all files under `folder`, except hidden ones, as assets with relative paths.
 pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
     let mut assets = Vec::new();
     for file in files_below(folder)? {
@@ -136,7 +134,7 @@ pub fn read_folder(folder: &Path) -> Result<Vec<Asset>> {
 
 fn brotli(bytes: &[u8], quick: bool) -> Result<Vec<u8>> {
     let mut compressed = Vec::new();
-    // Found by trying them on the wasm: smaller blocks and the model for binary files save 2 KB of 300.
+    // Tuned on the wasm: smaller blocks and font mode save 2 KB out of 300 KB.
     let params = BrotliEncoderParams {
         quality: if quick { 2 } else { 11 },
         lgwin: 22,

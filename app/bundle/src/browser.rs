@@ -1,7 +1,7 @@
-//! The browser half: wasm-bindgen as a library, so that its version is the one of Cargo.lock and nothing is downloaded.
+//! Generates the browser bindings. wasm-bindgen is used as a library, so Cargo.lock pins its version and nothing is
+//! downloaded.
 //!
-//! Elsewhere: the page's script that loads the first two files by name is leptos' `HydrationScripts`; `parts` splits the rest
-//! off before wasm-bindgen sees it, and `uncalled` empties what is never called before that.
+//! Leptos' `HydrationScripts` loads the JavaScript module and the main wasm file by name.
 
 use crate::NAME;
 use crate::assets::Asset;
@@ -10,10 +10,7 @@ use anyhow::{Context, Result, ensure};
 use std::{fs, path::Path};
 use wasm_bindgen_cli_support::Bindgen;
 
-/// Binds the compiled wasm and returns the JavaScript module, the wasm with its parts and the snippets it imports.
-///
-/// # Errors
-/// The wasm is missing (not built yet) or was made with another version of wasm-bindgen.
+/// Returns the JavaScript module, the main wasm file, its lazily loaded parts and the imported snippets.
 pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
     ensure!(wasm.exists(), "{} is missing: build quorate-frontend for wasm32-unknown-unknown first", wasm.display());
     let compiled = fs::read(wasm).with_context(|| format!("reading {}", wasm.display()))?;
@@ -25,10 +22,10 @@ pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
         .typescript(false)
         .remove_name_section(true)
         .remove_producers_section(true)
-        // What the parts share with the first file is named by the linker.
+        // The linker exports the symbols that the parts share with the main module.
         .keep_lld_exports(true)
         .demangle(false)
-        // HydrationScripts passes the wasm's path, so the guessed default would be dead code.
+        // `HydrationScripts` passes the path of the wasm, so a default path would be dead code.
         .omit_default_module_path(true)
         .generate_output()
         .with_context(|| format!("binding {}", wasm.display()))?;
@@ -47,7 +44,7 @@ pub fn bindings(wasm: &Path) -> Result<Vec<Asset>> {
     Ok(assets)
 }
 
-/// The generated module is indented at random and by far; the browser does not need it.
+/// Strips the generated module's deep indentation to reduce its size.
 pub fn without_indentation(js: &str) -> String {
     js.lines().map(str::trim).filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect()
 }

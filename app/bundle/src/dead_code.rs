@@ -1,7 +1,7 @@
-//! Empties functions that are linked and never called.
+//! Empties the bodies of functions that are linked but never called.
 //!
-//! Invariant: every byte of the code keeps its place, because the linker's notes (which `parts` goes by) count in bytes; notes
-//! about what was in an emptied function are taken out, so that nothing is kept for its sake.
+//! Code offsets must not change, because the splitter relies on relocations that refer to them. Relocations inside an
+//! emptied body are removed, so that they do not keep other code alive.
 
 use anyhow::{Context, Result, ensure};
 use std::{collections::HashSet, ops::Range, path::Path};
@@ -12,19 +12,19 @@ use walrus::{
 use wasm_encoder::{CustomSection, Encode, RawSection};
 use wasmparser::{BinaryReader, Parser, Payload, RelocSectionReader, TypeRef};
 
-/// Parts of the names of functions that nothing calls, a twentieth of the whole. The first stays in because each boxed view
-/// points to its own; it is for pages that hydrate bit by bit (`mount::hydrate_lazy`), and ours wait for their part first. The
-/// second is exported for server functions that stream. This site has neither. Should one be called all the same, the page
-/// stops with "unreachable", which every browser journey would see.
+/// Name fragments of functions that are never called, about 5% of the code.
+///
+/// `hydrate_async` is linked because every boxed view points to it, but only `mount::hydrate_lazy` calls it, and our
+/// pages load their part before they hydrate. `intounderlying` is exported for streaming server functions, which this
+/// site does not have. If either were called, the page would trap with "unreachable" and the browser tests would fail.
 const NEVER_CALLED: [&str; 2] = ["hydrate_async", "intounderlying"];
 
-/// What the linker notes of the code's references is in this section.
+/// The custom section that contains the relocations of the code section.
 const RELOC_SECTION: &str = "reloc.CODE";
 
-/// The compiled wasm with an empty body for each function that nothing calls.
+/// Returns the wasm with an empty body for each function that is never called.
 ///
-/// # Errors
-/// It has no names (there is nothing to find then, and the site would be larger than it need be), or no notes of the linker.
+/// Fails if the wasm has no function names or no relocations, rather than silently building a larger site.
 pub fn strip_dead_code(wasm: &[u8], file: &Path) -> Result<Vec<u8>> {
     let dead = never_called(wasm).with_context(|| format!("reading {}", file.display()))?;
     ensure!(!dead.is_empty(), "{} has no function names: was it stripped?", file.display());
@@ -54,10 +54,10 @@ pub fn strip_dead_code(wasm: &[u8], file: &Path) -> Result<Vec<u8>> {
     Ok(output.finish())
 }
 
-/// Where the code is, in bytes from the file's start.
+/// Positions in the code section, as byte offsets from the start of the file.
 struct CodeLayout {
     start: usize,
-    /// The functions to be emptied, in order.
+    /// The bodies to empty, in file order.
     dead_bodies: Vec<Range<usize>>,
 }
 
@@ -85,12 +85,12 @@ impl CodeLayout {
         Ok(code)
     }
 
-    /// The linker's notes but those about what was in the emptied bodies.
+    /// Returns the relocation section without the entries that point into an emptied body.
     fn filter_relocs(&self, section: &[u8]) -> Result<Vec<u8>> {
         let reader = RelocSectionReader::new(BinaryReader::new(section, 0))?;
         let entries = reader.entries();
         let end = entries.range().end;
-        // Where each note begins, and whether it stays.
+        // The start of each entry, and whether to keep it.
         let mut decisions = Vec::new();
         for entry in entries.into_iter_with_offsets() {
             let (start, entry) = entry?;
@@ -110,28 +110,28 @@ impl CodeLayout {
     }
 }
 
-/// No locals, "unreachable", and nothing for the rest of its bytes.
+/// Overwrites a function body with no locals, `unreachable` and `nop` padding.
 fn clear_body(body: &mut [u8]) {
     const UNREACHABLE: u8 = 0x00;
     const NOP: u8 = 0x01;
     const END: u8 = 0x0b;
-    // A shorter one has nothing in it.
+    // A shorter body is already empty.
     if let [locals, first, rest @ .., end] = body {
         (*locals, *first, *end) = (0, UNREACHABLE, END);
         rest.fill(NOP);
     }
 }
 
-/// Indices of the functions that nothing calls.
+/// Returns the indices of the functions that are never called.
 fn never_called(wasm: &[u8]) -> Result<HashSet<usize>> {
     let module = Module::from_buffer(wasm)?;
     let is_candidate = |id: &FunctionId| {
         let name = module.funcs.get(*id).name.as_deref().unwrap_or_default();
-        // wasm-bindgen runs the descriptions of exports to learn their types.
+        // wasm-bindgen runs the `describe` functions to learn the types of exports.
         !name.contains("describe") && NEVER_CALLED.iter().any(|part| name.contains(part))
     };
     let mut dead: HashSet<FunctionId> = module.funcs.iter_local().map(|(id, _)| id).filter(is_candidate).collect();
-    // The compiler merges functions of one body and keeps one name for both: what living code calls is alive.
+    // The compiler merges identical functions under one name, so keep every candidate that live code calls.
     loop {
         let mut called = CalleeCollector::default();
         for (_, function) in module.funcs.iter_local().filter(|(id, _)| !dead.contains(id)) {
@@ -140,13 +140,13 @@ fn never_called(wasm: &[u8]) -> Result<HashSet<usize>> {
         let before = dead.len();
         dead.retain(|id| !called.0.contains(id));
         if dead.len() == before {
-            // Functions are read in the file's order.
+            // Function IDs follow the order in the file.
             return Ok(dead.iter().map(|id| id.index()).collect());
         }
     }
 }
 
-/// Which functions some code calls or takes a reference to.
+/// Collects the functions that the visited code calls or references.
 #[derive(Default)]
 struct CalleeCollector(HashSet<FunctionId>);
 
@@ -164,7 +164,7 @@ mod tests {
         TableType, TypeSection,
     };
 
-    /// Where the number of the function that a call calls stands in a module's code, as the linker notes it.
+    /// Encodes a relocation entry for the function index of a call at `offset`.
     fn reloc_entry(offset: u32, function: u32) -> Vec<u8> {
         const FUNCTION_INDEX: u8 = 0;
         let mut entry = vec![FUNCTION_INDEX];
@@ -173,7 +173,8 @@ mod tests {
         entry
     }
 
-    /// Three functions: the first calls the others, if asked to also the one called `hydrate_async`, which calls the last.
+    /// Builds a module with three functions. `main` and `hydrate_async` both call `leaf`. With `calls_dead`, `main`
+    /// also calls `hydrate_async`.
     fn module(calls_dead: bool) -> Vec<u8> {
         let mut types = TypeSection::new();
         types.ty().function([], []);
@@ -202,7 +203,7 @@ mod tests {
         }
         let mut name_section = NameSection::new();
         name_section.functions(&names);
-        // Count, size and locals of the first body come before its calls of two bytes each, then its end; and so on.
+        // Each body starts with its size and locals, after the section's function count. A call takes two bytes.
         let (first, second) = if calls_dead { (vec![(4, 1), (6, 2)], 11) } else { (vec![(4, 2)], 9) };
         let relocs: Vec<Vec<u8>> = (first.into_iter().chain([(second, 2), (second + 2, 2)]))
             .map(|(offset, function)| reloc_entry(offset, function))

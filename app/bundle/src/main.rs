@@ -1,9 +1,10 @@
-//! Makes `target/site`, the folder that the server embeds, out of the compiled browser half, the styles and `public/`.
+//! Builds `target/site`, which the server embeds, from the compiled wasm, the styles and `public/`.
 //!
-//! Usage: `quorate-bundle [--wasm FILE] [--site DIR] [--quick]`, started in the checkout's top folder; `make build` runs it after the wasm build.
-//! Invariant: after a successful run the site folder holds exactly the assets of this run, each whole (written beside, then renamed)
-//! and each with a `.br` and `.gz` that belong to it where compression pays. A part whose inputs did not change is not made again.
-//! Elsewhere: compiling to wasm (Makefile), embedding and content hashes as ETag (server).
+//! Usage: `quorate-bundle [--wasm FILE] [--site DIR] [--quick]`, from the repository root. `make build` runs it after
+//! the wasm build.
+//!
+//! After a successful run, the directory contains exactly this run's assets, with `.br` and `.gz` variants where those
+//! are smaller. Parts with unchanged inputs are not rebuilt.
 
 mod assets;
 mod browser;
@@ -19,13 +20,12 @@ use std::time::Instant;
 /// Name of the JavaScript, wasm and CSS files; the server is compiled with the same `LEPTOS_OUTPUT_NAME`.
 const NAME: &str = "quorate";
 
-/// Where inputs are read from and the site is written to.
 struct BundleOptions {
     wasm: PathBuf,
     style: PathBuf,
     public: PathBuf,
     site: PathBuf,
-    /// Compress fast instead of well.
+    /// Prefer compression speed to compression ratio.
     quick: bool,
 }
 

@@ -1,7 +1,7 @@
-//! The parts of the browser half: what a page needs that is not among the first ones is a file of its own.
+//! Splits the wasm into a main module and lazily loaded parts.
 //!
-//! Invariant: a part's name holds the hash of its content, so that browsers may keep it for ever; `pkg/parts.json` says which
-//! files a part of the app (`quorate_app::parts`) needs, for the server to ask for them early.
+//! Each part's file name contains its content hash, so browsers can cache it forever. `pkg/parts.json` lists the files
+//! that each part of the app needs, so that the server can preload them.
 
 use crate::{NAME, assets::Asset};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -10,18 +10,14 @@ use std::{collections::BTreeMap, fs};
 use walrus::{Module, ModuleConfig, passes::gc};
 use wasm_split_cli_support::{Options, transform};
 
-/// What was one.
 pub struct SplitWasm {
-    /// The wasm that every page begins with, for wasm-bindgen.
+    /// The main module, which every page loads. It is the input of wasm-bindgen.
     pub main_module: Vec<u8>,
-    /// Everything else.
+    /// The parts, their loader script and `parts.json`.
     pub assets: Vec<Asset>,
 }
 
-/// Splits compiled wasm that has the linker's notes.
-///
-/// # Errors
-/// It has none, or the splitter does not understand it.
+/// Splits compiled wasm, which must contain the linker's relocations.
 pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
     let temp_dir = tempfile::tempdir().context("making a folder for the parts")?;
     let main_path = temp_dir.path().join("first.wasm");
@@ -41,7 +37,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
         let stem = file.file_stem().and_then(|stem| stem.to_str()).context("a part without a name")?.to_owned();
         let bytes = shrink(&fs::read(&file)?).with_context(|| format!("reading the part {stem}"))?;
         let (old_reference, name) = (format!("\"./{stem}.wasm\""), format!("{stem}.{}.wasm", short_hash(&bytes)));
-        // A part may be empty, and is not loaded then.
+        // The loader does not refer to empty parts.
         if script.contains(&old_reference) {
             script = script.replace(&old_reference, &format!("\"./{name}\""));
             assets.push(Asset::new(format!("pkg/{name}"), bytes));
@@ -57,7 +53,7 @@ pub fn split(wasm: &[u8]) -> Result<SplitWasm> {
     Ok(SplitWasm { main_module: fs::read(&main_path)?, assets })
 }
 
-/// A part without names and with short numbers: the linker leaves room for larger ones.
+/// Strips names and re-encodes the integers that the linker padded for relocation.
 fn shrink(wasm: &[u8]) -> Result<Vec<u8>> {
     let mut module: Module =
         ModuleConfig::new().generate_name_section(false).generate_producers_section(false).parse(wasm)?;

@@ -1,6 +1,7 @@
-//! Knows whether a part's inputs changed since it was made: one SHA-256 a part, kept beside the site folder.
+//! Detects changed inputs with one SHA-256 fingerprint per part, stored next to the site directory.
 //!
-//! The fingerprint covers names and bytes of all input files and this program itself, so a new bundler makes everything again.
+//! The fingerprint covers the names and contents of all input files and the bundler's own executable, so a new bundler
+//! rebuilds everything.
 
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The fingerprints of the last run and, per part, the files that it made.
+/// The input fingerprint and output files of each part, for the previous and the current run.
 pub struct Stamps {
     file: PathBuf,
     previous: BTreeMap<String, (String, Vec<String>)>,
@@ -16,7 +17,7 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    /// Reads the stamps of the last run; an unreadable or absent file counts as "nothing made yet".
+    /// Reads the previous run's stamps. A missing or unreadable file means that nothing has been built.
     pub fn read(file: PathBuf) -> Self {
         let mut previous = BTreeMap::new();
         for line in fs::read_to_string(&file).unwrap_or_default().lines() {
@@ -28,17 +29,16 @@ impl Stamps {
         Self { file, previous, current: BTreeMap::new() }
     }
 
-    /// The files that the last run made for this part, if it had the same inputs.
+    /// Returns the files that the previous run built for this part, if the inputs were the same.
     pub fn cached_files(&self, part: &str, input_hash: &str) -> Option<&[String]> {
         self.previous.get(part).filter(|(previous, _)| previous == input_hash).map(|(_, files)| files.as_slice())
     }
 
-    /// Notes what this run has for a part.
     pub fn record(&mut self, part: &str, input_hash: String, files: Vec<String>) {
         self.current.insert(part.to_owned(), (input_hash, files));
     }
 
-    /// Saves the stamps; called last, so that an interrupted run is made again.
+    /// Must be called last, so that the work of an interrupted run is repeated.
     pub fn save(&self) -> Result<()> {
         let text: String = (self.current.iter())
             .map(|(part, (input_hash, files))| format!("{part}\t{input_hash}\t{}\n", files.join("\t")))
@@ -47,7 +47,7 @@ impl Stamps {
     }
 }
 
-/// The fingerprint of files and folders (with everything below them) and of this program.
+/// Hashes the bundler's executable and the given files and directories, recursively.
 pub fn fingerprint(inputs: &[&Path]) -> Result<String> {
     let mut hash = Sha256::new();
     let executable = std::env::current_exe()?;

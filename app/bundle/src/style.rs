@@ -1,4 +1,4 @@
-//! The styles: `style/main.scss` and what it uses, compiled into one compressed CSS file.
+//! Compiles `style/main.scss` and its imports into one minified CSS file.
 
 use crate::NAME;
 use crate::assets::Asset;
@@ -6,10 +6,6 @@ use anyhow::Result;
 use grass::{Options, OutputStyle};
 use std::path::Path;
 
-/// Compiles the stylesheet.
-///
-/// # Errors
-/// A mistake in the SCSS, with file, line and what was expected.
 pub fn compile(main: &Path) -> Result<Vec<Asset>> {
     let css = grass::from_path(main, &Options::default().style(OutputStyle::Compressed))
         .map_err(|e| anyhow::anyhow!("{e}"))?;

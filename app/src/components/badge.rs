@@ -1,11 +1,11 @@
-//! A state in words, with an icon and a colour. Invariant: the word comes first and is enough by itself.
+//! A status label with an icon and a colour. The text must be understandable without either.
 
 use super::icon::Icon;
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::{cluster::HealthLevel, operation::OperationState, plan::Verdict};
 
-/// What a state means for a person.
+/// The severity that determines a status's colour and icon. Each variant has a `tone-*` CSS class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tone {
     Ok,
@@ -17,7 +17,6 @@ pub(crate) enum Tone {
 }
 
 impl Tone {
-    /// The icon that goes with it.
     pub(crate) fn icon(self) -> Icon {
         match self {
             Self::Ok => Icon::Ok,
@@ -29,7 +28,6 @@ impl Tone {
         }
     }
 
-    /// The class that colours it.
     pub(crate) fn class(self) -> &'static str {
         match self {
             Self::Ok => "badge tone-ok",
@@ -75,7 +73,6 @@ impl From<OperationState> for Tone {
     }
 }
 
-/// The badge itself.
 pub(crate) fn badge(tone: Tone, text: String) -> AnyView {
     view! { <span class=tone.class()>{tone.icon().view()}<span>{text}</span></span> }.boxed()
 }

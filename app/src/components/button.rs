@@ -1,9 +1,8 @@
-//! Buttons. Invariant: a button that works says so (`aria-busy`) and cannot be pressed twice.
+//! Buttons. A busy button sets `aria-busy` and is disabled, so it cannot be pressed twice.
 
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// How a button looks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ButtonVariant {
     Primary,
@@ -13,7 +12,6 @@ pub(crate) enum ButtonVariant {
 }
 
 impl ButtonVariant {
-    /// Its classes.
     pub(crate) fn class(self) -> &'static str {
         match self {
             Self::Primary => "button button-primary",
@@ -24,7 +22,7 @@ impl ButtonVariant {
     }
 }
 
-/// A button that does something on this page.
+/// A button for an action on the current page.
 #[component]
 pub(crate) fn Button(
     #[prop(into)] label: Signal<String>,

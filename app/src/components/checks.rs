@@ -1,18 +1,18 @@
-//! Checks with their live answers, worst first. Invariant: what is not fine says what to do.
+//! A list of check results, worst first, with advice for those that did not pass.
 
 use super::badge::{Tone, badge};
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::plan::{Check, Verdict};
 
-/// Worst first, otherwise in the given order.
+/// Sorts by descending severity. The sort is stable.
 pub(crate) fn worst_first(checks: &[Check]) -> Vec<Check> {
     let mut sorted = checks.to_vec();
     crate::sorting::sort_by_key(&mut sorted, |check| std::cmp::Reverse(check.verdict));
     sorted
 }
 
-/// `2 failed · 1 warning · 14 passed`.
+/// Summarizes the results, for example `2 failed · 1 warning · 14 passed`.
 pub(crate) fn tally(checks: &[Check]) -> String {
     let count = |verdict| checks.iter().filter(|c| c.verdict == verdict).count();
     let warnings = if count(Verdict::Warn) == 1 { "warning" } else { "warnings" };
@@ -22,15 +22,14 @@ pub(crate) fn tally(checks: &[Check]) -> String {
     if labels.is_empty() { "no checks".into() } else { labels.join(" · ") }
 }
 
-/// The worst verdict.
 pub(crate) fn worst_verdict(checks: &[Check]) -> Verdict {
     checks.iter().map(|c| c.verdict).max().unwrap_or(Verdict::Pass)
 }
 
-/// So many that are fine are read at a glance, and need no fold.
+/// Up to this many passed checks are shown expanded.
 const MAX_EXPANDED_PASSES: usize = 3;
 
-/// The list: what is not fine is open, what is fine is folded away where it is much.
+/// Renders warnings and failures, followed by a collapsible list of passed checks.
 pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
     let (passed, problems): (Vec<Check>, Vec<Check>) =
         worst_first(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);

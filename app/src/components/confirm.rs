@@ -1,6 +1,7 @@
-//! Asks before something is done that somebody may not have meant. Invariant: it is asked one way everywhere: in a dialog, so that
-//! the focus goes there and comes back and Esc leaves everything as it is; of its buttons the first one does that, too, because
-//! the focus lands on it. What went wrong stays on it until it is opened again.
+//! The confirmation dialog for all actions that a user might trigger by mistake.
+//!
+//! Esc cancels. Cancel is the first button because it receives the initial focus. An error stays visible until the
+//! dialog is reopened.
 
 use super::{
     button::{Button, ButtonVariant},
@@ -11,8 +12,8 @@ use super::{
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// The question: `title` asks, the children say what will be, `yes` and `no` are the buttons. `task` is the request that `yes`
-/// starts, where there is one; `on_yes` closes when that was answered.
+/// `title` is the question, and the children describe the consequences. `task` tracks the request that confirming
+/// starts, if any. `on_confirm` must close the dialog when that request succeeds.
 #[component]
 pub(crate) fn ConfirmDialog(
     open: RwSignal<bool>,

@@ -1,4 +1,4 @@
-//! An id, line or script that can be copied. Invariant: what is copied is the whole text, whatever is shown of it.
+//! Copy-to-clipboard controls. They copy the full text even if it is displayed truncated.
 
 use super::{icon::Icon, toast::Toasts};
 use crate::data::Boxed;
@@ -6,7 +6,7 @@ use crate::format;
 use leptos::{prelude::*, task::spawn_local};
 use wasm_bindgen_futures::JsFuture;
 
-/// Puts `text` on the clipboard and says so. Over plain http from elsewhere browsers have no clipboard: it says that.
+/// Copies `text` and reports the result in a toast. Browsers offer no clipboard API to a remote page over plain HTTP.
 pub(crate) fn copy_text(text: String, toasts: Toasts, label: &'static str) {
     let navigator = window().navigator();
     let has_clipboard = js_sys::Reflect::get(&navigator, &"clipboard".into()).is_ok_and(|c| c.is_truthy());
@@ -23,7 +23,7 @@ pub(crate) fn copy_text(text: String, toasts: Toasts, label: &'static str) {
     });
 }
 
-/// A copyable id, cut in the middle when it is long.
+/// A copyable ID, truncated in the middle if it is long.
 pub(crate) fn copy_id(id: String) -> AnyView {
     let toasts = Toasts::get();
     let short_id = format::short_id(&id);
@@ -37,7 +37,7 @@ pub(crate) fn copy_id(id: String) -> AnyView {
     .boxed()
 }
 
-/// A line of shell or a key in a box with a button that copies it.
+/// A shell command or key in a box with a copy button.
 #[component]
 pub(crate) fn CopyBox(#[prop(into)] text: String, label: &'static str) -> AnyView {
     let toasts = Toasts::get();

@@ -1,10 +1,10 @@
-//! A modal dialog on the browser's own `<dialog>`: focus stays inside, Esc closes, focus returns. Invariant: the
-//! content exists only while it is open.
+//! A modal dialog built on the native `<dialog>` element, which traps focus, closes on Esc and restores focus. The
+//! content is mounted only while the dialog is open.
 
 use crate::data::Boxed;
 use leptos::{html, prelude::*};
 
-/// The dialog; `open` is both ways.
+/// `open` is a two-way binding: closing the dialog sets it to false.
 #[component]
 pub(crate) fn Dialog(open: RwSignal<bool>, #[prop(into)] title: Signal<String>, children: ChildrenFn) -> AnyView {
     let element = NodeRef::<html::Dialog>::new();
@@ -20,7 +20,7 @@ pub(crate) fn Dialog(open: RwSignal<bool>, #[prop(into)] title: Signal<String>, 
             }
         }
     });
-    // The event arrives a frame late, when the dialog may have been opened again.
+    // The close event arrives one frame late, when the dialog may already have been reopened.
     let on_close = move |_: leptos::ev::Event| {
         if !element.try_get_untracked().flatten().is_some_and(|dialog| dialog.open()) {
             open.set(false);
@@ -36,10 +36,10 @@ pub(crate) fn Dialog(open: RwSignal<bool>, #[prop(into)] title: Signal<String>, 
     .boxed()
 }
 
-/// Whether a dialog about `held` is open: while there is something, and closing it lets go of it.
+/// Returns an `open` signal that is true while `selected` is `Some`. Closing the dialog clears `selected`.
 pub(crate) fn open_while_some<T: Clone + Send + Sync + 'static>(selected: RwSignal<Option<T>>) -> RwSignal<bool> {
     let open = RwSignal::new(false);
-    // Each is set only where that changes something: setting tells, changed or not, and the two would go on for ever.
+    // Set a signal only if its value changes. `set` always notifies, so the two effects would otherwise loop forever.
     Effect::new(move |_| {
         let should_open = selected.with(Option::is_some);
         if open.get_untracked() != should_open {

@@ -1,10 +1,10 @@
-//! The difference that a file will have. Invariant: text only, marked by sign and word as well as by colour.
+//! A line diff. Changes are marked by a sign as well as by colour.
 
 use crate::{data::Boxed, format};
 use leptos::prelude::*;
 use quorate_domain::plan::{DiffChange, DiffLine};
 
-/// How many lines come and go: `+12 −3`, or `no change`.
+/// Summarizes the added and removed lines, for example `+12 −3` or `no change`.
 pub(crate) fn summary(lines: &[DiffLine]) -> String {
     let count = |change| lines.iter().filter(|l| l.change == change).count();
     match (count(DiffChange::Added), count(DiffChange::Removed)) {
@@ -14,7 +14,6 @@ pub(crate) fn summary(lines: &[DiffLine]) -> String {
     }
 }
 
-/// The lines.
 pub(crate) fn diff_view(lines: &[DiffLine]) -> AnyView {
     let rows = lines
         .iter()

@@ -1,4 +1,4 @@
-//! The effects of a step as they will be run. Invariant: everything is shown, in order; nothing is summed up away.
+//! The effects of a plan step. Every effect is shown, in execution order.
 
 use super::{
     diff::{diff_view, summary},
@@ -9,7 +9,7 @@ use crate::format;
 use leptos::prelude::*;
 use quorate_domain::plan::EffectView;
 
-/// What a fold of effects is called: `4 commands · 2 files`.
+/// Counts effects by kind, for example `4 commands · 2 files`.
 pub(crate) fn tally(effects: &[EffectView]) -> String {
     let count = |predicate: fn(&EffectView) -> bool| effects.iter().filter(|e| predicate(e)).count();
     let parts = [
@@ -24,7 +24,7 @@ pub(crate) fn tally(effects: &[EffectView]) -> String {
     if labels.is_empty() { "none".into() } else { labels.join(" · ") }
 }
 
-/// All of them, folded under their tally.
+/// A collapsible list of effects, with their counts as the summary.
 pub(crate) fn effect_list(label: &'static str, effects: &[EffectView]) -> AnyView {
     if effects.is_empty() {
         return ().into_any();

@@ -1,9 +1,9 @@
-//! An empty list that says what to do next.
+//! The placeholder for an empty list, with a suggested next action.
 
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// The box; `action` may be an empty view.
+/// `action` may be an empty view.
 pub(crate) fn empty_state(title: &'static str, text: &'static str, action: AnyView) -> AnyView {
     view! {
         <div class="empty">

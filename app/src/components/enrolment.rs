@@ -1,5 +1,7 @@
-//! A second factor to be, and its recovery codes, as people see them once. Invariant: both are secrets: they are asked for by
-//! the browser, so that no page's source holds them, and are gone with the view.
+//! Second-factor enrolment and recovery codes.
+//!
+//! Both are secrets that are shown once. The browser fetches them, so they never appear in server-rendered HTML, and
+//! they are dropped with the view.
 
 use super::{
     button::{Button, ButtonVariant},
@@ -12,10 +14,10 @@ use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::users::{RecoveryCodes, TotpEnrolment};
 
-/// Where a code is asked for.
+/// The hint under every second-factor code field.
 pub(crate) const CODE_HINT: &str = "Enter the 6-digit code from your authenticator app, or a recovery code.";
 
-/// The picture and the key for the app, and the form for its first code.
+/// Shows the QR code and key for the authenticator app, and a form for the first code.
 pub(crate) fn enrol_form(
     enrolment: TotpEnrolment,
     code: RwSignal<String>,
@@ -38,7 +40,7 @@ pub(crate) fn enrol_form(
     form(task, confirm, fields.into_any(), button.into_any())
 }
 
-/// The codes to keep, and the button that ends it.
+/// Shows the recovery codes and a button that finishes enrolment.
 pub(crate) fn recovery_codes(recovery: RecoveryCodes, on_done: Callback<()>) -> AnyView {
     let text = recovery.codes.join("\n");
     let codes = recovery.codes.into_iter().map(|code| view! { <li><code>{code}</code></li> }.boxed()).collect_view();

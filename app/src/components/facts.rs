@@ -1,10 +1,10 @@
-//! A list of facts: words left, value right.
+//! A definition list of labels and values.
 
 use super::table::Cell;
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// The list; values are the same cells as in tables.
+/// Values use the same `Cell` type as tables.
 pub(crate) fn fact_list(facts: Vec<(&'static str, Cell)>) -> AnyView {
     let rows = facts
         .into_iter()

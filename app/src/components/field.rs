@@ -1,11 +1,13 @@
-//! Form fields: a label, a hint, an input and its error. Invariant: the error is tied to the input
-//! (`aria-describedby`, `aria-invalid`); what was typed, chosen or ticked before wasm came is kept, and what is on screen is what is
-//! sent: `text_ref`, `choice_ref` and `tick_ref` see to that, for whoever draws an input of its own, too.
+//! Form fields with a label, a hint, an input and an error.
+//!
+//! The error is linked to the input through `aria-describedby` and `aria-invalid`. Input entered before hydration is
+//! preserved, so the submitted value always matches the screen. Custom inputs get the same behaviour from `text_ref`,
+//! `select_ref` and `checked_ref`.
 
 use crate::data::Boxed;
 use leptos::{html, prelude::*};
 
-/// A line that shows `value`. The browser may hold text that was typed (or filled in by a password manager) before this ran.
+/// Binds a text input to `value`. Text that a user or password manager entered before hydration is preserved.
 pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
     Effect::new(move |previous_run: Option<()>| {
@@ -21,8 +23,10 @@ pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {
     input
 }
 
-/// A list that shows `value`. The browser may show another choice: one that was made before this ran, or that it kept over a reload. And an
-/// option that a person chose once does not follow its attribute any more.
+/// Binds a `<select>` to `value`.
+///
+/// On the first run the browser's selection wins, because it may predate hydration or have survived a reload. Later
+/// changes are set through the DOM, because an option ignores its `selected` attribute once a user has picked it.
 pub(crate) fn select_ref(value: RwSignal<String>) -> NodeRef<html::Select> {
     let select = NodeRef::<html::Select>::new();
     Effect::new(move |previous_run: Option<()>| {
@@ -41,8 +45,10 @@ pub(crate) fn select_ref(value: RwSignal<String>) -> NodeRef<html::Select> {
     select
 }
 
-/// A check box or a radio button that is ticked while `on` is true; it needs the attribute `checked` for how it begins. `hear` is told of
-/// a tick that came, or went, before the page was live. Later an input that another one was before may hold that one's tick.
+/// Binds a checkbox or radio button to `checked`. The input also needs the `checked` attribute for its initial state.
+///
+/// A change made before hydration is reported to `on_change`. After hydration the signal always wins, because a reused
+/// DOM node may still have the state of the input that it replaced.
 pub(crate) fn checked_ref(checked: Signal<bool>, on_change: Callback<bool>) -> NodeRef<html::Input> {
     let input = NodeRef::<html::Input>::new();
     let initial = checked.get_untracked();
@@ -63,7 +69,7 @@ pub(crate) fn checked_ref(checked: Signal<bool>, on_change: Callback<bool>) -> N
     input
 }
 
-/// A line of text, a password, a number.
+/// A single-line input for text, a password or a number.
 #[component]
 pub(crate) fn Field(
     label: &'static str,
@@ -101,7 +107,6 @@ pub(crate) fn Field(
     .boxed()
 }
 
-/// Several lines of text.
 #[component]
 pub(crate) fn TextArea(
     label: &'static str,
@@ -114,7 +119,7 @@ pub(crate) fn TextArea(
 ) -> AnyView {
     let id = format!("field-{name}");
     let area = NodeRef::<html::Textarea>::new();
-    // As `text_ref`: whoever pastes a hundred lines does not wait for this.
+    // As in `text_ref`, preserve text that was pasted before hydration.
     Effect::new(move |previous_run: Option<()>| {
         let signal_value = value.get();
         let Some(area) = area.get() else { return };
@@ -147,13 +152,12 @@ pub(crate) fn TextArea(
     .boxed()
 }
 
-/// A choice among a few.
 #[component]
 pub(crate) fn Select(
     #[prop(into)] label: String,
     #[prop(into)] name: String,
     value: RwSignal<String>,
-    /// (value, words)
+    /// (value, label) pairs.
     options: Vec<(String, String)>,
     #[prop(optional, into)] error: Signal<Option<String>>,
     #[prop(optional)] hint: &'static str,
@@ -185,7 +189,6 @@ pub(crate) fn Select(
     .boxed()
 }
 
-/// Yes or no.
 #[component]
 pub(crate) fn CheckBox(
     #[prop(into)] label: Signal<String>,
@@ -212,7 +215,7 @@ pub(crate) fn CheckBox(
 
 fn hint_and_error(id: &str, hint: &'static str, error: Signal<Option<String>>) -> AnyView {
     view! {
-        // An empty text becomes a space in the server's HTML, which would take room.
+        // An empty string is rendered as a space on the server, which would give the paragraph a height.
         <p class="field-hint" id=format!("{id}-hint")>{(!hint.is_empty()).then_some(hint)}</p>
         <p class="field-error" id=format!("{id}-error") aria-live="polite">{move || error.get()}</p>
     }

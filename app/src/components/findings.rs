@@ -13,7 +13,7 @@ use quorate_domain::{
     live::LiveMessage,
 };
 
-/// A signal that starts at `first` and is reloaded whenever findings change.
+/// Returns a signal that starts at `initial` and is reloaded whenever findings change.
 pub(crate) fn reload_on_findings<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
 where
     T: Send + Sync + 'static,
@@ -39,7 +39,7 @@ where
     value
 }
 
-/// The colour of a finding, and its state in words.
+/// Returns the tone and status label of a finding.
 pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
     match status.finding.severity {
         _ if status.dismissed => (Tone::Quiet, "Dismissed"),
@@ -50,7 +50,7 @@ pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
     }
 }
 
-/// The title, without the ID of an operation: the evidence names it better.
+/// Returns the title without an operation ID, because the evidence describes the operation better.
 pub(crate) fn title(finding: &Finding) -> String {
     if finding.code == FindingCode::OperationPaused { finding.code.title().to_owned() } else { finding.title() }
 }

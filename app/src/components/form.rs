@@ -1,5 +1,7 @@
-//! A form on its page or in its dialog: its fields, what is wrong with none of them, its buttons. Invariant: Enter and the button do the
-//! same, and the browser never sends it by itself. It takes made views and no types, so that it is compiled once.
+//! A form with fields, a general error and buttons.
+//!
+//! Enter and the submit button do the same thing, and native submission is always prevented. The function takes
+//! `AnyView`s rather than generics so that it is compiled only once.
 
 use super::{
     button::{Button, ButtonVariant},
@@ -9,7 +11,7 @@ use super::{
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// The form of `task`; `submit` starts it.
+/// Renders a form that shows the errors of `task`. `submit` starts the task.
 pub(crate) fn form(task: Task, submit: Callback<()>, fields: AnyView, buttons: AnyView) -> AnyView {
     view! {
         <form
@@ -27,7 +29,7 @@ pub(crate) fn form(task: Task, submit: Callback<()>, fields: AnyView, buttons: A
     .boxed()
 }
 
-/// The buttons of a form in the dialog that is `open`.
+/// The submit and Cancel buttons of a form in a dialog.
 pub(crate) fn dialog_buttons(submit_label: &'static str, task: Task, open: RwSignal<bool>) -> AnyView {
     view! {
         <Button label=submit_label variant=ButtonVariant::Primary submit=true busy=task.busy/>

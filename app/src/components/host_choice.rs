@@ -1,5 +1,7 @@
-//! Choosing the hosts of members to be, with each one's name and address. Invariant: what cannot be chosen says why; whether a
-//! choice is wise is said by whoever asks. A filter never hides what was chosen, and news of a host take nothing from whoever types.
+//! A picker for the hosts of new members, with a name and address for each.
+//!
+//! An unavailable host shows the reason. The caller validates the selection. The filter never hides a selected host,
+//! and live host updates do not disturb text that is being typed.
 
 use super::{
     badge::{Tone, badge},
@@ -22,27 +24,26 @@ use quorate_domain::{
     install::InstallMember,
 };
 
-/// From so many hosts on there is a filter.
+/// The filter field appears when there are at least this many hosts.
 const MIN_HOSTS_FOR_FILTER: usize = 8;
 
-/// The hosts and what was chosen among them.
 #[derive(Clone, Copy)]
 pub(crate) struct HostPicker {
-    /// All hosts, live.
+    /// All hosts, updated live.
     pub(crate) hosts: RwSignal<Vec<HostSummary>>,
-    /// Chosen ones, in the order of choice.
+    /// The selected hosts, in selection order.
     pub(crate) members: RwSignal<Vec<InstallMember>>,
-    /// At most this many are chosen; a choice beyond it takes the place of the first.
+    /// Selecting more hosts than this deselects the oldest selection.
     max_selected: usize,
-    /// These hosts may be chosen although they carry a cluster: the member there goes first, or is gone.
+    /// Hosts that can be selected although they belong to a cluster, because their member is removed first or is
+    /// already gone.
     reusable: StoredValue<Vec<HostId>>,
-    /// What is looked for.
     filter: RwSignal<String>,
     task: Task,
 }
 
 impl HostPicker {
-    /// Nothing chosen yet. Problems of `task` land at the fields.
+    /// Starts with an empty selection. Validation errors from `task` appear at the fields.
     pub(crate) fn new(hosts: Vec<HostSummary>, task: Task, max_selected: usize, reusable: Vec<HostId>) -> Self {
         Self {
             hosts: live_hosts(hosts),
@@ -54,7 +55,7 @@ impl HostPicker {
         }
     }
 
-    /// The list; `legend` names it for those who cannot see it.
+    /// Renders the list. `legend` labels it for screen readers.
     pub(crate) fn view(self, legend: &'static str) -> AnyView {
         let error = self.task.field_error("members");
         let show_filter = memo(move || self.hosts.with(Vec::len) >= MIN_HOSTS_FOR_FILTER);
@@ -75,7 +76,7 @@ impl HostPicker {
         .boxed()
     }
 
-    /// Those that the filter lets through, and the chosen ones.
+    /// Returns the hosts that match the filter or are selected.
     fn visible_hosts(self) -> Vec<HostSummary> {
         let filter = self.filter.with(|text| Filter::parse(text));
         let selected = |host: &HostSummary| self.members.with(|members| members.iter().any(|m| m.host == host.id));
@@ -84,7 +85,7 @@ impl HostPicker {
         self.hosts.with(|hosts| hosts.iter().filter(is_visible).cloned().collect())
     }
 
-    /// A host's line. It stays while the host does, and follows what is known of it.
+    /// Renders one host. The row stays mounted while the host exists and updates in place.
     fn host_row(self, host: &HostSummary) -> AnyView {
         let (members, max_selected) = (self.members, self.max_selected);
         let reusable = self.reusable.with_value(|reusable| reusable.contains(&host.id));
@@ -122,7 +123,7 @@ impl HostPicker {
         view! {
             <div class="choice" class:choice-on=move || selected.get()>
                 <label class="check-box">
-                    // What was chosen can be given up, whatever became of it since.
+                    // A selected host can always be deselected, even if it has since become unavailable.
                     <input
                         node_ref=checked_ref(selected.into(), Callback::new(toggle))
                         type="checkbox"
@@ -143,7 +144,7 @@ impl HostPicker {
         .boxed()
     }
 
-    /// Member name and address of a chosen host.
+    /// The member name and address fields of a selected host.
     fn member_fields(self, summary: Memo<HostSummary>) -> AnyView {
         let members = self.members;
         let host = StoredValue::new(summary.with_untracked(|summary| summary.id.clone()));
@@ -190,14 +191,14 @@ impl HostPicker {
     }
 }
 
-/// The hosts that the console has down for members of a cluster which are in it no more: somebody else removed them.
+/// Returns the hosts that the inventory assigns to this cluster but whose member was removed outside the console.
 pub(crate) fn orphaned_hosts(view: &ClusterView, hosts: &[HostSummary]) -> Vec<HostId> {
     let has_member = |host: &HostSummary| view.members.iter().any(|member| member.host.as_ref() == Some(&host.id));
     let orphaned = hosts.iter().filter(|host| host.cluster.as_ref() == Some(&view.id) && !has_member(host));
     orphaned.map(|host| host.id.clone()).collect()
 }
 
-/// Why a host cannot be chosen; none when it can.
+/// Returns the reason why a host cannot be selected, or `None` if it can.
 pub(crate) fn unavailable_reason(host: &HostSummary, reusable: bool) -> Option<&'static str> {
     match (&host.trust, &host.contact) {
         (Trust::Trusted { .. }, _) if host.operation.is_some() => Some("in use by another operation"),

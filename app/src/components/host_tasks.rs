@@ -1,5 +1,7 @@
-//! What is still to be done on hosts that were away when a member on them was removed: said where somebody looks for it, on
-//! the host's page and on its cluster's. Invariant: the words say what the console will do by itself, and why it has not.
+//! Pending cleanup tasks for hosts that were unreachable when their member was removed.
+//!
+//! They appear on the host page and the cluster page. Each note says what the console will do automatically and why it
+//! has not happened yet.
 
 use super::{
     button::{Button, ButtonVariant, link_button},
@@ -18,7 +20,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Action, host_task::HostTask};
 
-/// `When lab3 is back: its etcd is stopped and disabled, its data set aside`.
 fn title(task: &HostTask) -> String {
     if task.fences_member {
         return format!(
@@ -32,7 +33,7 @@ fn title(task: &HostTask) -> String {
     )
 }
 
-/// The notes, one a task; `again` reads them anew.
+/// Renders one note per task. `reload` fetches the tasks again.
 pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> AnyView {
     let (open, selected) = (RwSignal::new(false), RwSignal::new(None::<HostTask>));
     let session = Session::get();
@@ -46,7 +47,7 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
             async move {
                 rpc::hosts::forget_host_task(host, id).await?;
                 toasts.show("Task discarded. The host was not changed.");
-                // The page may be gone by now.
+                // The page may have been unmounted by now.
                 let _ = open.try_set(false);
                 reload.try_run(());
                 Ok(())
@@ -58,7 +59,7 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
         open.set(true);
     });
     let name = memo(move || selected.with(|c| c.as_ref().map_or_else(String::new, |task| task.host_name.clone())));
-    // What is said of a task is part of its key: a note is made anew when that changes.
+    // The key includes the displayed state, so that a note is rendered again when that state changes.
     let key = |task: &HostTask| format!("{}{:?}{}", task.id, task.attempt, task.problem);
     view! {
         {keyed(move || tasks.get(), key, move |task| task_note(task, can_retry, can_discard.then_some(confirm_discard)))}

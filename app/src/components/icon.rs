@@ -1,10 +1,9 @@
-//! Icons as inline SVG, 16 × 16, in the text's colour. Invariant: an icon never says something alone; a word stands
-//! beside it, so it is hidden from screen readers.
+//! Inline 16 × 16 SVG icons in the current text colour. An icon always accompanies text, so it is hidden from screen
+//! readers.
 
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// The icons there are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Icon {
     Ok,
@@ -57,7 +56,6 @@ impl Icon {
         if self == Self::Busy { "icon icon-busy" } else { "icon" }
     }
 
-    /// The SVG.
     pub(crate) fn view(self) -> AnyView {
         view! {
             <svg

@@ -1,5 +1,7 @@
-//! A key that differs, and how its values do when somebody wants to know. Invariant: values are asked for one key at a time, and only
-//! when it is opened; what is masked is refused by the console and said here.
+//! A list item for a key that differs, with an expandable value diff.
+//!
+//! Values are fetched for one key at a time, when it is expanded. The console refuses to compare masked values, and
+//! that error is shown here.
 
 use super::{
     badge::{Tone, badge},
@@ -14,10 +16,9 @@ use std::{future::Future, pin::Pin, sync::Arc};
 
 type DiffFuture = Pin<Box<dyn Future<Output = Result<ValueDiff, AppError>>>>;
 
-/// Asks how the values of a key differ.
+/// Fetches the value diff of a key.
 pub(crate) type DiffLoader = Arc<dyn Fn(Key) -> DiffFuture + Send + Sync>;
 
-/// A question for the values of a key.
 pub(crate) fn diff_loader<F>(load_diff: impl Fn(Key) -> F + Send + Sync + 'static) -> DiffLoader
 where
     F: Future<Output = Result<ValueDiff, AppError>> + 'static,
@@ -25,7 +26,7 @@ where
     Arc::new(move |key| Box::pin(load_diff(key)))
 }
 
-/// The item of a list: a key, how it differs, what else is to be said of it, and its values on demand.
+/// Renders a key with its kind of difference and a note. With `load_diff`, its values can be compared on demand.
 pub(crate) fn key_difference_item(
     key: &Key,
     (tone, label): (Tone, &'static str),
@@ -88,7 +89,6 @@ fn diff_details(diff: &ValueDiff) -> AnyView {
     view! { <p class="muted">{describe_diff(diff)}</p> {diff_view(&diff.lines)} }.into_any()
 }
 
-/// How two values differ, in words.
 pub(crate) fn describe_diff(diff: &ValueDiff) -> String {
     let description = match (diff.same, diff.same_json) {
         (true, _) => "identical".to_owned(),

@@ -1,13 +1,14 @@
-//! Lists whose items keep their place in the page while they stay. Invariant: `For` is compiled once for all of them
-//! (it and what it holds are compiled anew for each type of item: 8 KiB of wasm apiece).
+//! Keyed lists whose items keep their DOM nodes.
+//!
+//! Items are type-erased so that `For` is compiled only once. Each instantiation would add 8 KiB of wasm.
 
 use leptos::prelude::*;
 use std::sync::Arc;
 
-/// A key, and how its item is made when it comes.
+/// A key and the function that renders its item.
 type Item = (String, Arc<dyn Fn() -> AnyView + Send + Sync>);
 
-/// `view` of each of `items`, made anew only for keys that were not there.
+/// Renders each item with `view`. Only items with new keys are rendered on an update.
 pub(crate) fn keyed<T: Send + Sync + 'static>(
     items: impl Fn() -> Vec<T> + Send + Sync + 'static,
     key: impl Fn(&T) -> String + Send + Sync + 'static,

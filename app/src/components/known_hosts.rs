@@ -1,5 +1,6 @@
-//! Lines of a known_hosts file in forms: hosts that show a key of theirs need nobody who compares. Invariant: the lines are read by the
-//! console alone, and an authority among them is trusted only if somebody says so.
+//! Form fields for known_hosts entries. A host whose key matches an entry needs no manual verification.
+//!
+//! Only the server parses the entries. A certificate authority among them is trusted only if the user opts in.
 
 use super::{
     button::Button,
@@ -20,7 +21,6 @@ use quorate_domain::{
     host_ca::{KnownHostsImportResult, KnownHostsLines},
 };
 
-/// What was pasted into a form.
 #[derive(Clone, Copy)]
 pub(crate) struct KnownHostsInput {
     text: RwSignal<String>,
@@ -28,17 +28,15 @@ pub(crate) struct KnownHostsInput {
 }
 
 impl KnownHostsInput {
-    /// Nothing yet.
     pub(crate) fn new() -> Self {
         Self { text: RwSignal::new(String::new()), host_cas: RwSignal::new(false) }
     }
 
-    /// What is sent.
     pub(crate) fn to_request(self) -> KnownHostsLines {
         KnownHostsLines { known_hosts: self.text.get_untracked(), host_cas: self.host_cas.get_untracked() }
     }
 
-    /// The field, and what is asked where authorities are among the lines.
+    /// Renders the text area, and an opt-in checkbox if the entries include a certificate authority.
     pub(crate) fn fields(self, task: Task, rows: u32, hint: &'static str) -> AnyView {
         let show_ca_option = memo(move || self.text.with(|text| has_authorities(text)));
         view! {
@@ -56,7 +54,7 @@ fn has_authorities(text: &str) -> bool {
     text.lines().any(|line| line.trim_start().starts_with("@cert-authority"))
 }
 
-/// What became of hosts, in one sentence.
+/// Summarizes the verification result in one sentence.
 fn result_summary(result: &KnownHostsImportResult) -> String {
     let hosts = |names: &[String]| format::plural(names.len(), "host");
     let mut parts = Vec::new();
@@ -70,7 +68,7 @@ fn result_summary(result: &KnownHostsImportResult) -> String {
     if parts.is_empty() { "The hosts in these entries are already trusted".into() } else { parts.join("; ") }
 }
 
-/// The button that holds all hosts that wait against pasted lines, with its dialog.
+/// A button and dialog that verify all pending hosts against pasted entries.
 pub(crate) fn paste_button() -> AnyView {
     if !Session::get().can(Action::ManageHosts) {
         return ().into_any();

@@ -1,5 +1,4 @@
-//! Labels of clusters and hosts: shown, and changed in a dialog. Invariant: what is wrong with one is said at the field; the same rules
-//! decide on the server.
+//! Displays and edits the labels of clusters and hosts. The server's validation errors appear at the field.
 
 use super::{
     field::Field,
@@ -15,7 +14,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 pub(crate) type SaveLabels =
     Arc<dyn Fn(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), AppError>>>> + Send + Sync>;
 
-/// The labels of what a page is about; nothing where there are none.
+/// Renders the labels, or nothing if there are none.
 pub(crate) fn label_list(labels: Memo<Vec<String>>) -> AnyView {
     let list = move || {
         labels.with(|labels| {
@@ -27,12 +26,12 @@ pub(crate) fn label_list(labels: Memo<Vec<String>>) -> AnyView {
     view! { {move || list()} }.into_any()
 }
 
-/// The words of a field.
+/// Splits the field's text on whitespace.
 pub(crate) fn parse_labels(input: RwSignal<String>) -> Vec<String> {
     input.with_untracked(|input| input.split_whitespace().map(str::to_owned).collect())
 }
 
-/// The form that replaces them, in the dialog that is `open`.
+/// A dialog form that replaces all labels.
 pub(crate) fn label_form(current: &[String], open: RwSignal<bool>, save: SaveLabels) -> AnyView {
     let (input, task, toasts) = (RwSignal::new(current.join(" ")), Task::new(), Toasts::get());
     let submit = Callback::new(move |()| {

@@ -1,6 +1,7 @@
-//! What a page shows while and after its data is loaded. Invariant: one reading boundary a resource; the
-//! future is boxed, so that all pages share one compiled boundary (the wasm budget), and with `SsrMode::Async` the first HTML
-//! already holds the content.
+//! Shows a skeleton, an error or the content while a page's data loads.
+//!
+//! Each resource is read under one suspense boundary. The future is boxed so that all pages share one compiled
+//! boundary, which keeps the wasm small. With `SsrMode::Async`, the initial HTML already contains the content.
 
 use super::problem::problem_page;
 use crate::data::Boxed;
@@ -11,7 +12,7 @@ use crate::{
 use leptos::prelude::*;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// `content` of what `data` came to, a skeleton before, the problem instead.
+/// Renders `content` when `data` has loaded, a skeleton until then, or an error page on failure.
 pub(crate) fn load<T>(data: PageData<T>, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> AnyView
 where
     T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
@@ -27,7 +28,7 @@ fn boundary(load_view: ViewLoader) -> AnyView {
     view! { <Transition fallback=skeleton>{content}</Transition> }.boxed()
 }
 
-/// Grey lines where text will be; they appear after 150 ms (in the style).
+/// Placeholder lines. The stylesheet delays them by 150 ms.
 fn skeleton() -> AnyView {
     view! {
         <div class="skeleton" aria-busy="true">

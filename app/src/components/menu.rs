@@ -1,23 +1,22 @@
-//! A button that opens a menu. Invariant: the keyboard does all (arrows, Home, End, Escape), the focus comes back to the button,
-//! and the list is in the page only while it is open.
+//! A menu button with keyboard support (arrows, Home, End, Escape). Focus returns to the button on close, and the list
+//! is mounted only while it is open.
 
 use crate::data::Boxed;
 use leptos::{ev, html, prelude::*};
 use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement, Node};
 
-/// What an entry does.
 #[derive(Clone, Copy)]
 pub(crate) enum MenuAction {
-    /// It leads to this path.
+    /// Navigates to this path.
     Link(Signal<String>),
-    /// It does something on this page.
+    /// Runs a callback on the current page.
     Run(Callback<()>),
-    /// It leads to this path, unless there is a reason against it, which is shown instead.
+    /// Navigates to this path, unless the second signal has a reason to disable the entry. The reason is then shown.
     ConditionalLink(Signal<String>, Signal<Option<String>>),
 }
 
-/// An entry: its words and what it does.
+/// A label and its action.
 pub(crate) type MenuEntry = (&'static str, MenuAction);
 
 #[derive(Clone, Copy)]
@@ -28,8 +27,8 @@ struct Menu {
     list: NodeRef<html::Ul>,
 }
 
-/// The button with `content` (and its classes), and the menu `label` under it. `about` stands above the entries, unless it is
-/// empty.
+/// Renders a button with the given classes and content, and its menu. `label` is the menu's accessible name.
+/// `description` appears above the entries unless it is empty.
 pub(crate) fn menu(
     label: &'static str,
     (class, content): (&'static str, AnyView),
@@ -77,7 +76,8 @@ pub(crate) fn menu(
 
 impl Menu {
     fn entry(self, text: &'static str, action: MenuAction) -> AnyView {
-        // Safari gives the focus by mouse only to what has a tabindex; without it the menu would close before the click.
+        // Safari focuses a clicked element only if it has a tabindex. Without one, the menu would close before the
+        // click.
         match action {
             MenuAction::Link(href) => view! {
                 <li role="none">
@@ -144,7 +144,7 @@ impl Menu {
         });
     }
 
-    /// Closes when the focus goes somewhere else.
+    /// Closes the menu when focus moves outside it.
     fn on_focus_out(self, event: &ev::FocusEvent) {
         let next_focus = event.related_target().and_then(|target| target.dyn_into::<Node>().ok());
         let inside = self
@@ -157,7 +157,7 @@ impl Menu {
     }
 }
 
-/// Gives the focus to what is in an entry.
+/// Focuses the link or button inside a menu entry.
 fn focus(entry: Option<Element>) {
     let inner = entry.and_then(|entry| entry.first_element_child());
     if let Some(inner) = inner.and_then(|inner| inner.dyn_into::<HtmlElement>().ok()) {

@@ -1,5 +1,6 @@
-//! Ctrl-K: go anywhere by typing, or begin something. Invariant: whatever it offers is a page that this user may see, and an action
-//! only what the page's own button offers; arrows and Enter do all, as in any combobox.
+//! The Ctrl-K command palette, a combobox for navigation and actions.
+//!
+//! It offers only pages that the user may see, and only actions that those pages also offer.
 
 use super::dialog::Dialog;
 use crate::data::{Boxed, memo};
@@ -7,10 +8,9 @@ use crate::{kinds, live::Live, navigate::Navigator, routes, rpc, session::Sessio
 use leptos::{ev, html, prelude::*, task::spawn_local};
 use quorate_domain::{Action, ClusterId, Rights, Scope, operation::OperationKind};
 
-/// The kind of what begins something.
+/// The `kind` of entries that start an action.
 const ACTION: &str = "Action";
 
-/// One place to go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PaletteEntry {
     label: String,
@@ -18,7 +18,7 @@ pub(crate) struct PaletteEntry {
     href: String,
 }
 
-/// The places whose words hold all words of `typed`; those that start with it first. At most 12.
+/// Returns up to 12 entries that contain every word of `query`. Entries that start with the query come first.
 fn matching(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> {
     let query = query.to_lowercase();
     let mut results: Vec<&PaletteEntry> = entries
@@ -32,7 +32,6 @@ fn matching(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> {
     results.into_iter().take(12).cloned().collect()
 }
 
-/// The palette's state.
 #[derive(Clone, Copy)]
 pub(crate) struct Palette {
     open: RwSignal<bool>,
@@ -41,7 +40,7 @@ pub(crate) struct Palette {
 }
 
 impl Palette {
-    /// Makes it and listens for Ctrl-K (⌘K).
+    /// Creates the palette and listens for Ctrl-K (⌘K).
     pub(crate) fn provide() -> Self {
         let palette = Self { open: RwSignal::new(false), hosts: RwSignal::new(Vec::new()), session: Session::get() };
         Effect::new(move |_| {
@@ -56,7 +55,7 @@ impl Palette {
         palette
     }
 
-    /// Opens it, when somebody is logged in.
+    /// Opens the palette if a user is logged in.
     pub(crate) fn show(self) {
         if !self.session.is_active() {
             return;
@@ -99,7 +98,7 @@ fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
     entries
 }
 
-/// What there is of a cluster besides its overview: its pages, then what can be begun.
+/// Returns a cluster's subpages, followed by its actions.
 fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEntry> {
     let scope = Scope::Cluster(id.clone());
     let subpages = [
@@ -119,14 +118,13 @@ fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEn
     allowed.map(|(_, label, kind, href)| palette_entry(format!("{name}: {label}"), kind, href)).collect()
 }
 
-/// The dialog.
 #[component]
 pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
     let live = Live::get();
     let session = Session::get();
     let query = RwSignal::new(String::new());
     let selected = RwSignal::new(0usize);
-    // Names alone: a cluster's view is another one at each tick, and would make every entry anew.
+    // Track only the names. A cluster's view changes on every poll and would render all entries again.
     let clusters = memo(move || if palette.open.get() { live.names() } else { Vec::new() });
     let results = memo(move || {
         if !palette.open.get() {
@@ -138,7 +136,7 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
         candidates.extend(palette.hosts.get());
         if let Some(rights) = session.rights() {
             candidates.extend(page_entries(&rights));
-            // Of every cluster there is much: not before somebody says which.
+            // Each cluster has many entries, so list them only after the user has typed something.
             if !query.trim().is_empty() {
                 clusters.iter().for_each(|(id, name)| candidates.extend(cluster_entries(&rights, id, name)));
             }

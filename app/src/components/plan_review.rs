@@ -1,5 +1,5 @@
-//! The review that every wizard ends in: what will happen, what was found, how far back there is. Invariant: the
-//! digest that is sent is the one of the plan on screen.
+//! The plan review at the end of every wizard: steps, check results and rollback limit. The start request always sends
+//! the digest of the plan on screen.
 
 use super::{
     badge::{Tone, badge},
@@ -25,7 +25,7 @@ use quorate_domain::{
     quorum::MembershipChange,
 };
 
-/// `can be rolled back through step 5`, as the heading says it.
+/// Describes the rollback limit, for example `can be rolled back through step 5`.
 fn rollback_summary(plan: &PlanView) -> String {
     match plan.point_of_no_return {
         None => "can be rolled back at any step".into(),
@@ -34,7 +34,7 @@ fn rollback_summary(plan: &PlanView) -> String {
     }
 }
 
-/// The name of the cluster that `plan` is about: one that is there, or the one that it makes.
+/// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
 fn cluster_name(plan: &PlanView) -> String {
     let param = |name: &str| plan.params.get(name).and_then(|value| value.as_str()).unwrap_or_default();
     let existing = param("cluster").parse().ok().and_then(|id| untrack(|| Live::get().cluster(&id)));
@@ -62,7 +62,7 @@ fn name_to_type(plan: &PlanView, live: Live) -> Option<String> {
     (!safe).then_some(name)
 }
 
-/// The request that starts `plan` as it stands on screen.
+/// Builds the request that starts the displayed plan.
 fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequest {
     StartRequest {
         kind: plan.kind.clone(),
@@ -73,7 +73,7 @@ fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequ
     }
 }
 
-/// The review. `run_label` is the word on the button ("Install"), `back` goes to the form.
+/// `run_label` is the start button's label, such as "Install". `back` returns to the form.
 #[component]
 pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback<()>) -> AnyView {
     let plan = RwSignal::new(plan);
@@ -119,7 +119,8 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
     let can_start = Signal::derive(move || {
         plan.with(PlanView::can_start) && required.get().is_none_or(|name| name == confirmation.read().trim())
     });
-    // A rule that was switched on since the plan was made says so at the field.
+    // If the two-person rule was enabled after planning, the server reports an error on the `reason` field. Show that
+    // field.
     let reason_error = task.field_error("reason");
     Effect::new(move |_| {
         if reason_error.with(Option::is_some) && !plan.with_untracked(|p| p.needs_approval) {

@@ -1,5 +1,5 @@
-//! What a rotation of the console's SSH key left behind: hosts that still have the key before. Invariant: they are named as they are
-//! now, not as they were when the operation ended.
+//! A notice about hosts that still use the previous SSH key after a rotation. It shows the current state, not the state
+//! at the end of the operation.
 
 use super::{
     button::{ButtonVariant, link_button},
@@ -9,7 +9,7 @@ use crate::{data::Boxed, routes, session::Session};
 use leptos::prelude::*;
 use quorate_domain::{Action, ssh_key::SshKey};
 
-/// A note with the way to finish it; nothing where every host has the present key.
+/// Renders the notice with a link to finish the rotation, or nothing if no previous key remains.
 pub(crate) fn previous_key_notice(keys: &[SshKey]) -> AnyView {
     let previous: Vec<&SshKey> = keys.iter().filter(|key| key.retired_at.is_some()).collect();
     if previous.is_empty() {

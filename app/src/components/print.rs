@@ -1,5 +1,7 @@
-//! Plans on paper. Invariant: what is printed is all of it: folds are open while a print is made and as they were after it; how it
-//! looks is `style/_print.scss`. The head stands on paper alone, because on the screen the page says the same elsewhere.
+//! Printing of plans. Collapsed sections are expanded for printing and restored afterwards.
+//!
+//! The layout is in `style/_print.scss`. The header appears only on paper, because the screen shows the same
+//! information elsewhere.
 
 use super::button::{Button, ButtonVariant};
 use crate::{clock::Clock, data::Boxed, session::Session};
@@ -9,7 +11,7 @@ use quorate_domain::Timestamp;
 const COLLAPSED_SELECTOR: &str = "main details:not([open])";
 const EXPANDED_SELECTOR: &str = "main details[data-printed]";
 
-/// Opens folds for a print, and closes them after it.
+/// Expands all `<details>` elements before printing and collapses them again afterwards.
 pub(crate) fn expand_details_on_print() {
     Effect::new(move |_| {
         let before = window_event_listener_untyped("beforeprint", |_| expand_all());
@@ -22,7 +24,7 @@ pub(crate) fn expand_details_on_print() {
 }
 
 fn expand_all() {
-    // Each one that was found is open from then on, so that this ends.
+    // Each match is opened and stops matching, so the loop ends.
     while let Ok(Some(details)) = document().query_selector(COLLAPSED_SELECTOR) {
         let _ = details.set_attribute("data-printed", "");
         if details.set_attribute("open", "").is_err() {
@@ -40,7 +42,6 @@ fn collapse_again() {
     }
 }
 
-/// The button.
 pub(crate) fn print_button() -> AnyView {
     let print = Callback::new(|()| {
         let _ = window().print();
@@ -48,8 +49,8 @@ pub(crate) fn print_button() -> AnyView {
     view! { <Button label="Print" variant=ButtonVariant::Bare on_press=print/> }.boxed()
 }
 
-/// What a sheet of paper has to say of a plan: of which cluster, which plan, who and when. `who` is what somebody did with it and the
-/// name; without a moment it is now.
+/// The header of a printed plan: cluster, digest, user and time. `actor` is a label such as "Reviewed by" and a user
+/// name. `at` defaults to now.
 pub(crate) fn print_header(
     cluster: String,
     digest: String,

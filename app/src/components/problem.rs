@@ -1,4 +1,4 @@
-//! A problem in words. Invariant: what happened and what to do, announced when it appears.
+//! Displays a `Problem`. Screen readers announce it when it appears.
 
 use super::icon::Icon;
 use crate::data::Boxed;
@@ -7,13 +7,12 @@ use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 use quorate_domain::{Problem, ProblemKind};
 
-/// A problem where a form or a button met it; nothing while there is none.
+/// Shows the error of a form or button, or nothing if there is none.
 #[component]
 pub(crate) fn ProblemBox(#[prop(into)] problem: Signal<Option<Problem>>) -> AnyView {
     view! { <div role="alert" class="problem-slot">{move || problem.get().map(|p| problem_view(&p))}</div> }.boxed()
 }
 
-/// The box.
 pub(crate) fn problem_view(problem: &Problem) -> AnyView {
     let path = use_location().pathname;
     let show_login = problem.kind == ProblemKind::Unauthenticated && !path.with_untracked(|p| routes::is_standalone(p));
@@ -30,7 +29,7 @@ pub(crate) fn problem_view(problem: &Problem) -> AnyView {
     .boxed()
 }
 
-/// A whole page that could not be shown.
+/// Replaces a page that could not be loaded.
 pub(crate) fn problem_page(problem: &Problem) -> AnyView {
     let heading = match problem.kind {
         ProblemKind::NotFound => "Not found",

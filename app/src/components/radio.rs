@@ -1,23 +1,18 @@
-//! One of a few, each with its words: for choices that need more than a line of a list. Invariant: what cannot be chosen says why, and is
-//! never the chosen one by a press.
+//! A radio group with a description per option. A disabled option explains why it cannot be selected.
 
 use super::field::checked_ref;
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// A line to choose.
 pub(crate) struct RadioOption {
-    /// What the value becomes.
     pub(crate) value: String,
-    /// Its name.
     pub(crate) label: AnyView,
-    /// What it means.
     pub(crate) note: AnyView,
-    /// It cannot be chosen; the note says why.
+    /// If true, `note` must give the reason.
     pub(crate) disabled: bool,
 }
 
-/// The lines; `legend` names them for those who cannot see them.
+/// `legend` labels the group for screen readers.
 pub(crate) fn radio_group(
     legend: &'static str,
     name: &'static str,

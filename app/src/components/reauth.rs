@@ -1,6 +1,10 @@
-//! The dialog that asks for the password again, and for a code of whoever has a second factor, before something destructive. Who
-//! has no password gives a code, or logs in again at the provider in another tab. Invariant: one a page; whatever was
-//! refused goes on by itself afterwards, with what was reviewed, unless the dialog was closed; then nothing of what was typed stays.
+//! The reauthentication dialog that precedes destructive actions.
+//!
+//! It asks for the password, and for a code if the user has a second factor. A user without a password enters a code or
+//! logs in at the identity provider in another tab.
+//!
+//! There is one dialog per page. On success, the refused request is retried unchanged. Closing the dialog cancels the
+//! retry and clears the fields.
 
 use super::{
     button::{Button, ButtonVariant},
@@ -18,7 +22,7 @@ use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::Problem;
 use std::time::Duration;
 
-/// What waits for the password.
+/// The dialog's state and the action that is waiting for reauthentication.
 #[derive(Clone, Copy)]
 pub(crate) struct Reauth {
     open: RwSignal<bool>,
@@ -26,21 +30,20 @@ pub(crate) struct Reauth {
 }
 
 impl Reauth {
-    /// Makes it for the page.
     pub(crate) fn provide() -> Self {
         let reauth = Self { open: RwSignal::new(false), on_success: StoredValue::new(None) };
         provide_context(reauth);
         reauth
     }
 
-    /// Asks for the password, then runs `then`.
+    /// Opens the dialog and runs `on_success` after reauthentication.
     pub(crate) fn prompt(self, on_success: Callback<()>) {
         self.on_success.set_value(Some(on_success));
         self.open.set(true);
     }
 }
 
-/// How often the console is asked whether the provider's word has come.
+/// How often to check whether the user has reauthenticated at the identity provider.
 const SSO_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Reauth {
@@ -51,7 +54,7 @@ impl Reauth {
         }
     }
 
-    /// While the dialog waits for somebody without a password, whose proof comes in another tab.
+    /// Polls the session while the dialog is open for a user without a password, who reauthenticates in another tab.
     fn poll_for_sso(self, session: Session) {
         Effect::new(move |_| {
             if !self.open.get() || session.has_password() {
@@ -80,7 +83,6 @@ impl Reauth {
     }
 }
 
-/// The dialog.
 #[component]
 pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
     let session = Session::get();
@@ -98,14 +100,14 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
             password.set(String::new());
             code.set(String::new());
             match result {
-                // Whoever said “Not now” while the console thought about it meant that.
+                // Respect a cancellation that happened while the request was in flight.
                 _ if !reauth.open.get_untracked() => {}
                 Ok(()) => reauth.finish(),
                 Err(error) => problem.set(Some(error.0)),
             }
         });
     };
-    // A password that is left in the field would be anybody's who comes to this tab next.
+    // Clear the fields, or the next person at this tab could use the password.
     Effect::new(move |_| {
         if !reauth.open.get() {
             password.set(String::new());
@@ -148,7 +150,7 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
     .boxed()
 }
 
-/// The way of whoever has no password. It opens beside this page, so that what was reviewed stays.
+/// The link for users without a password. It opens a new tab so that the reviewed plan is not lost.
 fn sso_link() -> AnyView {
     view! {
         <p><a class="button" href=routes::SSO_REAUTH target="_blank" rel="external noopener">"Reauthenticate with single sign-on"</a></p>

@@ -1,12 +1,14 @@
-//! Looking for something on a page that lists much. Invariant: what is looked for is in the URL, so that a link shows the same and going
-//! back brings it back; without wasm the form asks for it. What passes is the page's to say.
+//! Search and filter fields for long lists.
+//!
+//! The search text is stored in the URL, so links and the Back button restore it. Without wasm, the form submits
+//! normally. Each page decides which items match.
 
 use super::{field::text_ref, icon::Icon};
 use crate::data::{Boxed, memo};
 use leptos::{ev, prelude::*};
 use leptos_router::hooks::use_query_map;
 
-/// The part `name` of the page's query: what the URL says, and what is typed since.
+/// Returns a signal that follows the query parameter `name` and can also be changed by typing.
 pub(crate) fn query_param_signal(name: &'static str) -> RwSignal<String> {
     let query = use_query_map();
     let url_value = memo(move || query.with(|query| query.get_str(name).unwrap_or_default().to_owned()));
@@ -21,7 +23,7 @@ pub(crate) fn query_param_signal(name: &'static str) -> RwSignal<String> {
     text
 }
 
-/// The field for `q`, on the page `page`; `settle` puts what was typed into the URL.
+/// The search field for the `q` parameter of `page`. `on_commit` writes the text to the URL.
 pub(crate) fn search_field(
     text: RwSignal<String>,
     page: &'static str,
@@ -53,7 +55,7 @@ pub(crate) fn search_field(
     .boxed()
 }
 
-/// A field that narrows what is on the page and nothing else: what is typed is forgotten with the page.
+/// A client-side filter field whose text is not stored in the URL.
 pub(crate) fn filter_field(label: String, placeholder: &'static str, text: RwSignal<String>) -> AnyView {
     view! {
         <div class="table-filter">

@@ -1,5 +1,6 @@
-//! The frame around every page: rail, top bar, skip link, live regions. Invariant: it stays mounted while pages
-//! change; pages that stand alone (login, set-up, invite) have no rail.
+//! The layout around every page: sidebar, top bar, skip link and live regions.
+//!
+//! It stays mounted during navigation. Standalone pages (login, setup, invitation) have no sidebar.
 
 use super::{
     icon::Icon,
@@ -21,14 +22,13 @@ use leptos::{html, prelude::*, task::spawn_local};
 use leptos_router::hooks::use_location;
 use quorate_domain::Action;
 
-/// The frame.
 #[component]
 pub(crate) fn AppShell(children: Children) -> AnyView {
     let path = use_location().pathname;
     let standalone = memo(move || path.with(|path| routes::is_standalone(path)) || !Session::get().has_user());
     let session = Session::get();
     let main = NodeRef::<html::Main>::new();
-    // A screen reader goes on from the new page, not from the link that led here.
+    // Move focus so that a screen reader continues from the new page, not from the clicked link.
     Effect::new(move |previous: Option<String>| {
         let current = path.get();
         if previous.is_some_and(|previous| previous != current)

@@ -1,5 +1,6 @@
-//! The sheet of shortcuts, opened by `?`, and those that work on every page. Invariant: no key is taken from whoever is typing;
-//! every key that does something anywhere stands in the sheet.
+//! Global keyboard shortcuts and the help dialog that `?` opens.
+//!
+//! Shortcuts never intercept typing. Every shortcut in the app must be listed in the dialog.
 
 use super::dialog::Dialog;
 use crate::{data::Boxed, session::Session};
@@ -7,7 +8,7 @@ use leptos::{ev, prelude::*};
 use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement};
 
-/// Keys, and what they do.
+/// Key combinations and their descriptions.
 const SHORTCUTS: [(&[&str], &str); 9] = [
     (&["Ctrl K", "⌘ K"], "Go to a cluster, host or page, or start an action"),
     (&["/"], "Filter or search the current list"),
@@ -20,7 +21,6 @@ const SHORTCUTS: [(&[&str], &str); 9] = [
     (&["Tab"], "Move to the next button, link or field; the first link on each page skips the navigation"),
 ];
 
-/// The sheet's state.
 #[derive(Clone, Copy)]
 pub(crate) struct Shortcuts {
     open: RwSignal<bool>,
@@ -28,7 +28,7 @@ pub(crate) struct Shortcuts {
 }
 
 impl Shortcuts {
-    /// Makes it and listens for its keys.
+    /// Creates the dialog state and registers the global key listener.
     pub(crate) fn provide() -> Self {
         let shortcuts = Self { open: RwSignal::new(false), session: Session::get() };
         Effect::new(move |_| {
@@ -38,7 +38,6 @@ impl Shortcuts {
         shortcuts
     }
 
-    /// Opens it.
     pub(crate) fn show(self) {
         self.open.set(true);
     }
@@ -57,7 +56,7 @@ impl Shortcuts {
     }
 }
 
-/// Whether the key is for a field that is typed in, or a dialog is open, which has keys of its own.
+/// Whether the user is typing in a field or a dialog is open. Dialogs handle their own keys.
 fn is_input_captured(event: &ev::KeyboardEvent) -> bool {
     let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
     let editable = "input, textarea, select, [contenteditable]";
@@ -65,13 +64,12 @@ fn is_input_captured(event: &ev::KeyboardEvent) -> bool {
     typing || document().query_selector("dialog[open]").ok().flatten().is_some()
 }
 
-/// Puts the focus into the page's first field for searching; whether there is one.
+/// Focuses the page's first search field. Returns false if there is none.
 fn focus_search() -> bool {
     let element = document().query_selector("main input[type=search]").ok().flatten();
     element.and_then(|field| field.dyn_into::<HtmlElement>().ok()).is_some_and(|field| field.focus().is_ok())
 }
 
-/// The sheet.
 #[component]
 pub(crate) fn ShortcutsDialog(shortcuts: Shortcuts) -> AnyView {
     let lines = || {

@@ -1,5 +1,7 @@
-//! Opening a snapshot like a cluster: how far that is, and what stands in the way. Invariant: nothing is opened before somebody's
-//! browser asks for it, a page that is gone asks no more, and what was closed meanwhile is said and not opened again by itself.
+//! Opens a snapshot for browsing and shows the progress and errors.
+//!
+//! A snapshot is opened only from the browser, never during server-side rendering. Polling stops when the page is
+//! unmounted. A snapshot that was closed in the meantime is reported and not reopened automatically.
 
 use super::{
     button::{Button, ButtonVariant},
@@ -14,12 +16,9 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// Between two questions how far it is.
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two looks at one that is open.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// A snapshot on its way to be open.
 #[derive(Clone, Copy)]
 pub(crate) struct SnapshotOpener {
     snapshot: StoredValue<SnapshotId>,
@@ -28,12 +27,11 @@ pub(crate) struct SnapshotOpener {
 }
 
 impl SnapshotOpener {
-    /// Asks for nothing yet.
     pub(crate) fn new(snapshot: SnapshotId) -> Self {
         Self { snapshot: StoredValue::new(snapshot), status: RwSignal::new(None), task: Task::new() }
     }
 
-    /// Opens it once the page runs in a browser; `then` hears when it is open.
+    /// Opens the snapshot once the page runs in the browser, then calls `on_open`.
     pub(crate) fn open_on_mount(self, on_open: Callback<OpenedSnapshot>) {
         Effect::new(move |previous_run: Option<()>| {
             if previous_run.is_none() {
@@ -42,7 +40,7 @@ impl SnapshotOpener {
         });
     }
 
-    /// Opens it; `then` hears when it is open.
+    /// Opens the snapshot, then calls `on_open`.
     pub(crate) fn open(self, on_open: Callback<OpenedSnapshot>) {
         self.task.run(move || async move {
             if let Some(opened) = open_and_wait(self.snapshot.get_value(), self.status).await? {
@@ -52,7 +50,7 @@ impl SnapshotOpener {
         });
     }
 
-    /// Asks now and then whether an open one still is, which keeps it open; `gone` hears once that it is not.
+    /// Polls an open snapshot, which keeps it open. Calls `on_closed` once if it was closed anyway.
     pub(crate) fn keep_alive(self, opened: OpenedSnapshot, on_closed: Callback<()>) {
         spawn_local(async move {
             loop {
@@ -71,7 +69,7 @@ impl SnapshotOpener {
         });
     }
 
-    /// How far it is, and a button where it came to nothing.
+    /// Renders the progress, or the error and a Retry button.
     pub(crate) fn view(self, on_open: Callback<OpenedSnapshot>) -> AnyView {
         let message = move || self.status.with(phase_message);
         let bar = move || {
@@ -107,10 +105,8 @@ impl SnapshotOpener {
     }
 }
 
-/// Opens a snapshot and waits until it is; `told` follows how far it is. None when the page is gone.
-///
-/// # Errors
-/// It could not be opened, or is not any more.
+/// Opens a snapshot and waits until it is ready, publishing progress to `status`. Returns `None` if the page was
+/// unmounted.
 pub(crate) async fn open_and_wait(
     id: SnapshotId,
     status: RwSignal<Option<OpenedSnapshot>>,

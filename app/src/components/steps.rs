@@ -1,5 +1,7 @@
-//! Steps of a plan, before and while they run. Invariant: `Run` merges the page's first answer with the stream's
-//! messages in any order and any number; what it makes of them is tested here without a browser.
+//! The steps of a plan, before and during execution.
+//!
+//! `LiveOperation` merges the initial response with stream messages, which may be reordered or duplicated. It is tested
+//! without a browser.
 
 mod list;
 
@@ -17,12 +19,12 @@ use quorate_domain::{
     plan::Confirmation,
 };
 
-/// The most lines of output of one step that are kept on the page.
+/// The maximum number of output lines that the page retains per step.
 const MAX_OUTPUT_LINES: usize = 500;
-/// Lines in which a step said how far it is; among them it may have said something else.
+/// How many of the latest output lines are searched for a progress report.
 const PROGRESS_LOOKBACK: usize = 5;
 
-/// An operation as this tab knows it.
+/// This tab's copy of an operation's state.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LiveOperation {
     pub(crate) detail: OperationDetail,
@@ -30,12 +32,12 @@ pub(crate) struct LiveOperation {
 }
 
 impl LiveOperation {
-    /// Starts from the page's answer; `role` decides which choices are shown.
+    /// Starts from the initial response. `role` determines which actions are offered.
     pub(crate) fn new(detail: OperationDetail, role: Role) -> Self {
         Self { detail, role }
     }
 
-    /// Takes a message over; whether anything but output changed.
+    /// Applies a stream message. Returns true if it updated this operation. Output messages are ignored.
     pub(crate) fn apply(&mut self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, steps, entry } = message else { return false };
         if summary.id != self.detail.summary.id || summary.updated_at < self.detail.summary.updated_at {
@@ -53,20 +55,22 @@ impl LiveOperation {
         true
     }
 
-    /// Whether `other`, of the same operation, was read before what this one knows came.
+    /// Whether this copy has a later log entry than `other`, a copy of the same operation.
     pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
         let newest = |run: &Self| run.detail.log.last().map_or(0, |entry| entry.seq);
         newest(self) > newest(other)
     }
 
-    /// Whether entries between those that are known and this message's were missed: they came while the page opened.
+    /// Whether log entries are missing before this message's entry. That happens if they were sent while the page was
+    /// loading.
     pub(crate) fn has_gap_before(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, entry: Some(entry), .. } = message else { return false };
         let next = self.detail.log.last().map_or(1, |last| last.seq + 1);
         summary.id == self.detail.summary.id && entry.seq > next
     }
 
-    /// Whether this message says that it rests now. What is left to do, as a script, is in what is read from then on.
+    /// Whether this message reports that the operation is no longer active. The detail must then be reloaded, because
+    /// it now includes a script of the remaining steps.
     pub(crate) fn becomes_inactive(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, .. } = message else { return false };
         summary.id == self.detail.summary.id && self.detail.summary.state.is_active() && !summary.state.is_active()
@@ -81,19 +85,19 @@ impl LiveOperation {
             .collect()
     }
 
-    /// What a person is asked now, if the next step waits for one.
+    /// Returns the confirmation that the next step waits for, if any.
     pub(crate) fn pending_confirmation(&self) -> Option<&Confirmation> {
         let progress = Progress { state: self.detail.summary.state, steps: self.detail.steps.clone() };
         self.detail.plan.steps.get(progress.next_step()?)?.confirmation.as_ref()
     }
 
-    /// The newest line of output that is known, for the stream to go on from.
+    /// Returns the sequence number of the latest output line, from which the stream resumes.
     pub(crate) fn last_output_seq(&self) -> i64 {
         self.detail.output.last().map_or(0, |line| line.seq)
     }
 }
 
-/// Which action a choice is.
+/// Returns the permission that an action on an operation requires.
 pub(crate) fn required_permission(choice: OperationAction) -> Action {
     match choice {
         OperationAction::Retry | OperationAction::Cancel => Action::ControlOperations,
@@ -103,7 +107,7 @@ pub(crate) fn required_permission(choice: OperationAction) -> Action {
     }
 }
 
-/// Adds `new` lines to `lines`, without those already there; drops the oldest beyond what is kept.
+/// Appends the lines that are not present yet and drops the oldest ones beyond the limit.
 pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterator<Item = OutputLine>) {
     for line in new_lines {
         if lines.last().is_none_or(|last| last.seq < line.seq) {
@@ -115,16 +119,18 @@ pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterato
     }
 }
 
-/// How far a step is, from what it said last.
+/// Returns the step's most recent progress report.
 pub(crate) fn latest_progress(lines: &[OutputLine]) -> Option<StepProgress> {
     lines.iter().rev().take(PROGRESS_LOOKBACK).find_map(|line| line.progress.clone())
 }
 
-/// When `step` last began and, unless it goes on, ended. This tab may have missed entries while it opened; steps run one after
-/// another, so one has ended once another begins.
+/// Returns when `step` last started and, unless it is still running, when it ended.
+///
+/// This tab may have missed log entries while loading. Steps run sequentially, so the start of another step also counts
+/// as the end.
 pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Timestamp>)> {
     let mut times = None;
-    // Which way it went when it last began.
+    // Whether the last start was a forward run or a rollback.
     let mut direction = LogKind::Started;
     for entry in log {
         match (entry.kind, times) {
@@ -132,7 +138,7 @@ pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Opti
                 times = Some((from, Some(entry.at)));
             }
             _ if entry.step != step => {}
-            // A crash shows as a second start of the same step: it goes on since the first.
+            // After a crash the same step starts a second time. Keep the first start time.
             (LogKind::Started | LogKind::UndoStarted, Some((_, None))) if entry.kind == direction => {}
             (LogKind::Started | LogKind::UndoStarted, _) => (times, direction) = (Some((entry.at, None)), entry.kind),
             (
@@ -152,7 +158,6 @@ pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Opti
     times
 }
 
-/// How a step's state is shown.
 pub(crate) fn step_label(state: StepState) -> (Tone, &'static str) {
     match state {
         StepState::Waiting => (Tone::Quiet, "pending"),
@@ -171,12 +176,12 @@ pub(crate) fn step_label(state: StepState) -> (Tone, &'static str) {
 #[derive(Clone)]
 pub(crate) struct OperationSignals {
     pub(crate) run: RwSignal<LiveOperation>,
-    /// Output of each step.
+    /// Indexed by step.
     pub(crate) output: Vec<RwSignal<Vec<OutputLine>>>,
 }
 
 impl OperationSignals {
-    /// Splits the first answer's output by step.
+    /// Splits the initial output by step.
     pub(crate) fn new(run: LiveOperation) -> Self {
         let output = (0..run.detail.plan.steps.len())
             .map(|step| {
@@ -189,7 +194,6 @@ impl OperationSignals {
         Self { run: RwSignal::new(run), output }
     }
 
-    /// Takes a message over.
     pub(crate) fn apply(&self, message: &LiveMessage) {
         if let LiveMessage::Output { operation, lines } = message {
             if self.run.with_untracked(|run| run.detail.summary.id == *operation) {
@@ -367,10 +371,10 @@ mod tests {
         let rollback = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];
         let log = [&forward[..], &rollback].concat();
         assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
-        // Alone in its operation: nothing but the undo itself tells that the step had ended.
+        // In a single-step operation, only the rollback shows that the step had ended.
         let log = [&forward[..1], &rollback].concat();
         assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
-        // A console that died while it undid.
+        // The console crashed during the rollback.
         let log = [&forward[..], &[entry(6, 0, K::UndoStarted)], &rollback].concat();
         assert_eq!(step_times(&log, 0), Some((Timestamp(6000), Some(Timestamp(9000)))));
     }

@@ -1,7 +1,7 @@
-//! The one table: sortable, filterable, keyboard reachable, stacked cards on narrow screens.
+//! The shared table: sortable, filterable, keyboard accessible, and shown as cards on narrow screens.
 //!
-//! Invariant: rows are plain data (`Row`, `Cell`), so that order and filter are tested without a browser, all tables
-//! share one compiled component, and each cell is a memo: a live update touches only the cells that changed.
+//! Rows are plain data (`Row`, `Cell`), so sorting and filtering are tested without a browser and all tables share one
+//! compiled component. Each cell is a memo, so a live update renders only the cells that changed.
 
 mod cell;
 
@@ -12,7 +12,6 @@ use crate::data::{Boxed, memo};
 use leptos::prelude::*;
 use std::cmp::Ordering;
 
-/// One column.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Column {
     title: &'static str,
@@ -21,33 +20,33 @@ pub(crate) struct Column {
 }
 
 impl Column {
-    /// Left-aligned words.
+    /// A left-aligned text column.
     pub(crate) const fn text(title: &'static str) -> Self {
         Self { title, class: "", sortable: true }
     }
 
-    /// Right-aligned numbers.
+    /// A right-aligned numeric column.
     pub(crate) const fn number(title: &'static str) -> Self {
         Self { title, class: "cell-number", sortable: true }
     }
 
-    /// Two long numbers, which take two lines where the table is full.
+    /// A column of two long numbers, which wrap onto two lines when space is short.
     pub(crate) const fn pair(title: &'static str) -> Self {
         Self { title, class: "cell-number cell-pair", sortable: true }
     }
 
-    /// What has no order.
+    /// A column that cannot be sorted.
     pub(crate) const fn unsorted(title: &'static str) -> Self {
         Self { title, class: "", sortable: false }
     }
 
-    /// Buttons, without a visible title.
+    /// A column of buttons. Its title is visible only to screen readers.
     pub(crate) const fn actions() -> Self {
         Self { title: "Actions", class: "cell-actions", sortable: false }
     }
 }
 
-/// One row; `key` is stable over updates.
+/// `key` must be stable across updates.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row {
     pub(crate) key: String,
@@ -61,10 +60,10 @@ impl Row {
     }
 }
 
-/// A column and whether it goes down.
+/// The sorted column's index and whether the order is descending.
 pub(crate) type Sort = Option<(usize, bool)>;
 
-/// The keys of the rows to show, in order. Rows that compare equal keep the order they were given in.
+/// Filters and sorts the rows, and returns their keys. The sort is stable.
 fn visible_keys(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
     let terms: Vec<String> = filter.to_lowercase().split_whitespace().map(str::to_owned).collect();
     let mut visible: Vec<&Row> = rows.iter().filter(|row| terms.is_empty() || row.matches(&terms)).collect();
@@ -80,13 +79,13 @@ fn visible_keys(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
     visible.into_iter().map(|row| row.key.clone()).collect()
 }
 
-/// Before a group's title among the keys of rows; no row's key has it.
+/// Marks a group title in a list of row keys. No row key contains it.
 const GROUP_PREFIX: char = '\n';
 
-/// Titles of groups, in order, each with the keys of the rows below it.
+/// Group titles in display order, each with the keys of its rows.
 pub(crate) type Groups = Vec<(String, Vec<String>)>;
 
-/// `keys` with the title of its group before the first of each; without groups as they are.
+/// Orders `keys` by group and inserts a title before each non-empty group. Without groups, returns `keys` unchanged.
 fn with_group_titles(keys: Vec<String>, groups: Option<Groups>) -> Vec<String> {
     let Some(groups) = groups else { return keys };
     let mut ordered = Vec::with_capacity(keys.len() + groups.len());
@@ -98,7 +97,7 @@ fn with_group_titles(keys: Vec<String>, groups: Option<Groups>) -> Vec<String> {
     ordered
 }
 
-/// What a press on the header of `column` makes of `sort`: up, down, as given.
+/// Returns the sort after a click on the header of `column`. It cycles through ascending, descending and unsorted.
 fn next_sort(sort: Sort, column: usize) -> Sort {
     match sort {
         Some((sorted_column, false)) if sorted_column == column => Some((column, true)),
@@ -107,8 +106,8 @@ fn next_sort(sort: Sort, column: usize) -> Sort {
     }
 }
 
-/// The table. `on_action` hears (row key, action id); rows that are in none of `groups` are not shown. A paged table gets
-/// its `sort` from the page, which must sort the other pages too.
+/// `on_action` receives the row key and the action ID. If there are `groups`, rows outside all groups are hidden. A
+/// paged table gets its `sort` from the page, which must also sort the other pages.
 #[component]
 pub(crate) fn DataTable(
     caption: &'static str,

@@ -1,5 +1,6 @@
-//! One request to the console from a button or a form: pending, problem, and the password asked again when needed.
-//! Invariant: one at a time; a problem stays on screen until the next try.
+//! Tracks a request that a button or form starts: its busy state, its error, and reauthentication when required.
+//!
+//! A task runs one request at a time. An error stays visible until the next attempt.
 
 use super::reauth::Reauth;
 use crate::{error::AppError, session::Session};
@@ -10,7 +11,6 @@ use std::{future::Future, pin::Pin, sync::Arc};
 type RequestFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
 type RequestFactory = Arc<dyn Fn() -> RequestFuture + Send + Sync>;
 
-/// The state of one request.
 #[derive(Clone, Copy)]
 pub(crate) struct Task {
     pub(crate) busy: RwSignal<bool>,
@@ -20,7 +20,6 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// A task that was not started.
     pub(crate) fn new() -> Self {
         Self {
             busy: RwSignal::new(false),
@@ -30,7 +29,7 @@ impl Task {
         }
     }
 
-    /// Starts it; `make` is called again when the password had to be given first.
+    /// Starts the request. `request` is called again if the user has to reauthenticate first.
     pub(crate) fn run<F>(self, request: impl Fn() -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<(), AppError>> + 'static,
@@ -39,7 +38,7 @@ impl Task {
     }
 
     fn spawn(self, request: RequestFactory) {
-        // Busy already, or asked again (after a password) by a page that is gone.
+        // The task is already busy, or its page was unmounted during reauthentication.
         if self.busy.try_get_untracked() != Some(false) {
             return;
         }
@@ -47,7 +46,7 @@ impl Task {
         self.problem.set(None);
         spawn_local(async move {
             let result = request().await;
-            // The page may be gone by now.
+            // The page may have been unmounted by now.
             let _ = self.busy.try_set(false);
             if let Err(AppError(problem)) = result {
                 self.handle_error(problem, request);
@@ -70,12 +69,12 @@ impl Task {
         }
     }
 
-    /// The message for one field, and none while there is no problem with it.
+    /// The error message for the field `name`, if any.
     pub(crate) fn field_error(self, name: &'static str) -> Signal<Option<String>> {
         Signal::derive(move || self.problem.with(|p| p.as_ref().and_then(|p| p.message_for(name).map(str::to_owned))))
     }
 
-    /// The problem as far as no field shows it.
+    /// The error, unless it belongs to specific fields.
     pub(crate) fn general_error(self) -> Signal<Option<Problem>> {
         Signal::derive(move || self.problem.get().filter(|p| p.fields.is_empty()))
     }

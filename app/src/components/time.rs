@@ -1,27 +1,27 @@
-//! Moments and ages. Invariant: relative in the text, exact in `datetime` and on hover; the age ticks by the
-//! console's clock, and the first render is the server's.
+//! Relative times, with the exact time in `datetime` and in the tooltip. They follow the console's clock, starting from
+//! the server-rendered value.
 
 use crate::data::{Boxed, memo};
 use crate::{clock::Clock, format};
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 
-/// "4 min ago", exact on hover.
+/// Renders "4 min ago".
 pub(crate) fn ago(at: Timestamp) -> AnyView {
     time_tag(at, |at, now| format::ago(now.since(at)))
 }
 
-/// "4 min", exact on hover; for narrow columns.
+/// Renders "4 min", for narrow columns.
 pub(crate) fn age(at: Timestamp) -> AnyView {
     time_tag(at, |at, now| format::age(now.since(at)))
 }
 
-/// "in 4 min", exact on hover.
+/// Renders "in 4 min".
 pub(crate) fn until(at: Timestamp) -> AnyView {
     time_tag(at, |at, now| format::until(at.since(now)))
 }
 
-/// `08:04:17.123`, by UTC; the day on hover.
+/// Renders the UTC time of day, such as `08:04:17.123`. The tooltip includes the date.
 pub(crate) fn clock_time(at: Timestamp) -> AnyView {
     let text = at.to_utc_text();
     let time_of_day = format!("{}.{:03}", text.get(11..19).unwrap_or_default(), at.0.rem_euclid(1000));
@@ -30,7 +30,7 @@ pub(crate) fn clock_time(at: Timestamp) -> AnyView {
 
 fn time_tag(at: Timestamp, format_text: fn(Timestamp, Timestamp) -> String) -> AnyView {
     let clock = Clock::get();
-    // A memo: the text node is touched only when its words change, not every second.
+    // The memo updates the text node only when the text changes, not every second.
     let text = memo(move || format_text(at, clock.now()));
     view! { <time datetime=at.to_rfc3339() title=at.to_utc_text()>{move || text.get()}</time> }.boxed()
 }

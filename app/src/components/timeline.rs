@@ -1,4 +1,4 @@
-//! What happened, newest first: to a cluster here, to a host on its page. Invariant: words and exact times; the mark is decoration.
+//! A timeline of cluster or host events, newest first. The icon is decorative; the text and time carry the meaning.
 
 use super::{badge::Tone, keyed::keyed, time};
 use crate::data::Boxed;
@@ -8,7 +8,7 @@ use quorate_domain::{
     cluster::{ClusterEvent, ClusterEventKind},
 };
 
-/// How much an event weighs.
+/// Returns the severity of an event.
 pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
     use ClusterEventKind as K;
     match kind {
@@ -19,7 +19,7 @@ pub(crate) fn tone(kind: ClusterEventKind) -> Tone {
     }
 }
 
-/// Puts `new` into `events` (newest first) unless it is there; keeps at most `cap`.
+/// Inserts `event` into `events` (newest first) unless it is already present. Keeps at most `limit` events.
 pub(crate) fn merge(events: &mut Vec<ClusterEvent>, event: ClusterEvent, limit: usize) {
     if events.iter().any(|existing| existing.seq == event.seq) {
         return;
@@ -29,7 +29,6 @@ pub(crate) fn merge(events: &mut Vec<ClusterEvent>, event: ClusterEvent, limit: 
     events.truncate(limit);
 }
 
-/// The list.
 #[component]
 pub(crate) fn Timeline(#[prop(into)] events: Signal<Vec<ClusterEvent>>) -> AnyView {
     let empty_note = move || events.with(Vec::is_empty).then_some("No events since monitoring started.");
@@ -46,7 +45,6 @@ fn entry(event: &ClusterEvent) -> AnyView {
     timeline_item(tone(event.kind), event.text.clone().into_any(), event.at)
 }
 
-/// One event.
 pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView {
     view! {
         <li class="timeline-event">

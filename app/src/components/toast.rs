@@ -1,31 +1,27 @@
-//! Short notes that something was done. Invariant: announced politely, gone by themselves, never the only place
-//! where an error is told.
+//! Short success notifications. They are announced politely and disappear automatically, so a toast must never be the
+//! only report of an error.
 
 use crate::data::Boxed;
 use leptos::prelude::*;
 use std::time::Duration;
 
-/// How long a note stays.
 const TOAST_DURATION: Duration = Duration::from_secs(5);
 
-/// The notes of this page.
+/// The visible toasts by ID, and the last ID that was assigned.
 #[derive(Clone, Copy)]
 pub(crate) struct Toasts(RwSignal<Vec<(u32, String)>>, StoredValue<u32>);
 
 impl Toasts {
-    /// Makes the list.
     pub(crate) fn provide() -> Self {
         let toasts = Self(RwSignal::new(Vec::new()), StoredValue::new(0));
         provide_context(toasts);
         toasts
     }
 
-    /// The list of this page.
     pub(crate) fn get() -> Self {
         expect_context()
     }
 
-    /// Says `text`.
     pub(crate) fn show(self, text: impl Into<String>) {
         self.1.update_value(|n| *n += 1);
         let id = self.1.get_value();
@@ -35,7 +31,6 @@ impl Toasts {
     }
 }
 
-/// Where the notes appear.
 #[component]
 pub(crate) fn ToastList() -> AnyView {
     let toasts = Toasts::get();

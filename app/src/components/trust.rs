@@ -1,5 +1,6 @@
-//! A host's keys before they are trusted. Invariant: the fingerprints that a person saw are the ones sent back; a
-//! key that came in between is refused by the server.
+//! The card for verifying a host's SSH keys.
+//!
+//! The request contains the fingerprints that the user saw, so the server refuses a key that changed in the meantime.
 
 use super::{
     button::{Button, ButtonVariant},
@@ -15,12 +16,12 @@ use quorate_domain::{
     host::{Contact, HostKey, HostSummary, Trust},
 };
 
-/// Whether a person has to decide about this host's keys.
+/// Whether a user must verify this host's keys.
 pub(crate) fn needs_verification(host: &HostSummary) -> bool {
     !matches!(host.trust, Trust::Trusted { .. })
 }
 
-/// What a host is trusted by, in words.
+/// Describes the source of trust in a host.
 pub(crate) fn trust_label(host: &HostSummary) -> &'static str {
     match &host.trust {
         Trust::Trusted { ca: Some(_), .. } => "Host CA certificate",
@@ -29,7 +30,7 @@ pub(crate) fn trust_label(host: &HostSummary) -> &'static str {
     }
 }
 
-/// The card; an empty view when the keys are trusted. `done` runs after a press that worked.
+/// Renders the card, or nothing if the host is trusted. `on_done` runs after a successful action.
 pub(crate) fn trust_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
     match &host.trust {
         Trust::Trusted { .. } => ().into_any(),
@@ -63,7 +64,7 @@ fn missing_keys_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
     .boxed()
 }
 
-/// Asks the host for its keys again.
+/// Returns a callback that fetches the host's keys again.
 fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
     Callback::new(move |()| {
         let id = id.clone();
@@ -80,7 +81,7 @@ fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
 
 fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], on_done: Callback<()>) -> AnyView {
     let changed = !pinned.is_empty();
-    // Something should speak for the host, and does not.
+    // Trust that should have applied to this host, such as a host CA, did not.
     let warning = match &host.contact {
         Contact::Failed { reason, .. } if !changed => Some(reason.clone()),
         _ => None,

@@ -1,6 +1,7 @@
-//! A file on its way to the console: the place to choose or drop it, and how far it is. Invariant: one request of the browser's own,
-//! whose body is the file itself, so that it is never in this page's memory; it comes from this very site and with its cookie,
-//! which is all that the console asks of it.
+//! File upload with a drop zone and a progress bar.
+//!
+//! The file itself is the body of one native request, so it is never loaded into the page's memory. The request is
+//! same-origin and carries the session cookie, which is all that the console requires.
 
 use super::button::Button;
 use crate::{
@@ -17,20 +18,19 @@ use wasm_bindgen::{JsCast, JsValue, closure::Closure};
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{File, FileList, ProgressEvent, XmlHttpRequest};
 
-/// The chosen file, how far it is, and the way to end it.
+/// The selected file and the state of its upload.
 #[derive(Clone, Copy)]
 pub(crate) struct Upload {
-    /// Bytes that were sent, and those of the whole file; none while nothing is sent.
+    /// Bytes sent and total bytes. `None` while no upload is running.
     pub(crate) progress: RwSignal<Option<(u64, u64)>>,
     file: RwSignal<Option<SendWrapper<File>>>,
-    /// Something is held over the place to drop it.
+    /// Whether a file is being dragged over the drop zone.
     drag_over: RwSignal<bool>,
     request: StoredValue<Option<SendWrapper<XmlHttpRequest>>>,
     cancelled: StoredValue<bool>,
 }
 
 impl Upload {
-    /// Nothing is chosen, nothing is sent.
     pub(crate) fn new() -> Self {
         let upload = Self {
             progress: RwSignal::new(None),
@@ -43,12 +43,12 @@ impl Upload {
         upload
     }
 
-    /// Name and bytes of the chosen file; none, too, when the page is gone.
+    /// Returns the selected file's name and size, or `None` if there is no file or the page was unmounted.
     pub(crate) fn selected_file(self) -> Option<(String, u64)> {
         self.file.try_with_untracked(|file| file.as_ref().map(|file| (file.name(), bytes(file.size()))))?
     }
 
-    /// Breaks it off; the console keeps nothing of it.
+    /// Aborts the upload. The console discards the partial file.
     pub(crate) fn cancel(self) {
         let _ = self.cancelled.try_set_value(true);
         if let Some(Some(request)) = self.request.try_get_value() {
@@ -56,10 +56,7 @@ impl Upload {
         }
     }
 
-    /// Sends the chosen file to `path`: what the console keeps, or none when it was cancelled.
-    ///
-    /// # Errors
-    /// What the console says is wrong with the file; that it did not answer.
+    /// Uploads the selected file to `path` and returns the decoded response, or `None` if the upload was cancelled.
     pub(crate) async fn send<T: DeserializeOwned>(self, path: &str) -> Result<Option<T>, AppError> {
         match self.send_raw(path).await? {
             Some((ok, text)) => decode_response(ok, &text).map(Some),
@@ -67,7 +64,7 @@ impl Upload {
         }
     }
 
-    /// Whether the console took it, and the text of its answer.
+    /// Returns whether the upload succeeded, and the response body.
     async fn send_raw(self, path: &str) -> Result<Option<(bool, String)>, AppError> {
         let Some(Some(file)) = self.file.try_get_untracked() else { return Ok(None) };
         let _ = self.cancelled.try_set_value(false);
@@ -82,7 +79,7 @@ impl Upload {
         if status == 0 { Err(network_error()) } else { Ok(Some(((200..300).contains(&status), text))) }
     }
 
-    /// Status and text of the answer; status 0 when there was none.
+    /// Returns the response status and body. The status is 0 if there was no response.
     async fn post(self, path: &str, file: &File) -> Result<(u16, String), JsValue> {
         let request = XmlHttpRequest::new()?;
         request.open("POST", path)?;
@@ -90,7 +87,7 @@ impl Upload {
             let _ = self.progress.try_set(Some((bytes(event.loaded()), bytes(event.total()))));
         });
         request.upload()?.set_onprogress(Some(on_progress.as_ref().unchecked_ref()));
-        // Told after an answer, an error and an abort alike.
+        // `loadend` fires after a response, an error or an abort.
         let ended = Promise::new(&mut |resolve, _| request.set_onloadend(Some(&resolve)));
         let _ = self.request.try_set_value(Some(SendWrapper::new(request.clone())));
         request.send_with_opt_blob(Some(file))?;
@@ -98,8 +95,8 @@ impl Upload {
         Ok((request.status()?, request.response_text()?.unwrap_or_default()))
     }
 
-    /// The place where a file is chosen or dropped, or how far it is once `taken` began to send it; `then` says what the console
-    /// does with a file that is sent.
+    /// Renders the drop zone, or the progress during an upload. `on_select` should start the upload. `next_step`
+    /// describes how the console processes the uploaded file.
     pub(crate) fn view(self, on_select: Callback<()>, next_step: &'static str) -> AnyView {
         let content = move || match self.progress.get() {
             Some(progress) => self.progress_view(progress, next_step),
@@ -158,12 +155,12 @@ impl Upload {
     }
 }
 
-/// JavaScript counts bytes in floats, which are exact far beyond any file.
+/// JavaScript reports sizes as floats, which are exact for any realistic file size.
 fn bytes(number: f64) -> u64 {
     number as u64
 }
 
-/// How much was sent; what follows takes as long as it takes to read the file.
+/// Describes the progress. After the last byte it shows `next_step`, because the console still has to read the file.
 fn progress_message(sent: u64, total: u64, next_step: &str) -> String {
     if total > 0 && sent >= total {
         return format!("{} uploaded; {next_step}…", format::bytes(total));

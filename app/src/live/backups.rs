@@ -1,6 +1,7 @@
-//! How the backups of clusters stand, as this tab knows it: every page of a cluster says so in its head. Invariant: pages seed it with
-//! what they were rendered with; it is read again when a snapshot began, ended or is gone, after a break of the stream, and
-//! every few minutes, because time alone makes a snapshot overdue.
+//! The backup health of each cluster, shown in the header of every cluster page.
+//!
+//! Pages seed it with their initial data. It is reloaded when a snapshot starts, ends or is deleted, and after a
+//! reconnection. It is also reloaded every few minutes, because a snapshot can become overdue without any event.
 
 use crate::rpc;
 use leptos::{prelude::*, task::spawn_local};
@@ -11,10 +12,8 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// How long what was read counts.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What is known.
 #[derive(Clone, Copy)]
 pub(crate) struct BackupHealthStore(RwSignal<Vec<(ClusterId, BackupHealth)>>);
 
@@ -23,7 +22,7 @@ impl BackupHealthStore {
         Self(RwSignal::new(Vec::new()))
     }
 
-    /// Takes over what a page was rendered with.
+    /// Seeds the store with a page's data.
     pub(crate) fn seed(self, updates: Vec<(ClusterId, BackupHealth)>) {
         let is_unchanged = |(id, health): &(ClusterId, BackupHealth)| {
             self.0
@@ -42,12 +41,11 @@ impl BackupHealthStore {
         });
     }
 
-    /// How those of a cluster stand, if that is known.
     pub(crate) fn get(self, id: &ClusterId) -> Option<BackupHealth> {
         self.0.with(|healths| healths.iter().find(|(stored_id, _)| stored_id == id).map(|(_, health)| health.clone()))
     }
 
-    /// Reads again what somebody looks at.
+    /// Reloads the health of all clusters, unless no page has used the store yet.
     pub(crate) fn refresh(self) {
         if self.0.try_with_untracked(Vec::is_empty) != Some(false) {
             return;
@@ -71,7 +69,7 @@ impl BackupHealthStore {
     }
 }
 
-/// Bytes that come change nothing.
+/// Progress updates of a running snapshot do not affect backup health.
 fn affects_health(snapshot: &Snapshot) -> bool {
     snapshot.state != SnapshotState::Taking || snapshot.bytes.0 == 0
 }

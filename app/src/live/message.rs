@@ -1,5 +1,7 @@
-//! Reading a message of the stream. Invariant: the same as serde's reading of `LiveMessage` (a test holds them equal);
-//! by hand, because serde's reader of tagged enums buffers, which compiles the reader of every type inside once more.
+//! Decodes stream messages.
+//!
+//! The decoder is written out because serde buffers internally tagged enums, which compiles a second deserializer for
+//! every nested type. A test checks that it matches serde's decoding of `LiveMessage`.
 
 use crate::json;
 use quorate_domain::{
@@ -30,7 +32,7 @@ impl Decoder {
     }
 }
 
-/// The message in `text`; none when this page does not know it.
+/// Returns `None` if `text` is invalid or has an unknown message type.
 fn parse(text: &str) -> Option<LiveMessage> {
     let mut value = json::parse(text)?;
     let kind = value.get("type")?.as_str()?.to_owned();

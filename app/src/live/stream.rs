@@ -1,5 +1,5 @@
-//! The one EventSource of a tab. Invariant: none is open while the tab is hidden (browsers allow six connections an
-//! origin); what it carries is applied by `Live`, which needs no browser.
+//! The tab's EventSource. It is closed while the tab is hidden, because browsers allow only six connections per origin.
+//! `Live` applies its messages.
 
 use super::{Live, StreamState, Subscription, message::Decoder};
 use crate::routes;
@@ -29,7 +29,7 @@ pub(super) const EVENTS: [&str; 17] = [
     "findings",
     "goodbye",
 ];
-/// Wait before a stream that the server refused is tried again.
+/// The delay before reconnecting after the server refused the stream.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// An open stream; dropping it closes it.
@@ -46,7 +46,7 @@ impl Drop for Stream {
     }
 }
 
-/// Opens the stream and follows the tab's visibility from now on.
+/// Opens the stream, and closes and reopens it as the tab's visibility changes.
 pub(super) fn start(live: Live) {
     let on_visibility_change = Closure::<dyn FnMut()>::new(move || {
         if is_tab_hidden() {
@@ -59,7 +59,7 @@ pub(super) fn start(live: Live) {
     });
     let _ =
         document().add_event_listener_with_callback("visibilitychange", on_visibility_change.as_ref().unchecked_ref());
-    // Lives as long as the tab.
+    // The listener must live as long as the tab.
     on_visibility_change.forget();
     if !is_tab_hidden() {
         open(live);
@@ -70,7 +70,7 @@ fn is_tab_hidden() -> bool {
     document().visibility_state() == VisibilityState::Hidden
 }
 
-/// Opens the stream anew, for what is watched now.
+/// Opens or reopens the stream with the current subscription.
 pub(super) fn open(live: Live) {
     if !live.session.is_active() || live.state.get_untracked() == StreamState::Ended {
         return;
@@ -103,7 +103,7 @@ pub(super) fn open(live: Live) {
     let error = Closure::<dyn FnMut(Event)>::new(move |_| {
         live.interrupted.set_value(true);
         live.state.set(StreamState::Lost);
-        // A refused stream stays closed; a broken one is opened again by the browser.
+        // The browser reconnects after a network error, but not after the server refused the stream.
         if error_source.ready_state() == EventSource::CLOSED {
             retry(live);
         }
@@ -112,7 +112,8 @@ pub(super) fn open(live: Live) {
     live.stream.set_value(Some(SendWrapper::new(Stream { source, _message: message, _error: error })));
 }
 
-/// Tries again later, unless the session is what ended: a tab that takes itself for ended never asks again, so one answer is not enough.
+/// Reconnects after a delay, unless the session has ended. The session is checked twice, because a tab that considers
+/// it ended never checks again.
 pub(super) fn retry(live: Live) {
     set_timeout(
         move || {

@@ -1,5 +1,6 @@
-//! Adding hosts: paste lines, put the console's key on them, done. Invariant: each wrong line is named by its number
-//! before anything is sent; the same rules decide on the server.
+//! The page for adding hosts from a pasted list.
+//!
+//! Invalid lines are reported by line number before the form is submitted. The server applies the same validation.
 
 use crate::{
     components::{
@@ -52,7 +53,6 @@ fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
     (!messages.is_empty()).then(|| messages.join("\n"))
 }
 
-/// The page.
 #[component]
 pub(crate) fn AddHosts() -> AnyView {
     let key = PageData::new(rpc::hosts::public_key);
@@ -80,7 +80,7 @@ pub(crate) fn AddHosts() -> AnyView {
     .boxed()
 }
 
-/// The key's line and its public half.
+/// Shows the command that authorizes the console's SSH key, and the public keys.
 pub(crate) fn key_box(key: ConsoleKey) -> AnyView {
     view! {
         <CopyBox text=key.one_liner label="Command"/>
@@ -108,7 +108,7 @@ fn AddForm(choices: ConnectionOptions) -> AnyView {
     let task = Task::new();
     let lines = memo(move || text.with(|text| HostList::parse(text)));
     let ignored = memo(move || lines.with(|list| list.ignored.join(", ")));
-    // Complaints while a line is being typed would be noise: they come with the first press.
+    // Validation errors would be distracting while the user types, so they appear only after the first submit.
     let submitted = RwSignal::new(false);
     let error = Signal::derive(move || {
         let input_errors = submitted.get().then(|| lines.with(parse_errors)).flatten();

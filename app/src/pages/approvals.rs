@@ -1,5 +1,4 @@
-//! Requests for a second person's approval: what waits, what became of the others? Invariant: lists are live; one request has its own
-//! page (`one`).
+//! The list of approval requests, with live updates. The `detail` module shows a single request.
 
 mod detail;
 
@@ -34,7 +33,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("Expires"),
 ];
 
-/// What became of a request, and how much that weighs.
+/// Returns the tone and text of a request's status badge.
 fn status(request: &ApprovalRequest) -> (Tone, String) {
     let decided_by = &request.decided_by;
     match request.state {
@@ -66,7 +65,7 @@ fn row(request: &ApprovalRequest) -> Row {
     }
 }
 
-/// Puts a newer word of a request in; open ones stay first.
+/// Inserts or replaces a request. Open requests sort first, then the newest.
 fn upsert(requests: &mut Vec<ApprovalRequest>, updated: ApprovalRequest) {
     requests.retain(|existing| existing.id != updated.id);
     requests.push(updated);
@@ -75,7 +74,7 @@ fn upsert(requests: &mut Vec<ApprovalRequest>, updated: ApprovalRequest) {
     });
 }
 
-/// The requests of a cluster or of all, kept up.
+/// Returns a signal with the requests of one cluster, or of all clusters, that follows live updates.
 fn live_requests(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSignal<Vec<ApprovalRequest>> {
     let (current, cluster_filter) = (RwSignal::new(requests), cluster.clone());
     let reload = move || {
@@ -83,7 +82,7 @@ fn live_requests(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> 
         spawn_local(async move {
             let before = current.try_get_untracked().unwrap_or_default();
             if let Ok(mut requests) = rpc::approvals::approvals(cluster_filter).await {
-                // What the stream told meanwhile is at least as new.
+                // Updates that arrived on the event stream during the reload are at least as recent as the response.
                 let streamed =
                     current.try_get_untracked().into_iter().flatten().filter(|request| !before.contains(request));
                 streamed.for_each(|request| upsert(&mut requests, request));
@@ -100,7 +99,6 @@ fn live_requests(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> 
     current
 }
 
-/// The page of all.
 #[component]
 pub(crate) fn Approvals() -> AnyView {
     let data = PageData::new(|| rpc::approvals::approvals(None));
@@ -128,7 +126,7 @@ pub(crate) fn Approvals() -> AnyView {
     .boxed()
 }
 
-/// Those that wait, above a list of operations; nothing while none does.
+/// The panel of pending requests above an operation list. It is hidden if there are none.
 pub(crate) fn pending_panel(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> AnyView {
     let current = live_requests(requests, cluster);
     let open_rows = move |current: &Vec<ApprovalRequest>| {

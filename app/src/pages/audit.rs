@@ -1,5 +1,7 @@
-//! The audit trail: who did what, from where, how did it end? Invariant: what is looked for stands in the URL, and the page works
-//! without scripts: the filter is a form, pages are links, files are links.
+//! The audit log page.
+//!
+//! The filter is stored in the URL. The page works without JavaScript: the filter is a form, and pagination and exports
+//! are links.
 
 mod filter;
 mod integrity;
@@ -53,13 +55,12 @@ fn row(event: &AuditEvent) -> Row {
             Cell::Badge { tone, text: event.outcome.as_str().into() },
             Cell::text_or_dash(event.detail.clone()),
             Cell::text_or_dash(event.source.clone()),
-            // As it is written everywhere else, so that it can be searched for.
+            // No thousands separators, so that the number can be searched for as it appears elsewhere.
             Cell::Number { value: event.seq.unsigned_abs(), text: event.seq.to_string() },
         ],
     }
 }
 
-/// The page.
 #[component]
 pub(crate) fn Audit() -> AnyView {
     let query = use_location().search;
@@ -80,7 +81,7 @@ pub(crate) fn Audit() -> AnyView {
     .boxed()
 }
 
-/// What is typed, before it is asked for.
+/// The filter form's input, before it is submitted.
 #[derive(Clone, Copy)]
 struct FilterForm {
     actor: RwSignal<String>,
@@ -131,7 +132,7 @@ impl FilterForm {
 
 fn filter_form(query: Memo<String>) -> AnyView {
     let form = FilterForm::new(query.with_untracked(|query| AuditUrlQuery::parse(query)));
-    // Going back shows what was asked for then.
+    // Refill the form when the user navigates back to an earlier filter.
     Effect::new(move |previous_run: Option<()>| {
         let params = query.with(|query| AuditUrlQuery::parse(query));
         if previous_run.is_some() {
@@ -199,7 +200,7 @@ fn event_table(page: &AuditPage, params: &AuditUrlQuery) -> AnyView {
     empty_state("No matching events", "Change the filter, or show all events.", show_all)
 }
 
-/// Links to older rows and back to the newest.
+/// Links to the next older page and back to the newest page.
 fn pagination(next: Option<i64>, params: &AuditUrlQuery) -> AnyView {
     let url_before = |before| AuditUrlQuery { before, ..params.clone() }.page_url();
     let newest = params.before.map(|_| link_button(ButtonVariant::Plain, url_before(None), "Newest"));
@@ -210,7 +211,7 @@ fn pagination(next: Option<i64>, params: &AuditUrlQuery) -> AnyView {
     view! { <nav class="audit-pages" aria-label="Audit log pages">{newest}{older}</nav> }.boxed()
 }
 
-/// How sending to one place goes; a warning while it does not.
+/// Shows the forwarding status of one target, as a warning if forwarding fails.
 fn shipping(ship: &AuditShipping) -> AnyView {
     let pending = ship.waiting.unsigned_abs();
     let pending = format!("{} pending", format::plural_grouped(pending, "event"));

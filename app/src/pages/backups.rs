@@ -1,5 +1,7 @@
-//! Backups: how every cluster stands, all snapshots, and where they are kept. Invariant: alarms first, and in words; the same words
-//! stand in the fleet and on each cluster's page (`standing`). A cluster's own page of backups is `pages::cluster::backups`.
+//! The Backups page: backup status by cluster, all snapshots, and backup storage.
+//!
+//! Alarms are listed first. The `status` module provides the same messages to the fleet and cluster pages. The Backups
+//! tab of a cluster is `pages::cluster::backups`.
 
 mod actions;
 mod cluster_backups;
@@ -55,7 +57,6 @@ const COLUMNS: [Column; 5] = [
     Column::text("Schedule"),
 ];
 
-/// What the page begins with.
 #[derive(Clone, Serialize, Deserialize)]
 struct BackupsPageData {
     clusters: Vec<ClusterView>,
@@ -64,7 +65,6 @@ struct BackupsPageData {
     console: ConsoleBackupsPage,
 }
 
-/// The page.
 #[component]
 pub(crate) fn Backups() -> AnyView {
     let data = PageData::new(|| async {
@@ -125,7 +125,7 @@ fn state_options() -> Vec<(String, String)> {
     [(String::new(), "All states".to_owned())].into_iter().chain(options).collect()
 }
 
-/// How every cluster stands, the worst first.
+/// The backup status of each cluster. Clusters with alarms come first.
 fn status_table() -> AnyView {
     let (live, clock) = (Live::get(), Clock::get());
     let rows = memo(move || {
@@ -155,7 +155,7 @@ fn status_table() -> AnyView {
 }
 
 fn row(view: &ClusterView, health: &BackupHealth, now: Timestamp) -> Row {
-    // There is always something to say: that there is a good one, or that there is none.
+    // There is always at least one message: either a good snapshot exists or none does.
     let state = status::status_messages(health, now).into_iter().next();
     let ago =
         |at: Option<Timestamp>, placeholder: &str| at.map_or_else(|| Cell::Muted(placeholder.to_owned()), Cell::Ago);
@@ -171,7 +171,7 @@ fn row(view: &ClusterView, health: &BackupHealth, now: Timestamp) -> Row {
     }
 }
 
-/// Sentences, each with its weight.
+/// Renders status messages as a list of badges.
 fn status_list(messages: &[(Tone, String)]) -> AnyView {
     let lines = messages.iter().map(|(tone, text)| view! { <li>{badge(*tone, text.clone())}</li> }.boxed());
     view! { <ul class="backup-words">{lines.collect_view()}</ul> }.boxed()

@@ -1,5 +1,7 @@
-//! One cluster: is it healthy, who leads, what can I lose? Invariant: all that is shown here comes from one whole
-//! view, live; only the events are a list that grows.
+//! The pages of one cluster: the shared header and the overview tab.
+//!
+//! The cluster's status is rendered from a single live `ClusterView`, which is replaced on each update. Only the event
+//! timeline is accumulated.
 
 mod actions;
 mod backups;
@@ -62,13 +64,12 @@ use quorate_domain::{
     operation::OperationKind,
 };
 
-/// Events kept on the page.
+/// The maximum number of events in the timeline.
 const MAX_EVENTS: usize = 200;
 
 /// The toast after a cluster is removed from the console.
 const REMOVED_MESSAGE: &str = "Cluster removed from the console. Its members were not changed.";
 
-/// The overview.
 #[component]
 pub(crate) fn Overview() -> AnyView {
     let id = path_id();
@@ -79,7 +80,7 @@ pub(crate) fn Overview() -> AnyView {
     load(data, overview)
 }
 
-/// The cluster's operations.
+/// The cluster's Operations tab.
 #[component]
 pub(crate) fn Operations() -> AnyView {
     let id = path_id();
@@ -101,7 +102,7 @@ pub(crate) fn Operations() -> AnyView {
     })
 }
 
-/// A page that shows `content` of a cluster below its head.
+/// Renders a cluster tab: the header, followed by `content`.
 fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
     let data = PageData::keyed(path_id(), |id| async move {
         rpc::clusters::cluster(id.parse().map_err(|_| not_found_error("cluster"))?).await
@@ -116,7 +117,7 @@ fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
     })
 }
 
-/// The live signal of a cluster that a page was rendered with; how its backups stand is known from then on, too.
+/// Seeds the live store and the page context with the loaded cluster data, and returns the cluster's signal.
 pub(super) fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
     let live = Live::get();
     let id = page.view.id.clone();
@@ -127,7 +128,6 @@ pub(super) fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
     live.cluster(&id)
 }
 
-/// Instead of a cluster that nobody knows.
 pub(super) fn cluster_not_found() -> AnyView {
     problem_page(&not_found_error("cluster").0)
 }
@@ -147,7 +147,7 @@ fn overview(page: ClusterPage) -> AnyView {
         LiveMessage::ClusterEvent { event } if event.cluster == cluster_id => {
             events.update(|events| merge(events, event, MAX_EVENTS));
         }
-        // A task changes with its host; a new one comes with the operation that left it.
+        // An existing task changes together with its host. New tasks appear when the operation that created them ends.
         LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
             reload_tasks.try_run(());
         }
@@ -177,7 +177,7 @@ fn overview(page: ClusterPage) -> AnyView {
     let columns: &'static [Column] = if can_run_guarded { &members::COLUMNS_WITH_ACTIONS } else { &members::COLUMNS };
     let buttons = can_run_dangerous.then(|| actions::member_buttons(view.clone()));
     let ready_hosts = can_run_dangerous.then(|| actions::ready_hosts(view.clone()));
-    // The findings show the hosts that are not fenced.
+    // Tasks from a quorum recovery are omitted here, because the findings panel lists unfenced hosts.
     let cleanups = memo(move || tasks.get().into_iter().filter(|task| !task.fences_member).collect::<Vec<_>>());
     let is_plain_http = {
         let view = view.clone();
@@ -214,12 +214,12 @@ fn overview(page: ClusterPage) -> AnyView {
     .boxed()
 }
 
-/// Whether something is left to be done on `host`.
+/// Whether `host` has a pending task.
 fn has_task_on(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
     tasks.try_with_untracked(|tasks| tasks.iter().any(|task| task.host == *host)) == Some(true)
 }
 
-/// Reads again what is left to be done on hosts.
+/// Returns a callback that reloads the cluster's pending host tasks.
 fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
     Callback::new(move |()| {
         let id = id.clone();
@@ -231,7 +231,7 @@ fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callb
     })
 }
 
-/// Reads the newest events again: some may have come while there was no stream.
+/// Loads the newest events, in case some were missed while the event stream was disconnected.
 fn load_missed_events(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) {
     spawn_local(async move {
         if let Ok(newest) = rpc::clusters::cluster_events(id, None).await {
@@ -251,7 +251,7 @@ fn http_note() -> AnyView {
     .boxed()
 }
 
-/// Name, health in words, the few facts that come first, and the tabs.
+/// Renders the cluster header: name, health, key facts and tabs.
 pub(super) fn cluster_header(view: ClusterSignal) -> AnyView {
     let live = Live::get();
     let clock = Clock::get();
@@ -336,7 +336,8 @@ fn leave_when_removed(id: ClusterId) {
     );
 }
 
-/// `leader lab2 · etcd 3.5.16 · rev 19 204`, and what can be lost where the health beside it says something else.
+/// Formats the header's facts, such as `leader lab2 · etcd 3.5.16 · rev 19 204`. Adds the fault tolerance unless the
+/// health badge already shows it.
 fn header_facts(view: &ClusterView) -> String {
     let mut facts = Vec::new();
     let leaderless = if view.reachable_voters() == 0 { "leader unknown" } else { "no leader" };
@@ -425,7 +426,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
             let id = id.clone();
             async move {
                 rpc::clusters::forget_cluster(id).await?;
-                // The stream says so as well, here and in every other tab.
+                // If the event stream is connected, its event redirects this and all other tabs.
                 if live.is_offline() {
                     toasts.show(REMOVED_MESSAGE);
                     navigator.go(routes::FLEET);

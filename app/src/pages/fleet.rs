@@ -1,4 +1,5 @@
-//! The cluster list, worst first. The server filters, sorts and pages it; the event stream keeps the visible rows current.
+//! The cluster list, worst first. The server filters, sorts and pages it; the event stream keeps the visible rows
+//! current.
 
 mod filter;
 #[cfg(feature = "ssr")]
@@ -37,10 +38,10 @@ use std::time::Duration;
 
 /// After an event, the list is reloaded at most this often.
 const RELOAD_TICK: Duration = Duration::from_secs(1);
-/// Without events it is reloaded after this many ticks, because labels and sizes change silently.
+/// Without events, the list is reloaded after this many ticks, because label and size changes publish no event.
 const IDLE_RELOAD_TICKS: u32 = 10;
 
-/// The clusters on the page, and its place in the list.
+/// The clusters on the current page, and the pagination counts.
 #[derive(Clone, Debug, PartialEq)]
 struct Listing {
     ids: Vec<ClusterId>,
@@ -49,7 +50,6 @@ struct Listing {
     total: usize,
 }
 
-/// The page.
 #[component]
 pub(crate) fn Fleet() -> AnyView {
     let query = use_query_map();
@@ -82,7 +82,7 @@ fn page_number(text: Option<&str>) -> usize {
     text.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
-/// Passes the page's clusters to the tab's store.
+/// Seeds the live store with the page's clusters.
 fn seed_listing(live: Live, page: FleetPage) -> Listing {
     let ids: Vec<ClusterId> = page.views.iter().map(|view| view.id.clone()).collect();
     live.seed(page.views, ids.len() == page.total);
@@ -129,7 +129,7 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
     .into_any()
 }
 
-/// Reloads the listing when the user selects another one, and when clusters may have moved in the list.
+/// Reloads the listing when the filter, sort order or page changes, and when clusters may have changed position.
 fn keep_current(listing: RwSignal<Listing>, filter_text: RwSignal<String>, sort: RwSignal<Sort>) {
     let (live, query) = (Live::get(), use_query_map());
     // A filter that is being typed starts on the first page.

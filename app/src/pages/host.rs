@@ -1,5 +1,6 @@
-//! One host: can it carry etcd, and if not, what to do? Invariant: a changed key or a failed contact is said before
-//! any fact, because facts are older then.
+//! The page of one host: readiness checks, facts and history.
+//!
+//! A changed host key or a failed connection is shown above the facts, because the facts are then out of date.
 
 mod history;
 
@@ -41,7 +42,6 @@ use quorate_domain::{
 };
 use std::sync::Arc;
 
-/// The page.
 #[component]
 pub(crate) fn Host() -> AnyView {
     let id = path_id();
@@ -138,7 +138,7 @@ fn connection_error(host: &HostSummary) -> Option<AnyView> {
     )
 }
 
-/// `cluster`: the name of the one that it carries a member of, once the tab knows it.
+/// `cluster` is the name of the cluster that has a member on this host, once the live store knows it.
 fn facts(host: &HostSummary, (jump_hosts, keys): &ConnectionOptions, cluster: Option<String>) -> AnyView {
     let elevation = match host.elevation {
         Elevation::Root => "logs in as root".to_owned(),
@@ -290,7 +290,8 @@ fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refres
         });
     });
     let can_manage = session.can(Action::ManageHosts);
-    // What the last contact met is told below, except where the key changed: its card tells of the key alone.
+    // The page already shows the last connection error, so do not repeat it. The exception is a changed host key, whose
+    // card shows only the key.
     let is_already_shown = move |title: &str| {
         host.with(|host| {
             let changed = matches!(host.trust, Trust::Changed { .. });

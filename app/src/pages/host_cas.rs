@@ -1,5 +1,5 @@
-//! Authorities that sign host keys, as a part of the page of SSH keys. Invariant: what becomes of the hosts that are trusted by one is said
-//! before it is removed.
+//! The host certificate authorities on the SSH keys page. Before a CA is removed, the dialog explains the effect on the
+//! hosts that it signed.
 
 use crate::{
     components::{
@@ -18,7 +18,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::host_ca::{HostCa, NewHostCa};
 
-/// The authorities, and the form that adds one.
+/// Renders the list of CAs and the form that adds one.
 pub(crate) fn sections() -> AnyView {
     let cas = PageData::new(rpc::hosts::host_cas);
     let on_change = Callback::new(move |()| cas.refetch());
@@ -44,7 +44,7 @@ fn list(cas: Vec<HostCa>, on_change: Callback<()>) -> AnyView {
     cas.into_iter().map(|ca| card(ca, on_change)).collect_view().into_any()
 }
 
-/// What removing an authority does to hosts.
+/// Describes how removing a CA affects these hosts.
 fn removal_warning(hosts: &[String]) -> String {
     match hosts.len() {
         0 => "No host is trusted through this CA. No hosts are changed.".into(),

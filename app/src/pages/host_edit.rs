@@ -1,5 +1,5 @@
-//! Where and how a host is reached, changed in a dialog. Invariant: a kept sudo password is never shown, only
-//! replaced; an empty field keeps it.
+//! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
+//! it.
 
 use crate::{
     components::{
@@ -20,14 +20,14 @@ use quorate_domain::{
     host::{Elevation, HostSummary},
 };
 
-/// Ways to root, as (value, words).
+/// The root access options, as (value, label).
 pub(crate) fn elevation_options() -> Vec<(String, String)> {
     [("root", "Log in as root"), ("sudo", "sudo without a password"), ("sudo_password", "sudo with a password")]
         .map(|(value, label)| (value.to_owned(), label.to_owned()))
         .into()
 }
 
-/// The value of an option.
+/// The select value for `elevation`.
 pub(crate) fn elevation_value(elevation: Elevation) -> &'static str {
     match elevation {
         Elevation::Root => "root",
@@ -36,24 +36,24 @@ pub(crate) fn elevation_value(elevation: Elevation) -> &'static str {
     }
 }
 
-/// The elevation of an option; none for "guess".
+/// Parses a select value. Returns `None` for "guess".
 pub(crate) fn parse_elevation(value: &str) -> Option<Elevation> {
     [Elevation::Root, Elevation::Sudo, Elevation::SudoPassword].into_iter().find(|e| elevation_value(*e) == value)
 }
 
-/// Ways to a host, as (value, words): directly, or through one of `hosts`.
+/// The connection options, as (value, label): direct, or through one of `hosts`.
 pub(crate) fn jump_host_options(hosts: Vec<(HostId, String)>) -> Vec<(String, String)> {
     let direct = (String::new(), "Direct".to_owned());
     std::iter::once(direct).chain(hosts.into_iter().map(|(id, name)| (id.to_string(), format!("Via {name}")))).collect()
 }
 
-/// What a login is entered with, as (value, words): the console's own key, or one of `keys`.
+/// The SSH key options, as (value, label): the console's key, or one of `keys`.
 pub(crate) fn key_options(keys: Vec<(SshKeyId, String)>) -> Vec<(String, String)> {
     let console_key = (String::new(), "Console SSH key".to_owned());
     std::iter::once(console_key).chain(keys.into_iter().map(|(id, name)| (id.to_string(), name))).collect()
 }
 
-/// The dialog. `choices` are all hosts and all keys by name.
+/// `choices` lists the IDs and names of all hosts and all SSH keys.
 #[component]
 pub(crate) fn EditDialog(
     open: RwSignal<bool>,
@@ -64,7 +64,7 @@ pub(crate) fn EditDialog(
     view! { <Dialog open=open title="Edit host">{edit_form(open, host, choices, on_saved)}</Dialog> }.boxed()
 }
 
-/// The form, with the host and the choices as they are when the dialog opens: what comes later does not touch what somebody types.
+/// Reads the host and the choices once, when the dialog opens, so that later updates do not overwrite the user's input.
 fn edit_form(
     open: RwSignal<bool>,
     host: Memo<HostSummary>,

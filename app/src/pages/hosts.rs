@@ -1,5 +1,6 @@
-//! All hosts: which are ready, which wait for a person? Invariant: what the page says of a host is judged in one place (`rows`); what it
-//! is asked for is in the URL (`find`).
+//! The host list: which hosts are ready, and which need attention.
+//!
+//! The `rows` module evaluates each host's state. The `filter` module stores the filter in the URL.
 
 mod bulk_actions;
 mod filter;
@@ -33,13 +34,12 @@ use live::reload_hosts;
 use quorate_domain::{Action, host::HostSummary};
 use rows::{COLUMNS, evaluate, row};
 
-/// Rows that the page's HTML has; the others follow once it runs in a browser.
+/// The number of rows rendered on the server. The browser adds the rest after hydration.
 const INITIAL_ROWS: usize = 60;
 
-/// Keys that are asked about at once: nobody compares a hundred, and each one that is decided makes room for the next.
+/// The maximum number of host keys shown for verification at once. Each decision makes space for the next key.
 const MAX_TRUST_CARDS: usize = 8;
 
-/// The page.
 #[component]
 pub(crate) fn Hosts() -> AnyView {
     let data = PageData::new(rpc::bulk_hosts::all_hosts);
@@ -97,12 +97,12 @@ fn hosts(page: HostsPage) -> AnyView {
     .boxed()
 }
 
-/// How many hosts are not in the list.
+/// Reports how many hosts the filter hides.
 fn hidden_count_text(hidden: usize) -> Option<String> {
     (hidden > 0).then(|| format!("{} hidden by the filter.", format::plural(hidden, "host")))
 }
 
-/// The keys that wait for a person, some at a time.
+/// The cards of host keys that await verification, a few at a time.
 fn trust_cards(all_hosts: RwSignal<Vec<HostSummary>>, pending: Memo<Vec<HostSummary>>) -> AnyView {
     let cards = move || pending.with(|hosts| hosts.iter().take(MAX_TRUST_CARDS).cloned().collect::<Vec<_>>());
     let overflow_note = memo(move || match pending.with(Vec::len).saturating_sub(MAX_TRUST_CARDS) {

@@ -1,5 +1,5 @@
-//! The key that a host is entered with, put there by a password, in a dialog. Invariant: the password leaves the field with the request and
-//! is kept nowhere; whether it worked is said in words of what was done.
+//! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
+//! request is sent, and the password is never stored.
 
 use crate::{
     components::{
@@ -17,7 +17,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::host::{HostSummary, KeyInstallResult};
 
-/// The dialog.
 #[component]
 pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on_installed: Callback<()>) -> AnyView {
     let password = RwSignal::new(String::new());
@@ -57,7 +56,7 @@ pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on
     view! { <Dialog open=open title="Install SSH key">{content()}</Dialog> }.boxed()
 }
 
-/// The key that is put there, in words.
+/// Describes the key that will be installed.
 fn key_description(host: &HostSummary) -> &'static str {
     if host.key.is_none() { "the console's public key" } else { "the public key selected for this host" }
 }

@@ -1,6 +1,7 @@
-//! Keys of a cluster: where is one, what is in it, who changed it? Invariant: the page is whole HTML with the first level of
-//! keys; values come only when a key is chosen, one at a time. What can be wrong in it (rows, links, windows, merging) are plain
-//! structs beside the views.
+//! The key browser of a cluster.
+//!
+//! The server renders the first level of keys. A value is loaded only when its key is selected. The logic for rows,
+//! links, scrolling and merging is kept in plain structs, apart from the views.
 
 mod all_members;
 mod browser;
@@ -74,7 +75,6 @@ use quorate_domain::{
 use std::sync::Arc;
 use tree::{NavAction, NavKey, Row, RowKind, Tree};
 
-/// The page.
 #[component]
 pub(crate) fn Keys() -> AnyView {
     let location = use_location().search.with_untracked(|query| BrowserLocation::parse(query.trim_start_matches('?')));
@@ -84,7 +84,7 @@ pub(crate) fn Keys() -> AnyView {
         async move {
             let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
             let page = rpc::clusters::cluster(id.clone()).await?;
-            // A cluster that does not answer has a page all the same.
+            // Render the page even if the cluster is unreachable.
             Ok((page, rpc::keys::keys_page(id, query).await))
         }
     });
@@ -103,7 +103,7 @@ pub(crate) fn Keys() -> AnyView {
 fn browser_view(browser: KeyBrowser) -> AnyView {
     let live = Live::get();
     let reconnected = move || {
-        // After a hidden tab or a console restart, the list may be outdated.
+        // The list may be outdated after the tab was hidden or the console restarted.
         if live.was_interrupted() {
             browser.reload();
         }
@@ -111,13 +111,13 @@ fn browser_view(browser: KeyBrowser) -> AnyView {
     live.subscribe(reconnected, drop);
     let (search, bulk_menu) = (search::SearchState::new(browser), BulkMenu::new(browser));
     let detail_pane = move || browser.selected_key.get().map(|key| detail::detail(browser, key));
-    // Each page of hits changes what was found; the list stays.
+    // Memoized, so that each new page of hits does not recreate the result list.
     let searching = memo(move || search.is_active());
     let list_pane = move || if searching.get() { search.results_view() } else { tree_view(browser, bulk_menu) };
     let has_selection = memo(move || browser.selected_key.with(Option::is_some));
     let watching = memo(move || bulk_menu.watching.with(Option::is_some));
     let placeholder = move || (!has_selection.get() && !watching.get()).then(|| no_selection(bulk_menu));
-    // What was heard of stays while one of the keys is looked at.
+    // The watch is hidden, not unmounted, while a key is selected, so that it keeps its events.
     let watch_pane =
         move || bulk_menu.watching.get().map(|folder| key_watch::folder_watch(browser, bulk_menu.watching, folder));
     let back = Callback::new(move |()| browser.select(None));
@@ -207,7 +207,7 @@ fn activate_row(browser: KeyBrowser, row: &Row) {
     }
 }
 
-/// Asks before what was typed is lost.
+/// Asks for confirmation before navigation discards unsaved changes.
 fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
     let (open, navigator) = (open_while_some(browser.pending_navigation), Navigator::get());
     let confirm = Callback::new(move |path| browser.pending_navigation.set(Some(NavigationTarget::Page(path))));
@@ -229,7 +229,7 @@ fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
     .boxed()
 }
 
-/// What was done last, and the way back. It stays until the next change: nobody has to be quick.
+/// Shows the last change with an Undo button. The bar stays until the next change, so there is no time pressure.
 fn last_change_bar(browser: KeyBrowser) -> AnyView {
     let task = Task::new();
     let undo = Callback::new(move |()| {
@@ -264,7 +264,7 @@ fn last_change_bar(browser: KeyBrowser) -> AnyView {
     view! { <div role="status" class="keys-done-slot">{move || bar()}</div> }.boxed()
 }
 
-/// After a change was taken back, or not.
+/// Updates the page after an undo, whether it succeeded or conflicted.
 fn on_undo_response(browser: KeyBrowser, key: &Key, response: &EditResult) {
     browser.on_key_changed(key);
     let message = match response.outcome {
@@ -273,7 +273,7 @@ fn on_undo_response(browser: KeyBrowser, key: &Key, response: &EditResult) {
     };
     let undo = response.undo.clone();
     browser.last_change.set(Some(browser::LastChange { message: message.trim().to_owned(), undo, key: key.clone() }));
-    // None at all where the page is gone by now.
+    // The outer `Option` is `None` if the page has been closed.
     if response.outcome == EditOutcome::Done && browser.selected_key.try_get_untracked() == Some(None) {
         browser.select(Some(key.clone()));
     }

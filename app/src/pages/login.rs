@@ -1,6 +1,7 @@
-//! Set-up, login and invite: one card, the product's name. Invariant: these are real forms that work without wasm;
-//! a code comes in the URL's fragment (which no server sees) or is typed, and leaves the address bar at once. The second step
-//! of a login is in `second_step`.
+//! The setup, login and invitation pages.
+//!
+//! Their forms work without WebAssembly. A one-time code is typed or passed in the URL fragment, which is never sent to
+//! a server and is removed from the address bar immediately. Two-factor authentication is in `second_factor`.
 
 mod second_factor;
 
@@ -29,7 +30,6 @@ use leptos_meta::Title;
 use leptos_router::hooks::use_query_map;
 use quorate_domain::Problem;
 
-/// Logging in.
 #[component]
 pub(crate) fn Login() -> AnyView {
     let (name, password) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
@@ -58,7 +58,7 @@ pub(crate) fn Login() -> AnyView {
     }.boxed())
 }
 
-/// The button of single sign-on, and why the last login by it failed.
+/// The single sign-on button, and the error of the last failed single sign-on attempt.
 fn sso_option(login_options: rpc::access::LoginOffer, next: Memo<String>) -> AnyView {
     let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
     let error = login_options
@@ -85,7 +85,7 @@ fn sso_option(login_options: rpc::access::LoginOffer, next: Memo<String>) -> Any
     .boxed()
 }
 
-/// Where a proof at the provider ends, in the tab that it was made in.
+/// The page shown after reauthentication at the identity provider, in the tab that was opened for it.
 #[component]
 pub(crate) fn Reauthentication() -> AnyView {
     let login_options = PageData::new(rpc::access::login_options);
@@ -102,7 +102,7 @@ pub(crate) fn Reauthentication() -> AnyView {
     plain_card("Reauthentication", load(login_options, content))
 }
 
-/// Making the first admin.
+/// The page that creates the first admin.
 #[component]
 pub(crate) fn Setup() -> AnyView {
     let (code, name, password) = (code_signal(), RwSignal::new(String::new()), RwSignal::new(String::new()));
@@ -129,7 +129,7 @@ pub(crate) fn Setup() -> AnyView {
     }.boxed())
 }
 
-/// Setting a password with an invite (or after a reset).
+/// The page that sets a password after an invitation or a password reset.
 #[component]
 pub(crate) fn Invite() -> AnyView {
     let (code, password) = (code_signal(), RwSignal::new(String::new()));
@@ -153,7 +153,7 @@ pub(crate) fn Invite() -> AnyView {
     }.boxed())
 }
 
-/// The three steps of a set-up, with `now` marked.
+/// Shows the three setup steps and marks the `current` one.
 pub(crate) fn setup_progress(current: usize) -> AnyView {
     let steps = ["Admin account", "Console SSH key", "Hosts"];
     let items = steps
@@ -195,13 +195,13 @@ fn plain_card(title: &'static str, content: AnyView) -> AnyView {
     .boxed()
 }
 
-/// Where the login goes on to.
+/// The path to open after login.
 fn next_page() -> Memo<String> {
     let query = use_query_map();
     memo(move || query.with(|q| routes::safe_next(q.get_str("next").unwrap_or_default()).to_owned()))
 }
 
-/// A task that begins with what a form posted without wasm came back with.
+/// Creates a task that starts with the error of a form that was posted without WebAssembly, if there is one.
 fn form_task(path: &'static str) -> Task {
     let task = Task::new();
     let failed = use_context::<ServerActionError>().filter(|error| error.path() == path);
@@ -212,7 +212,7 @@ fn form_task(path: &'static str) -> Task {
     task
 }
 
-/// The code of the URL's fragment, taken out of the address bar and the history.
+/// Reads the code from the URL fragment, and removes it from the address bar and the browser history.
 fn code_signal() -> RwSignal<String> {
     let code = RwSignal::new(String::new());
     Effect::new(move |_| {

@@ -38,7 +38,6 @@ const COLUMNS: [Column; 8] = [
     Column::actions(),
 ];
 
-/// The page.
 #[component]
 pub(crate) fn NotificationChannels() -> AnyView {
     let data = PageData::new(rpc::notifications::channels);

@@ -1,5 +1,7 @@
-//! One operation: what happened so far, and what can be pressed? Invariant: the list of steps is the reviewed one,
-//! filling in; a failure shows its reason in words, then the raw output, then the choices.
+//! The page of one operation: its progress and the available actions.
+//!
+//! The steps shown are those of the reviewed plan, updated as they run. A failure shows its reason, the raw output and
+//! the user's options.
 
 use crate::{
     clock::Clock,
@@ -32,7 +34,6 @@ use quorate_domain::{
     plan::PlanView,
 };
 
-/// The page.
 #[component]
 pub(crate) fn Operation() -> AnyView {
     let id = path_id();
@@ -74,7 +75,7 @@ fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
     .boxed()
 }
 
-/// What a print says above the rest.
+/// The header that appears only on a printed page.
 fn printed_summary(run: &LiveOperation) -> AnyView {
     let summary = &run.detail.summary;
     let cluster_view = summary.cluster.as_ref().and_then(|id| untrack(|| Live::get().cluster(id)));
@@ -84,13 +85,13 @@ fn printed_summary(run: &LiveOperation) -> AnyView {
     print_header(cluster, digest, ("Started by", summary.actor.clone()), Some(summary.started_at))
 }
 
-/// Reads the operation anew: some of its entries may have come while there was no stream, or its runbook is shorter now. The
-/// page stays; it would open another stream otherwise.
+/// Reloads the operation, because log entries may have been missed while disconnected, or its runbook has become
+/// shorter. The page is updated in place, because rendering it again would open another stream.
 fn reload_operation(run: RwSignal<LiveOperation>, id: OperationId, role: Role) {
     spawn_local(async move {
         while let Ok(detail) = rpc::operations::operation(id.clone()).await {
             let loaded = LiveOperation::new(detail, role);
-            // What came over the stream while this was on its way is newer, and may have a gap before it.
+            // Updates that arrived on the stream during the request are newer but may follow a gap, so request again.
             if run.try_with_untracked(|current| current.is_ahead_of(&loaded)) != Some(true) {
                 let _ = run.try_set(loaded);
                 break;
@@ -108,7 +109,7 @@ fn CopyRunbookButton(run: RwSignal<LiveOperation>) -> AnyView {
     view! { <Button label="Copy as shell runbook" variant=ButtonVariant::Bare on_press=copy/> }.boxed()
 }
 
-/// State, time, progress, who.
+/// The operation's state, progress, duration and initiator.
 fn status(run: RwSignal<LiveOperation>) -> AnyView {
     let clock = Clock::get();
     let state = memo(move || run.with(|r| r.detail.summary.state));
@@ -146,7 +147,7 @@ fn status(run: RwSignal<LiveOperation>) -> AnyView {
     .boxed()
 }
 
-/// ` · approved by bea`, as a link to the request where that is known.
+/// Names the approver, with a link to the approval request if it is known.
 fn approver_note(detail: &OperationDetail) -> Option<AnyView> {
     let approver = Some(detail.summary.approved_by.clone()).filter(|approver| !approver.is_empty())?;
     let approver = match &detail.approval {
@@ -156,7 +157,7 @@ fn approver_note(detail: &OperationDetail) -> Option<AnyView> {
     Some(view! { " · approved by "{approver} }.into_any())
 }
 
-/// What it came to: a link to the cluster, or why it rests.
+/// The result of a finished operation, or the reason why it is paused.
 fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
     let is_key_operation = run.with_untracked(|r| changes_keys(&r.detail.plan.kind));
     let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan));
@@ -236,13 +237,13 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
     view! { <div aria-live="polite">{move || view()}</div> }.boxed()
 }
 
-/// The token of a restore in place, by which what it set aside is found again.
+/// The token that identifies the data that an in-place restore set aside.
 fn in_place_restore_token(plan: &PlanView) -> Option<String> {
     let token = plan.params.get("token")?.as_str()?;
     (plan.kind == OperationKind::RestoreInPlace.name()).then(|| token.to_owned())
 }
 
-/// Clients are in, and there is still a way back; its review says what it would lose.
+/// Offers to revert a restore after clients have reconnected. The plan's review shows which writes would be lost.
 fn revert_restore_link(cluster: &ClusterId, token: &str) -> AnyView {
     if !Session::get().can_in(Some(cluster), Action::RunDangerous) {
         return ().into_any();
@@ -256,12 +257,13 @@ fn revert_restore_link(cluster: &ClusterId, token: &str) -> AnyView {
     .into_any()
 }
 
-/// Whether a kind works on keys and leaves members alone.
+/// Whether an operation kind changes keys, not members.
 fn changes_keys(kind: &str) -> bool {
     OperationKind::parse(kind).is_some_and(|kind| kind.traits().changes_keys)
 }
 
-/// Words of a choice: (button, question, what it does).
+/// Returns the button label, confirmation question and explanation of an action. An empty question means no
+/// confirmation.
 fn choice_texts(choice: OperationAction) -> (&'static str, &'static str, &'static str) {
     match choice {
         OperationAction::Proceed => ("Continue", "Continue?", "The next step starts."),
@@ -302,7 +304,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
             let id = id.clone();
             async move {
                 let summary = rpc::operations::apply_action(id, choice).await?;
-                // The stream tells as well; without one this page is right all the same.
+                // The event stream also reports the change. Refetch so that the page is correct without it.
                 if !summary.state.is_active() || live.is_offline() {
                     refetch.try_run(());
                 }
@@ -320,7 +322,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
             }
         })
     };
-    // What goes on is said by the step that waits.
+    // The waiting step provides the label of the Continue button.
     let label = move |choice: OperationAction| {
         let question_label = || run.with(|r| r.pending_confirmation().map(|question| question.label.clone()));
         let custom = if choice == OperationAction::Proceed { question_label() } else { None };

@@ -1,4 +1,4 @@
-//! Operations, newest first: what is going on, what waits for a person?
+//! The list of operations: unfinished ones first, then the newest.
 
 use crate::{
     components::{
@@ -64,7 +64,7 @@ fn row(operation: &OperationSummary) -> Row {
     }
 }
 
-/// `anna`, or `anna, approved by bea`.
+/// Formats the initiator, such as `anna` or `anna, approved by bea`.
 fn started_by(operation: &OperationSummary) -> String {
     match operation.approved_by.as_str() {
         "" => operation.actor.clone(),
@@ -72,12 +72,12 @@ fn started_by(operation: &OperationSummary) -> String {
     }
 }
 
-/// Unfinished ones first, then the newest.
+/// Sorts unfinished operations first, then the newest.
 fn sort(operations: &mut Vec<OperationSummary>) {
     crate::sorting::sort_by_key(operations, |o| (!o.state.is_unfinished(), std::cmp::Reverse(o.started_at)));
 }
 
-/// Puts a newer row in; whether the list changed.
+/// Inserts an operation or replaces an older version of it. Returns whether the list changed.
 fn upsert(operations: &mut Vec<OperationSummary>, updated: &OperationSummary) -> bool {
     match operations.iter_mut().find(|existing| existing.id == updated.id) {
         Some(existing) if existing.updated_at <= updated.updated_at && existing != updated => {
@@ -90,7 +90,6 @@ fn upsert(operations: &mut Vec<OperationSummary>, updated: &OperationSummary) ->
     true
 }
 
-/// The page.
 #[component]
 pub(crate) fn Operations() -> AnyView {
     let data = PageData::new(|| async {
@@ -103,14 +102,15 @@ pub(crate) fn Operations() -> AnyView {
     .boxed()
 }
 
-/// Whether a list takes in this operation: that of a cluster only its own, and those that it has already.
+/// Whether an operation belongs in the list. A cluster's list accepts that cluster's operations and any that it already
+/// contains.
 fn belongs(operations: &[OperationSummary], updated: &OperationSummary, cluster: Option<&ClusterId>) -> bool {
     cluster.is_none()
         || updated.cluster.as_ref() == cluster
         || operations.iter().any(|existing| existing.id == updated.id)
 }
 
-/// The table of a cluster's operations, or of all, live.
+/// A live table of the operations of one cluster, or of all clusters.
 pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Option<ClusterId>) -> AnyView {
     sort(&mut operations);
     let list = RwSignal::new(operations);

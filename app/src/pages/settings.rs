@@ -1,4 +1,5 @@
-//! Settings: the own account and how the console is served; users, tokens, SSH keys and copies of the database are beside it.
+//! The Settings tabs, and the account page with the user's password, second factor and sessions and the console's URL
+//! and certificate.
 
 mod second_factor;
 pub(super) mod sessions;
@@ -29,7 +30,6 @@ use quorate_domain::{
     users::LoginStep,
 };
 
-/// The tabs of the settings.
 pub(crate) fn tabs() -> AnyView {
     let (path, session) = (use_location().pathname, Session::get());
     let tab = move |href: &'static str, label: &'static str| {
@@ -47,7 +47,7 @@ pub(crate) fn tabs() -> AnyView {
     .boxed()
 }
 
-/// The own account: password, second factor, sessions.
+/// The current user's account: password, second factor and sessions.
 #[component]
 pub(crate) fn Account() -> AnyView {
     let sessions = PageData::new(rpc::account::own_sessions);
@@ -122,7 +122,7 @@ fn password_panel(on_change: Callback<()>) -> AnyView {
     .boxed()
 }
 
-/// How people come to the console, and what they can compare.
+/// Shows the console's URL and its TLS certificate, with a fingerprint to verify.
 fn serving_info(serving: ServingInfo) -> AnyView {
     let certificate = match serving.certificate {
         Some(certificate) => certificate_facts(certificate),

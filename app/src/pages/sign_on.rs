@@ -1,5 +1,6 @@
-//! Single sign-on as an admin sets it up. Invariant: what is typed as a secret is sent and never shown; what is tried is what the
-//! form says, kept or not.
+//! The single sign-on settings page.
+//!
+//! The client secret is write-only. The connection test uses the form's current values, even if they are not saved.
 
 use crate::{
     components::{
@@ -33,7 +34,6 @@ const TWO_FACTOR_NOTE: &str = "The console's two-factor requirement applies only
 const OFFBOARDING_NOTE: &str = "If a user loses their group, their sessions end at their next login attempt. Their API tokens remain valid \
  until you disable the user.";
 
-/// The page.
 #[component]
 pub(crate) fn SignOn() -> AnyView {
     let data = PageData::new(rpc::oidc::single_sign_on);
@@ -110,7 +110,7 @@ impl OidcForm {
         })
     }
 
-    /// The secret that was typed, an empty one to forget the kept one, or none to keep it.
+    /// Returns the secret to send: `None` keeps the stored secret, and an empty secret deletes it.
     fn secret(self) -> Option<SecretInput> {
         let input = self.secret.with_untracked(|input| input.trim().to_owned());
         match (input.is_empty(), self.delete_secret.get_untracked()) {
@@ -205,7 +205,7 @@ impl OidcForm {
     }
 }
 
-/// What the provider answered.
+/// Shows the result of a successful connection test.
 fn test_result_view(result: OidcTestResult) -> AnyView {
     let items = |lines: Vec<String>| lines.into_iter().map(|line| view! { <li>{line}</li> }.boxed()).collect_view();
     view! {

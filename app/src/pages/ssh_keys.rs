@@ -1,5 +1,5 @@
-//! What hosts are entered with: the console's own key, keys that were imported, and agents. Invariant: a private key and its
-//! passphrase leave the form with the request and never come back.
+//! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent once and
+//! never returned.
 
 use crate::{
     components::{
@@ -24,7 +24,6 @@ use quorate_domain::{
     ssh_key::{SshKey, SshPublicKey},
 };
 
-/// The page.
 #[component]
 pub(crate) fn SshKeys() -> AnyView {
     let console_key = PageData::new(rpc::hosts::public_key);

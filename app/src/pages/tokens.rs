@@ -1,5 +1,6 @@
-//! API tokens: the own ones, and for an admin everybody's. Invariant: a token is shown once, in a dialog, and is nowhere else on
-//! the page; one is ended only after a question.
+//! The API tokens page: the user's own tokens, or all tokens for an admin.
+//!
+//! A new token is shown only once, in a dialog. Revocation needs confirmation.
 
 mod create;
 
@@ -47,7 +48,7 @@ const ALL_USERS_COLUMNS: [Column; 8] = [
     Column::actions(),
 ];
 
-/// The names of `ids`; a cluster that is not among those that are seen keeps its id.
+/// Lists the clusters' names. A cluster that the user cannot see is shown by its ID.
 fn cluster_names(ids: &[ClusterId], clusters: &[(ClusterId, String)]) -> String {
     let name = |id: &ClusterId| {
         let cluster = clusters.iter().find(|(cluster, _)| cluster == id);
@@ -96,7 +97,6 @@ fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)],
     Row { key: token.id.to_string(), cells }
 }
 
-/// The page.
 #[component]
 pub(crate) fn Tokens() -> AnyView {
     let data = PageData::new(rpc::tokens::tokens);

@@ -1,4 +1,5 @@
-//! Users: who may log in, and as what; programs apart from people. Invariant: a one-time code is shown once, in a dialog, and is nowhere else.
+//! The Users page: users and their roles, with service accounts listed separately. A one-time link is shown only once,
+//! in a dialog.
 
 mod cluster_roles;
 mod edit;
@@ -57,13 +58,13 @@ fn row(user: &UserSummary) -> Row {
     }
 }
 
-/// What can be done with a user, a person or a program.
+/// The row actions for a user or service account.
 fn actions() -> Cell {
     let action = |id, label| RowAction { id, label };
     Cell::Actions(vec![action("change", "Edit"), action("clusters", "Cluster roles…"), action("keys", "Key rules…")])
 }
 
-/// The role in the console, and in how many clusters it is another one.
+/// Formats the console role and the number of clusters that override it.
 fn role_text(user: &UserSummary) -> String {
     let source = if user.provider { " via single sign-on" } else { "" };
     match user.clusters.len() {
@@ -72,7 +73,7 @@ fn role_text(user: &UserSummary) -> String {
     }
 }
 
-/// Roles as options.
+/// The select options for all roles up to `max_role`.
 pub(crate) fn role_options(max_role: Role) -> Vec<(String, String)> {
     let label = |role| match role {
         Role::Viewer => "viewer: view status",
@@ -82,14 +83,13 @@ pub(crate) fn role_options(max_role: Role) -> Vec<(String, String)> {
     Role::ALL.into_iter().filter(|r| *r <= max_role).map(|r| (r.to_string(), label(r).to_owned())).collect()
 }
 
-/// A code to hand over, with where to use it.
+/// A one-time link for an invitation or password reset, with its expiry.
 #[derive(Clone, PartialEq)]
 struct InviteLink {
     link: String,
     expires_at: Timestamp,
 }
 
-/// The page.
 #[component]
 pub(crate) fn Users() -> AnyView {
     let data = PageData::new(rpc::users::users);

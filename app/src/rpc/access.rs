@@ -1,4 +1,4 @@
-//! Coming in and going out: set-up, login, invite, re-authentication, own password.
+//! Setup, login, logout, invitations, reauthentication and password changes.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -13,31 +13,30 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Whether the console waits for its first admin.
+/// Whether the first admin has yet to be created.
 #[server(prefix = "/rpc", endpoint = "setup_needed", protocol = Wire)]
 pub(crate) async fn setup_needed() -> Result<bool, AppError> {
     Ok(request()?.console.auth.setup_needed().await?)
 }
 
-/// Who is logged in; none when the session ended.
+/// Returns the caller's session, or `None` if it has ended.
 #[server(prefix = "/rpc", endpoint = "session", protocol = Wire)]
 pub(crate) async fn current_session() -> Result<Option<SessionInfo>, AppError> {
     Ok(request()?.actor.map(|actor| actor.session_info()))
 }
 
-/// What the page of the login shows beside the fields for a password.
+/// The single sign-on options of the login page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LoginOffer {
-    /// The words of the button for single sign-on, where there is one.
+    /// The label of the single sign-on button, if single sign-on is enabled.
     pub(crate) button: Option<String>,
-    /// Only admins log in with a password.
+    /// Whether only admins may log in with a password.
     pub(crate) admins_only: bool,
-    /// Why the last login by it failed in this browser.
+    /// The error from this browser's last single sign-on attempt.
     #[serde(rename = "refused")]
     pub(crate) sso_error: Option<Problem>,
 }
 
-/// What there is besides a password.
 #[server(prefix = "/rpc", endpoint = "login_offer", protocol = Wire)]
 pub(crate) async fn login_options() -> Result<LoginOffer, AppError> {
     let context = request()?;
@@ -46,7 +45,7 @@ pub(crate) async fn login_options() -> Result<LoginOffer, AppError> {
     Ok(LoginOffer { button: offer.map(|offer| offer.0), admins_only, sso_error: context.session.sso_error().await? })
 }
 
-/// Makes the first admin with the one-time code and logs it in.
+/// Creates the first admin with the one-time setup code and logs that user in.
 #[server(prefix = "/rpc", endpoint = "setup", protocol = Wire)]
 pub(crate) async fn redeem_setup(code: SecretInput, name: String, password: SecretInput) -> Result<(), AppError> {
     let context = request()?;
@@ -57,7 +56,7 @@ pub(crate) async fn redeem_setup(code: SecretInput, name: String, password: Secr
     Ok(())
 }
 
-/// Logs in, or goes on to the second factor.
+/// Logs in, or continues to the second factor.
 #[server(prefix = "/rpc", endpoint = "login", protocol = Wire)]
 pub(crate) async fn log_in(
     name: String,
@@ -73,7 +72,7 @@ pub(crate) async fn log_in(
     Ok(step)
 }
 
-/// Gives an invited user its password and logs it in, or goes on to the second factor.
+/// Sets an invited user's password, then logs in or continues to the second factor.
 #[server(prefix = "/rpc", endpoint = "invite", protocol = Wire)]
 pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> Result<LoginStep, AppError> {
     let context = request()?;
@@ -84,7 +83,6 @@ pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> R
     Ok(step)
 }
 
-/// Ends this session.
 #[server(prefix = "/rpc", endpoint = "logout", protocol = Wire)]
 pub(crate) async fn log_out() -> Result<(), AppError> {
     let context = request()?;
@@ -96,8 +94,8 @@ pub(crate) async fn log_out() -> Result<(), AppError> {
     Ok(())
 }
 
-/// Checks the password again, and a code where there is a second factor, so that dangerous operations may be started for five
-/// minutes. Of whoever has no password a code is enough.
+/// Verifies the password, and the second factor if there is one, which allows dangerous operations for five minutes. A
+/// user without a password needs only a code.
 #[server(prefix = "/rpc", endpoint = "reauthenticate", protocol = Wire)]
 pub(crate) async fn reauthenticate(
     #[server(default)] password: Option<SecretInput>,
@@ -112,8 +110,8 @@ pub(crate) async fn reauthenticate(
     Ok(())
 }
 
-/// Changes the own password; all other sessions of the user end, this one goes on under a new id, or goes on to the second factor
-/// that the console asks for by now.
+/// Changes the caller's password and ends the user's other sessions. This session continues under a new ID, or
+/// continues to the second factor if one is now required.
 #[server(prefix = "/rpc", endpoint = "change_password", protocol = Wire)]
 pub(crate) async fn change_password(
     current: SecretInput,

@@ -1,14 +1,14 @@
-//! The own account: second factor and sessions.
+//! The caller's second factor and sessions.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
-// The types keep their module's name: a server function makes a type that is called as it is.
+// These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::{SessionId, users};
 
-/// Ends a login that is halfway with a code of the second factor, or with a recovery code.
+/// Completes a pending login with an authenticator code or a recovery code.
 #[server(prefix = "/rpc", endpoint = "finish_login", protocol = Wire)]
 pub(crate) async fn finish_login(code: SecretInput, #[server(default)] next: String) -> Result<(), AppError> {
     let context = request()?;
@@ -19,14 +19,14 @@ pub(crate) async fn finish_login(code: SecretInput, #[server(default)] next: Str
     Ok(())
 }
 
-/// The second factor to be of a login that is halfway.
+/// Starts second-factor enrolment during a pending login.
 #[server(prefix = "/rpc", endpoint = "begin_enrolment", protocol = Wire)]
 pub(crate) async fn begin_enrolment() -> Result<users::TotpEnrolment, AppError> {
     let context = request()?;
     Ok(context.console.auth.enrol_during_login(&context.pending_login()?).await?)
 }
 
-/// Makes it count and ends the login.
+/// Confirms the enrolment and completes the login.
 #[server(prefix = "/rpc", endpoint = "finish_enrolment", protocol = Wire)]
 pub(crate) async fn finish_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let context = request()?;
@@ -37,49 +37,47 @@ pub(crate) async fn finish_enrolment(code: SecretInput) -> Result<users::Recover
     Ok(codes)
 }
 
-/// How the own second factor stands.
+/// Returns the status of the caller's second factor.
 #[server(prefix = "/rpc", endpoint = "second_factor", protocol = Wire)]
 pub(crate) async fn second_factor() -> Result<users::TwoFactorStatus, AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.own_second_factor(&actor).await?)
 }
 
-/// The own second factor to be.
+/// Starts second-factor enrolment for the caller.
 #[server(prefix = "/rpc", endpoint = "enrol", protocol = Wire)]
 pub(crate) async fn enrol() -> Result<users::TotpEnrolment, AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.enrol_own_second_factor(&actor).await?)
 }
 
-/// Makes it count by its first code.
+/// Activates the second factor with its first code.
 #[server(prefix = "/rpc", endpoint = "confirm_enrolment", protocol = Wire)]
 pub(crate) async fn confirm_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.confirm_own_second_factor(&actor, &code.into_secret()).await?)
 }
 
-/// Fresh recovery codes.
+/// Replaces the caller's recovery codes.
 #[server(prefix = "/rpc", endpoint = "renew_recovery_codes", protocol = Wire)]
 pub(crate) async fn renew_recovery_codes() -> Result<users::RecoveryCodes, AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.renew_recovery_codes(&actor).await?)
 }
 
-/// Takes the own second factor away.
 #[server(prefix = "/rpc", endpoint = "remove_second_factor", protocol = Wire)]
 pub(crate) async fn remove_second_factor() -> Result<(), AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.remove_own_second_factor(&actor).await?)
 }
 
-/// The own sessions.
 #[server(prefix = "/rpc", endpoint = "own_sessions", protocol = Wire)]
 pub(crate) async fn own_sessions() -> Result<Vec<users::SessionSummary>, AppError> {
     let (console, actor) = caller()?;
     Ok(console.auth.own_sessions(&actor, request()?.session.public_id().as_ref()).await?)
 }
 
-/// Ends one of the own sessions, or all others.
+/// Ends one of the caller's sessions, or all other sessions if `id` is `None`.
 #[server(prefix = "/rpc", endpoint = "end_own_session", protocol = Wire)]
 pub(crate) async fn end_own_session(id: Option<SessionId>) -> Result<(), AppError> {
     let (console, actor) = caller()?;

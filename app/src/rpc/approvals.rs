@@ -1,4 +1,4 @@
-//! Requests for a second person's approval, and the rule that makes them.
+//! Approval requests and the two-person rule.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -13,24 +13,24 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What came of an approval. The API's `ApprovalOutcome` is a tagged enum, whose reader buffers.
+/// The result of an approval. It flattens `ApprovalOutcome`, a tagged enum whose buffering deserializer would enlarge
+/// the wasm.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ApprovalResult {
-    /// What runs now.
+    /// The operation that was started, if any.
     pub(crate) operation: Option<OperationId>,
-    /// The facts moved: nothing was started.
+    /// The plan has changed since the request, so nothing was started.
     #[serde(rename = "moved")]
     pub(crate) plan_changed: bool,
 }
 
-/// Requests, open ones first; of one cluster or of all.
+/// Lists the requests of one cluster or of all clusters, open requests first.
 #[server(prefix = "/rpc", endpoint = "approvals", protocol = Wire)]
 pub(crate) async fn approvals(cluster: Option<ClusterId>) -> Result<Vec<ApprovalRequest>, AppError> {
     let (console, permit) = permitted::<act::ViewOperations>().await?;
     Ok(console.operations.approvals(&permit, cluster).await?)
 }
 
-/// One request in full.
 #[server(prefix = "/rpc", endpoint = "approval", protocol = Wire)]
 pub(crate) async fn approval(id: ApprovalId) -> Result<ApprovalDetail, AppError> {
     let (console, actor) = caller()?;
@@ -46,7 +46,7 @@ pub(crate) async fn check_approval(id: ApprovalId) -> Result<bool, AppError> {
     Ok(console.operations.check_approval(&permit, &id).await?.same)
 }
 
-/// Approves somebody else's request.
+/// Approves another user's request.
 #[server(prefix = "/rpc", endpoint = "approve", protocol = Wire)]
 pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<ApprovalResult, AppError> {
     let (console, actor) = caller()?;
@@ -58,7 +58,7 @@ pub(crate) async fn approve(id: ApprovalId, reason: String) -> Result<ApprovalRe
     })
 }
 
-/// Says no to somebody else's request.
+/// Rejects another user's request.
 #[server(prefix = "/rpc", endpoint = "reject", protocol = Wire)]
 pub(crate) async fn reject(id: ApprovalId, reason: String) -> Result<(), AppError> {
     let (console, actor) = caller()?;
@@ -67,7 +67,7 @@ pub(crate) async fn reject(id: ApprovalId, reason: String) -> Result<(), AppErro
     Ok(())
 }
 
-/// Takes an own request back.
+/// Withdraws the caller's own request.
 #[server(prefix = "/rpc", endpoint = "withdraw", protocol = Wire)]
 pub(crate) async fn withdraw(id: ApprovalId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
@@ -76,7 +76,7 @@ pub(crate) async fn withdraw(id: ApprovalId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Switches a cluster's rule on, or asks somebody else to switch it off; that request.
+/// Enables the two-person rule for a cluster, or requests approval to disable it. Returns the ID of that request.
 #[server(prefix = "/rpc", endpoint = "two_person_rule", protocol = Wire)]
 pub(crate) async fn set_two_person_rule(
     cluster: ClusterId,

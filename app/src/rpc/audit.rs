@@ -1,4 +1,4 @@
-//! The audit trail.
+//! The audit log.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -7,14 +7,14 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::audit::{AuditFilter, AuditPage, AuditVerdict};
 
-/// One page of what a filter finds, newest first.
+/// Returns one page of matching records, newest first.
 #[server(prefix = "/rpc", endpoint = "audit", protocol = Wire)]
 pub(crate) async fn audit(filter: AuditFilter, before: Option<i64>) -> Result<AuditPage, AppError> {
     let (console, permit) = permitted::<act::ViewAudit>().await?;
     Ok(console.audit.search_audit(&permit, &filter, before, 100).await?)
 }
 
-/// Whether the whole trail fits together, and an anchor that was kept elsewhere (empty for none) is still in it.
+/// Verifies the audit log's hash chain, and that it contains `anchor` unless that is empty.
 #[server(prefix = "/rpc", endpoint = "verify_audit", protocol = Wire)]
 pub(crate) async fn verify_audit(anchor: String) -> Result<AuditVerdict, AppError> {
     let (console, permit) = permitted::<act::ViewAudit>().await?;

@@ -1,4 +1,4 @@
-//! Clusters as they are now and what happened to them.
+//! Cluster status, events and connection settings.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -18,31 +18,29 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A cluster's page in one answer.
+/// All data for a cluster's page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ClusterPage {
-    /// The view from memory; nothing is asked of the cluster for it.
+    /// The cached view. Loading the page sends no request to etcd.
     pub(crate) view: ClusterView,
-    /// The newest events, newest first.
+    /// The latest events, newest first.
     pub(crate) events: Vec<ClusterEvent>,
-    /// What removals left to be done on hosts.
+    /// Pending host cleanups from member removals.
     pub(crate) tasks: Vec<HostTask>,
-    /// How its backups stand.
     pub(crate) backups: BackupHealth,
-    /// The operations that it allows.
+    /// The operations that the cluster supports.
     pub(crate) capabilities: Vec<Capability>,
-    /// Its findings, worst first.
+    /// Ordered by severity, worst first.
     pub(crate) findings: Vec<FindingStatus>,
 }
 
-/// All clusters.
 #[server(prefix = "/rpc", endpoint = "fleet", protocol = Wire)]
 pub(crate) async fn fleet() -> Result<Vec<ClusterView>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
     Ok(console.clusters.fleet(&permit).await?)
 }
 
-/// One cluster with its newest events.
+/// Returns a cluster with its latest events.
 #[server(prefix = "/rpc", endpoint = "cluster", protocol = Wire)]
 pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id.clone())).await?;
@@ -62,14 +60,14 @@ pub(crate) async fn cluster(id: ClusterId) -> Result<ClusterPage, AppError> {
     })
 }
 
-/// Older events.
+/// Returns a page of events older than `before`.
 #[server(prefix = "/rpc", endpoint = "cluster_events", protocol = Wire)]
 pub(crate) async fn cluster_events(id: ClusterId, before: Option<i64>) -> Result<Vec<ClusterEvent>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.clusters.cluster_events(&permit, before, 50).await?)
 }
 
-/// Seals what a cluster that is to be adopted wants from its clients.
+/// Encrypts and stores the client credentials of a cluster that is about to be adopted.
 #[server(prefix = "/rpc", endpoint = "keep_credentials", protocol = Wire)]
 pub(crate) async fn store_credentials(
     ca: String,
@@ -114,14 +112,15 @@ pub(crate) async fn set_member_host(id: ClusterId, member: String, host: Option<
     Ok(())
 }
 
-/// What lies on the hosts of a cluster, read now.
+/// Reads the members' configuration from their hosts.
 #[server(prefix = "/rpc", endpoint = "configurations", protocol = Wire)]
 pub(crate) async fn configurations(id: ClusterId) -> Result<Vec<MemberConfig>, AppError> {
     let (console, permit) = permitted_in::<act::CheckHosts>(Scope::Cluster(id)).await?;
     Ok(console.operations.configurations(&permit).await?)
 }
 
-/// What is left of a cluster without quorum, read now; `also`: a snapshot that is a way out, whose ever it is.
+/// Inspects the surviving members of a cluster without quorum. `also` is an additional snapshot to offer as a recovery
+/// option; it may belong to any cluster.
 #[server(prefix = "/rpc", endpoint = "survivors", protocol = Wire)]
 pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result<snapshots::SurvivorSummary, AppError> {
     let (console, actor) = caller()?;
@@ -133,14 +132,14 @@ pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result
     Ok(console.operations.survivors(&permit, &id, also.as_ref()).await?)
 }
 
-/// The Patroni scopes that keep their state in a cluster, asked now.
+/// Queries the Patroni scopes that store their state in a cluster.
 #[server(prefix = "/rpc", endpoint = "patroni", protocol = Wire)]
 pub(crate) async fn patroni(id: ClusterId) -> Result<Vec<PatroniScope>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.operations.patroni(&permit).await?)
 }
 
-/// Takes a cluster out of the console; its members go on.
+/// Removes a cluster from the inventory. Its members keep running.
 #[server(prefix = "/rpc", endpoint = "forget_cluster", protocol = Wire)]
 pub(crate) async fn forget_cluster(id: ClusterId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ForgetClusters>(Scope::Cluster(id)).await?;

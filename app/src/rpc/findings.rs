@@ -24,7 +24,7 @@ pub(crate) async fn cluster_findings(id: ClusterId) -> Result<Vec<FindingStatus>
     Ok(console.monitoring.cluster_findings(&permit).unwrap_or_default())
 }
 
-/// Dismisses a code for a cluster, or shows it again.
+/// Dismisses a finding code for a cluster, or restores it.
 #[server(prefix = "/rpc", endpoint = "dismiss_finding", protocol = Wire)]
 pub(crate) async fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed: bool) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;

@@ -16,25 +16,24 @@ use quorate_domain::{
 use quorate_domain::{Timestamp, fleet::NewMaintenance};
 use serde::{Deserialize, Serialize};
 
-/// Clusters on one page of the list.
+/// The number of clusters on one page of the list.
 pub(crate) const PAGE_SIZE: usize = 50;
 
 /// One page of the cluster list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FleetPage {
-    /// The clusters, in order.
+    /// In display order.
     pub(crate) views: Vec<ClusterView>,
-    /// Their backup status.
     pub(crate) backups: Vec<(ClusterId, BackupHealth)>,
-    /// The page number, from 1.
+    /// The page number, starting at 1.
     pub(crate) page: usize,
     /// The number of clusters that match the filter.
     pub(crate) matching: usize,
-    /// The number of clusters that the user sees.
+    /// The number of clusters that the user may see.
     pub(crate) total: usize,
 }
 
-/// One page of the clusters that match a filter. `sort` is a column and whether it descends.
+/// Returns one page of the clusters that match `filter`. `sort` is a column index and whether the order is descending.
 #[server(prefix = "/rpc", endpoint = "list_clusters", protocol = Wire)]
 pub(crate) async fn list_clusters(
     filter: String,
@@ -63,7 +62,7 @@ pub(crate) async fn saved_filters() -> Result<Vec<SavedFilter>, AppError> {
 pub(crate) struct Charts {
     /// The `MetricHistory` as JSON, which only `public/charts.js` reads.
     pub(crate) json: String,
-    /// Its elections and operations.
+    /// Elections and operations to annotate on the charts.
     pub(crate) marks: Vec<MetricMark>,
 }
 
@@ -83,7 +82,7 @@ pub(crate) async fn set_labels(id: ClusterId, labels: Vec<String>) -> Result<(),
     Ok(())
 }
 
-/// Puts a cluster under maintenance: in so many minutes, for so many.
+/// Schedules a maintenance window that starts in `in_minutes` and lasts `for_minutes`.
 #[server(prefix = "/rpc", endpoint = "set_maintenance", protocol = Wire)]
 pub(crate) async fn set_maintenance(
     id: ClusterId,
@@ -99,7 +98,7 @@ pub(crate) async fn set_maintenance(
     Ok(())
 }
 
-/// Ends a cluster's maintenance.
+/// Ends a cluster's maintenance window.
 #[server(prefix = "/rpc", endpoint = "end_maintenance", protocol = Wire)]
 pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
@@ -107,14 +106,14 @@ pub(crate) async fn end_maintenance(id: ClusterId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Keeps a filter; answers all of them.
+/// Saves a filter and returns all saved filters.
 #[server(prefix = "/rpc", endpoint = "save_filter", protocol = Wire)]
 pub(crate) async fn save_filter(name: String, query: String) -> Result<Vec<SavedFilter>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;
     Ok(console.clusters.save_filter(&permit, SavedFilter { name, query }).await?)
 }
 
-/// Drops a filter; answers those that are left.
+/// Deletes a filter and returns the remaining ones.
 #[server(prefix = "/rpc", endpoint = "delete_filter", protocol = Wire)]
 pub(crate) async fn delete_filter(name: String) -> Result<Vec<SavedFilter>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;

@@ -16,35 +16,33 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A host's page in one answer.
+/// All data for a host's page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HostPage {
-    /// The host.
     pub(crate) host: HostSummary,
-    /// The verdict on its facts.
+    /// The results of checking the host's facts.
     pub(crate) checks: Vec<Check>,
-    /// What is still to be done there.
+    /// Pending cleanup tasks.
     pub(crate) tasks: Vec<HostTask>,
-    /// What happened to it, the newest first.
+    /// Newest first.
     pub(crate) events: Vec<HostEvent>,
-    /// All hosts by name: one of them may be the way to it.
+    /// The ID and name of every host, as candidates for a jump host.
     #[serde(rename = "ways")]
     pub(crate) jump_hosts: Vec<(HostId, String)>,
-    /// All keys by name: its login may be entered with one of them.
+    /// The ID and name of every SSH key.
     pub(crate) keys: Vec<(SshKeyId, String)>,
 }
 
-/// Ways to a host and keys for its login, by name.
+/// The candidate jump hosts and SSH keys, as (ID, name) pairs.
 pub(crate) type ConnectionOptions = (Vec<(HostId, String)>, Vec<(SshKeyId, String)>);
 
-/// All hosts.
 #[server(prefix = "/rpc", endpoint = "hosts", protocol = Wire)]
 pub(crate) async fn hosts() -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
     Ok(console.hosts.listed_hosts(&permit, None).await?)
 }
 
-/// One host with its checks.
+/// Returns a host with its checks, tasks and events.
 #[server(prefix = "/rpc", endpoint = "host", protocol = Wire)]
 pub(crate) async fn host(id: HostId) -> Result<HostPage, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
@@ -56,7 +54,7 @@ pub(crate) async fn host(id: HostId) -> Result<HostPage, AppError> {
     Ok(HostPage { host, checks, tasks, events, jump_hosts, keys })
 }
 
-/// The names of all hosts, and of all keys that hosts are entered with.
+/// Returns the names of all hosts and SSH keys.
 #[server(prefix = "/rpc", endpoint = "host_choices", protocol = Wire)]
 pub(crate) async fn host_choices() -> Result<ConnectionOptions, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
@@ -74,21 +72,21 @@ pub(crate) async fn add_hosts(
     Ok(console.hosts.add_hosts(&permit, hosts, sudo_password.map(SecretInput::into_secret), &lines).await?)
 }
 
-/// Holds the hosts that wait for trust against known_hosts lines.
+/// Verifies the pending hosts against known_hosts entries.
 #[server(prefix = "/rpc", endpoint = "paste_known_hosts", protocol = Wire)]
 pub(crate) async fn paste_known_hosts(lines: KnownHostsLines) -> Result<KnownHostsImportResult, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
     Ok(console.hosts.paste_known_hosts(&permit, &lines).await?)
 }
 
-/// The authorities that hosts are trusted by.
+/// Lists the trusted host certificate authorities.
 #[server(prefix = "/rpc", endpoint = "host_cas", protocol = Wire)]
 pub(crate) async fn host_cas() -> Result<Vec<HostCa>, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
     Ok(console.hosts.host_cas(&permit).await?)
 }
 
-/// Trusts an authority.
+/// Trusts a host certificate authority.
 #[server(prefix = "/rpc", endpoint = "add_host_ca", protocol = Wire)]
 pub(crate) async fn add_host_ca(new: NewHostCa) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -96,7 +94,7 @@ pub(crate) async fn add_host_ca(new: NewHostCa) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Trusts an authority no more; the hosts that were trusted by it wait for a person.
+/// Removes a host certificate authority. The hosts that relied on it need manual verification again.
 #[server(prefix = "/rpc", endpoint = "remove_host_ca", protocol = Wire)]
 pub(crate) async fn remove_host_ca(id: HostCaId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -104,7 +102,7 @@ pub(crate) async fn remove_host_ca(id: HostCaId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Asks a host for its keys again.
+/// Fetches a host's SSH keys again.
 #[server(prefix = "/rpc", endpoint = "fetch_host_keys", protocol = Wire)]
 pub(crate) async fn fetch_host_keys(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -120,7 +118,7 @@ pub(crate) async fn trust_host(id: HostId, fingerprints: Vec<String>) -> Result<
     Ok(())
 }
 
-/// Changes where and how a host is reached.
+/// Changes a host's name and connection settings.
 #[server(prefix = "/rpc", endpoint = "edit_host", protocol = Wire)]
 pub(crate) async fn edit_host(
     id: HostId,
@@ -138,7 +136,7 @@ pub(crate) async fn edit_host(
     Ok(())
 }
 
-/// Gathers facts anew.
+/// Gathers a host's facts again.
 #[server(prefix = "/rpc", endpoint = "check_host", protocol = Wire)]
 pub(crate) async fn check_host(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::CheckHosts>().await?;
@@ -146,7 +144,7 @@ pub(crate) async fn check_host(id: HostId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Takes a host out of the console; the host is not touched.
+/// Removes a host from the inventory without changing the host itself.
 #[server(prefix = "/rpc", endpoint = "forget_host", protocol = Wire)]
 pub(crate) async fn forget_host(id: HostId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -154,7 +152,7 @@ pub(crate) async fn forget_host(id: HostId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Drops a task of a host, so that nobody does it; the host is not touched.
+/// Discards a pending cleanup task without changing the host.
 #[server(prefix = "/rpc", endpoint = "forget_host_task", protocol = Wire)]
 pub(crate) async fn forget_host_task(host: HostId, task: HostTaskId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -162,7 +160,7 @@ pub(crate) async fn forget_host_task(host: HostId, task: HostTaskId) -> Result<(
     Ok(())
 }
 
-/// Puts the console's public key on a host by a password that is used once.
+/// Installs the console's public key on a host. The password is used once and not stored.
 #[server(prefix = "/rpc", endpoint = "place_ssh_key", protocol = Wire)]
 pub(crate) async fn install_ssh_key(id: HostId, password: SecretInput) -> Result<KeyInstallResult, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -176,14 +174,14 @@ pub(crate) async fn public_key() -> Result<ConsoleKey, AppError> {
     Ok(console.hosts.console_key(&permit).await?)
 }
 
-/// The keys that hosts are entered with, beside the console's own.
+/// Lists the SSH keys other than the console's own.
 #[server(prefix = "/rpc", endpoint = "ssh_keys", protocol = Wire)]
 pub(crate) async fn ssh_keys() -> Result<Vec<SshKey>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;
     Ok(console.hosts.ssh_keys(&permit).await?)
 }
 
-/// Keeps a private key sealed.
+/// Imports a private key and stores it encrypted.
 #[server(prefix = "/rpc", endpoint = "import_ssh_key", protocol = Wire)]
 pub(crate) async fn import_ssh_key(
     name: String,
@@ -197,7 +195,7 @@ pub(crate) async fn import_ssh_key(
     Ok(())
 }
 
-/// Notes an ssh agent on the console's machine.
+/// Registers an SSH agent that runs on the console's host.
 #[server(prefix = "/rpc", endpoint = "add_ssh_agent", protocol = Wire)]
 pub(crate) async fn add_ssh_agent(name: String, socket: String) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -205,7 +203,7 @@ pub(crate) async fn add_ssh_agent(name: String, socket: String) -> Result<(), Ap
     Ok(())
 }
 
-/// Forgets a key that no host is entered with.
+/// Deletes an SSH key that no host uses.
 #[server(prefix = "/rpc", endpoint = "delete_ssh_key", protocol = Wire)]
 pub(crate) async fn delete_ssh_key(id: SshKeyId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;

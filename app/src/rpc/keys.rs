@@ -1,4 +1,4 @@
-//! Keys of a cluster: pages, values, changes, leases, and who may see which. Values travel in bodies only, never in a path.
+//! Keys, values, edits, leases and key access rules. Values are sent only in bodies, never in a URL.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -7,7 +7,7 @@ use crate::error::AppError;
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
 use quorate_core::keys::MovePermit;
-// The types keep their module's name: a server function makes a type that is called as it is.
+// These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, UserId, keys};
 
 /// A page of keys and folders.
@@ -17,14 +17,14 @@ pub(crate) async fn keys_page(cluster: ClusterId, query: keys::KeyQuery) -> Resu
     Ok(console.keys.keys_page(&permit, &query).await?)
 }
 
-/// How far the index of a cluster is; asking keeps it.
+/// Returns the state of a cluster's key index, and keeps the index alive.
 #[server(prefix = "/rpc", endpoint = "key_index", protocol = Wire)]
 pub(crate) async fn key_index(cluster: ClusterId) -> Result<keys::IndexState, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.key_index(&permit).await?)
 }
 
-/// What a search found since the answer before. A search in values takes the right to read them.
+/// Returns the next page of search results. Searching in values requires permission to read them.
 #[server(prefix = "/rpc", endpoint = "search_keys", protocol = Wire)]
 pub(crate) async fn search_keys(cluster: ClusterId, search: keys::KeySearch) -> Result<keys::SearchPage, AppError> {
     if search.in_values {
@@ -35,7 +35,7 @@ pub(crate) async fn search_keys(cluster: ClusterId, search: keys::KeySearch) -> 
     Ok(console.keys.search_keys(&permit, &search).await?)
 }
 
-/// Measures values below a prefix, some at a time; the answer says where to go on.
+/// Measures a batch of value sizes under a prefix. The response includes a cursor for the next batch.
 #[server(prefix = "/rpc", endpoint = "scan_key_sizes", protocol = Wire)]
 pub(crate) async fn scan_key_sizes(
     cluster: ClusterId,
@@ -46,42 +46,42 @@ pub(crate) async fn scan_key_sizes(
     Ok(console.keys.scan_key_sizes(&permit, &prefix, after.as_ref()).await?)
 }
 
-/// A value, now or as it was.
+/// Returns a value at the current or an earlier revision.
 #[server(prefix = "/rpc", endpoint = "value", protocol = Wire)]
 pub(crate) async fn value(cluster: ClusterId, query: keys::ValueQuery) -> Result<keys::ValueView, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, query.key.0.clone())).await?;
     Ok(console.keys.value(&permit, &query).await?)
 }
 
-/// How two revisions of a key differ.
+/// Compares two revisions of a key.
 #[server(prefix = "/rpc", endpoint = "value_diff", protocol = Wire)]
 pub(crate) async fn value_diff(cluster: ClusterId, query: keys::DiffQuery) -> Result<keys::ValueDiff, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, query.key.0.clone())).await?;
     Ok(console.keys.value_diff(&permit, &query).await?.prefer_yaml())
 }
 
-/// Two changes of one text brought together, after a lost race.
+/// Merges two concurrent edits of a text value after a write conflict.
 #[server(prefix = "/rpc", endpoint = "merge_values", protocol = Wire)]
 pub(crate) async fn merge_values(cluster: ClusterId, query: keys::MergeQuery) -> Result<keys::MergeResult, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.merge_values(&permit, &query).await?)
 }
 
-/// What a key was, newest first.
+/// Returns a key's earlier revisions, newest first.
 #[server(prefix = "/rpc", endpoint = "key_history", protocol = Wire)]
 pub(crate) async fn key_history(cluster: ClusterId, query: keys::HistoryQuery) -> Result<keys::HistoryPage, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, query.key.0.clone())).await?;
     Ok(console.keys.key_history(&permit, &query).await?)
 }
 
-/// One key as each member has it.
+/// Reads a key from each member separately.
 #[server(prefix = "/rpc", endpoint = "every_member", protocol = Wire)]
 pub(crate) async fn read_from_members(cluster: ClusterId, key: keys::Key) -> Result<keys::ReplicationCheck, AppError> {
     let (console, permit) = permitted_in::<act::ReadValues>(Scope::Keys(cluster, key.0)).await?;
     Ok(console.keys.read_key_on_all_members(&permit).await?)
 }
 
-/// Writes a key if it is still as it was seen.
+/// Writes a key unless it has changed since it was read.
 #[server(prefix = "/rpc", endpoint = "put_key", protocol = Wire)]
 pub(crate) async fn put_key(cluster: ClusterId, put: keys::PutKey) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Keys(cluster, put.key.0.clone())).await?;
@@ -101,63 +101,62 @@ pub(crate) async fn move_key(cluster: ClusterId, asked: keys::MoveKey) -> Result
     Ok(console.keys.move_key(&from, &to, &asked).await?)
 }
 
-/// Takes a key away if it is still as it was seen.
+/// Deletes a key unless it has changed since it was read.
 #[server(prefix = "/rpc", endpoint = "delete_key", protocol = Wire)]
 pub(crate) async fn delete_key(cluster: ClusterId, delete: keys::DeleteKey) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::DeleteKeys>(Scope::Keys(cluster, delete.key.0.clone())).await?;
     Ok(console.keys.delete_key(&permit, &delete).await?)
 }
 
-/// Makes a key what it was.
+/// Restores an earlier value of a key.
 #[server(prefix = "/rpc", endpoint = "restore_key", protocol = Wire)]
 pub(crate) async fn restore_key(cluster: ClusterId, restore: keys::RestoreKey) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Keys(cluster, restore.key.0.clone())).await?;
     Ok(console.keys.restore_key(&permit, &restore).await?)
 }
 
-/// Changes that can be taken back, newest first.
+/// Lists the edits that can be undone, newest first.
 #[server(prefix = "/rpc", endpoint = "key_undos", protocol = Wire)]
 pub(crate) async fn key_undos(cluster: ClusterId) -> Result<Vec<keys::KeyUndo>, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.key_undos(&permit).await?)
 }
 
-/// Takes a change back if nobody changed the key since.
+/// Undoes an edit unless the key has changed since.
 #[server(prefix = "/rpc", endpoint = "undo_edit", protocol = Wire)]
 pub(crate) async fn undo_edit(cluster: ClusterId, id: KeyUndoId) -> Result<keys::EditResult, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.undo_edit(&permit, &id).await?)
 }
 
-/// A page of the leases of a cluster, by id.
+/// Returns a page of a cluster's leases, ordered by ID.
 #[server(prefix = "/rpc", endpoint = "leases", protocol = Wire)]
 pub(crate) async fn leases(cluster: ClusterId, after: Option<LeaseId>) -> Result<keys::LeasePage, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.leases(&permit, after, 0).await?)
 }
 
-/// One lease with its keys.
+/// Returns a lease with its attached keys.
 #[server(prefix = "/rpc", endpoint = "lease", protocol = Wire)]
 pub(crate) async fn lease(cluster: ClusterId, id: LeaseId) -> Result<keys::Lease, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.lease(&permit, id).await?)
 }
 
-/// Makes a lease.
 #[server(prefix = "/rpc", endpoint = "grant_lease", protocol = Wire)]
 pub(crate) async fn grant_lease(cluster: ClusterId, grant: keys::GrantLease) -> Result<keys::Lease, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.grant_lease(&permit, &grant).await?)
 }
 
-/// Gives a lease its whole time again, once.
+/// Renews a lease once.
 #[server(prefix = "/rpc", endpoint = "keep_lease_alive", protocol = Wire)]
 pub(crate) async fn keep_lease_alive(cluster: ClusterId, id: LeaseId) -> Result<keys::Lease, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.keep_lease_alive(&permit, id).await?)
 }
 
-/// Ends a lease; its keys go with it.
+/// Revokes a lease, which deletes its attached keys.
 #[server(prefix = "/rpc", endpoint = "revoke_lease", protocol = Wire)]
 pub(crate) async fn revoke_lease(cluster: ClusterId, id: LeaseId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::DeleteKeys>(Scope::Cluster(cluster)).await?;
@@ -165,14 +164,13 @@ pub(crate) async fn revoke_lease(cluster: ClusterId, id: LeaseId) -> Result<(), 
     Ok(())
 }
 
-/// What is masked, and how long changes can be taken back.
+/// Returns the masking rules and the undo retention.
 #[server(prefix = "/rpc", endpoint = "key_settings", protocol = Wire)]
 pub(crate) async fn key_settings(cluster: ClusterId) -> Result<keys::KeySettings, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.key_settings(&permit).await?)
 }
 
-/// Changes that.
 #[server(prefix = "/rpc", endpoint = "set_key_settings", protocol = Wire)]
 pub(crate) async fn set_key_settings(cluster: ClusterId, settings: keys::KeySettings) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::ManageKeys>(Scope::Cluster(cluster)).await?;
@@ -180,14 +178,14 @@ pub(crate) async fn set_key_settings(cluster: ClusterId, settings: keys::KeySett
     Ok(())
 }
 
-/// Which keys a user may see and change.
+/// Returns the rules for which keys a user may read and write.
 #[server(prefix = "/rpc", endpoint = "key_rules", protocol = Wire)]
 pub(crate) async fn key_rules(user: UserId) -> Result<Vec<keys::KeyRule>, AppError> {
     let (console, permit) = permitted::<act::ManageKeys>().await?;
     Ok(console.keys.key_rules(&permit, &user).await?)
 }
 
-/// Replaces these rules by others.
+/// Replaces a user's key access rules.
 #[server(prefix = "/rpc", endpoint = "set_key_rules", protocol = Wire)]
 pub(crate) async fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageKeys>().await?;
@@ -195,7 +193,7 @@ pub(crate) async fn set_key_rules(user: UserId, rules: Vec<keys::KeyRule>) -> Re
     Ok(())
 }
 
-/// What differs between two clusters, two revisions or two prefixes, a slice at a time.
+/// Returns one page of the differences between two clusters, revisions or prefixes.
 #[server(prefix = "/rpc", endpoint = "compare_keys", protocol = Wire)]
 pub(crate) async fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) -> Result<keys::ComparePage, AppError> {
     let (other, prefix) = query.other_side(&cluster);
@@ -205,14 +203,14 @@ pub(crate) async fn compare_keys(cluster: ClusterId, query: keys::CompareQuery) 
     Ok(console.keys.compare_keys(&permit, &other_permit, &query).await?)
 }
 
-/// Files of keys that the console keeps, newest first.
+/// Lists the stored key files, newest first.
 #[server(prefix = "/rpc", endpoint = "key_files", protocol = Wire)]
 pub(crate) async fn key_files(cluster: ClusterId) -> Result<Vec<keys::KeyFile>, AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
     Ok(console.keys.key_files(&permit).await?)
 }
 
-/// What an import of a kept file would do now, a part of it an answer.
+/// Previews the import of one chunk of a stored file.
 #[server(prefix = "/rpc", endpoint = "preview_import", protocol = Wire)]
 pub(crate) async fn preview_import(
     cluster: ClusterId,
@@ -223,7 +221,7 @@ pub(crate) async fn preview_import(
     Ok(console.keys.preview_import(&permit, &file, &query).await?)
 }
 
-/// How the value of a key in a kept file differs from what is there now.
+/// Compares a key's value in a stored file with its current value.
 #[server(prefix = "/rpc", endpoint = "import_diff", protocol = Wire)]
 pub(crate) async fn import_diff(
     cluster: ClusterId,
@@ -234,7 +232,7 @@ pub(crate) async fn import_diff(
     Ok(console.keys.import_diff(&permit, &file, &key).await?.prefer_yaml())
 }
 
-/// Drops a kept file before its time is over.
+/// Deletes a stored file before it expires.
 #[server(prefix = "/rpc", endpoint = "drop_key_file", protocol = Wire)]
 pub(crate) async fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::WriteKeys>(Scope::Cluster(cluster)).await?;
@@ -242,7 +240,7 @@ pub(crate) async fn delete_key_file(cluster: ClusterId, file: KeyFileId) -> Resu
     Ok(())
 }
 
-/// How the values of a key differ on both sides of a comparison.
+/// Returns the value diff for one key of a comparison.
 #[server(prefix = "/rpc", endpoint = "compare_values", protocol = Wire)]
 pub(crate) async fn compare_values(
     cluster: ClusterId,
@@ -254,7 +252,7 @@ pub(crate) async fn compare_values(
     Ok(console.keys.compare_values(&permit, &other_permit, &query).await?.prefer_yaml())
 }
 
-/// Clusters to whose keys some could be copied: ids and names.
+/// Returns the ID and name of each cluster that the caller may copy keys to.
 #[server(prefix = "/rpc", endpoint = "copy_targets", protocol = Wire)]
 pub(crate) async fn copy_targets() -> Result<Vec<(ClusterId, String)>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;

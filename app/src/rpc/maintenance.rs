@@ -12,7 +12,7 @@ use quorate_domain::{
     space::ConsistencyReport,
 };
 
-/// The largest and most written prefixes, read from etcd now.
+/// Queries etcd for the largest and most frequently written prefixes.
 #[server(prefix = "/rpc", endpoint = "key_usage", protocol = Wire)]
 pub(crate) async fn get_key_usage(id: ClusterId) -> Result<KeyUsage, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(id)).await?;

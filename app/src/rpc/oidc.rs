@@ -1,21 +1,20 @@
-//! Single sign-on, as admins set it up. The secret goes in and never comes out.
+//! Single sign-on settings. The client secret is write-only.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
-// The types keep their module's name: a server function makes a type that is called as it is.
+// These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::oidc;
 
-/// The settings.
 #[server(prefix = "/rpc", endpoint = "single_sign_on", protocol = Wire)]
 pub(crate) async fn single_sign_on() -> Result<oidc::Oidc, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
     Ok(console.auth.oidc(&permit).await?)
 }
 
-/// Changes them; a secret that is none stays, an empty one is forgotten.
+/// Updates the settings. A `client_secret` of `None` keeps the stored secret, and an empty one deletes it.
 #[server(prefix = "/rpc", endpoint = "set_single_sign_on", protocol = Wire)]
 pub(crate) async fn set_single_sign_on(
     settings: oidc::OidcSettings,
@@ -25,7 +24,7 @@ pub(crate) async fn set_single_sign_on(
     Ok(console.auth.set_oidc(&permit, settings, client_secret.map(SecretInput::into_secret)).await?)
 }
 
-/// Asks the provider whether a login could work; changes nothing.
+/// Tests the settings against the identity provider without saving them.
 #[server(prefix = "/rpc", endpoint = "try_single_sign_on", protocol = Wire)]
 pub(crate) async fn test_single_sign_on(
     settings: oidc::OidcSettings,

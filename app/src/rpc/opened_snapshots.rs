@@ -1,32 +1,32 @@
-//! Snapshots that are open like a cluster, and restores that are tried out.
+//! Snapshots that are opened for browsing, and restore drills.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-// The types keep their module's name: a server function makes a type that is called as it is.
+// These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::{
     ClusterId,
     ids::{DrillId, SnapshotId},
     keys, snapshots,
 };
 
-/// Opens a snapshot, or comes to the one that is open.
+/// Opens a snapshot, or returns it if it is already open.
 #[server(prefix = "/rpc", endpoint = "open_snapshot", protocol = Wire)]
 pub(crate) async fn open_snapshot(id: SnapshotId) -> Result<snapshots::OpenedSnapshot, AppError> {
     let (console, permit) = permitted_snapshot::<act::ReadSnapshots>(&id).await?;
     Ok(console.keys.open_snapshot(&permit, &id).await?)
 }
 
-/// What is open or being opened.
+/// Lists the snapshots that are open or being opened.
 #[server(prefix = "/rpc", endpoint = "opened_snapshots", protocol = Wire)]
 pub(crate) async fn opened_snapshots() -> Result<Vec<snapshots::OpenedSnapshot>, AppError> {
     let (console, permit) = permitted::<act::ReadSnapshots>().await?;
     Ok(console.keys.opened_snapshots(&permit).await?)
 }
 
-/// How far an opened one is; asking keeps it open.
+/// Returns the status of an opened snapshot, and keeps it open.
 #[server(prefix = "/rpc", endpoint = "opened_snapshot", protocol = Wire)]
 pub(crate) async fn opened_snapshot(id: ClusterId) -> Result<snapshots::OpenedSnapshot, AppError> {
     let (console, actor) = caller()?;
@@ -34,7 +34,6 @@ pub(crate) async fn opened_snapshot(id: ClusterId) -> Result<snapshots::OpenedSn
     Ok(console.keys.opened_snapshot(&permit, &id).await?)
 }
 
-/// Closes an opened one.
 #[server(prefix = "/rpc", endpoint = "close_snapshot", protocol = Wire)]
 pub(crate) async fn close_snapshot(id: ClusterId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
@@ -42,7 +41,7 @@ pub(crate) async fn close_snapshot(id: ClusterId) -> Result<(), AppError> {
     Ok(console.keys.close_snapshot(&permit, &id).await?)
 }
 
-/// Keeps keys of an opened snapshot as a file of a cluster, to be imported there.
+/// Saves keys from an opened snapshot as a key file, for import into a cluster.
 #[server(prefix = "/rpc", endpoint = "keys_from_snapshot", protocol = Wire)]
 pub(crate) async fn keys_from_snapshot(
     id: ClusterId,
@@ -53,14 +52,13 @@ pub(crate) async fn keys_from_snapshot(
     Ok(console.keys.keys_from_snapshot(&from, &to, &take).await?)
 }
 
-/// Begins to try out whether a snapshot comes back, here or on a host.
+/// Starts a restore drill on the console or on a host.
 #[server(prefix = "/rpc", endpoint = "drill", protocol = Wire)]
 pub(crate) async fn start_drill(id: SnapshotId, wanted: snapshots::NewDrill) -> Result<snapshots::Drill, AppError> {
     let (console, permit) = permitted_snapshot::<act::TakeSnapshots>(&id).await?;
     Ok(console.backups.start_drill(&permit, &id, &wanted).await?)
 }
 
-/// Ends a drill.
 #[server(prefix = "/rpc", endpoint = "cancel_drill", protocol = Wire)]
 pub(crate) async fn cancel_drill(id: DrillId) -> Result<(), AppError> {
     let (console, actor) = caller()?;
@@ -68,7 +66,7 @@ pub(crate) async fn cancel_drill(id: DrillId) -> Result<(), AppError> {
     Ok(console.backups.cancel_drill(&permit, &id).await?)
 }
 
-/// The newest drills of a cluster, or of all.
+/// Lists the latest drills of one cluster or of all clusters.
 #[server(prefix = "/rpc", endpoint = "drills", protocol = Wire)]
 pub(crate) async fn drills(cluster: Option<ClusterId>) -> Result<Vec<snapshots::Drill>, AppError> {
     let (console, permit) = permitted::<act::ViewSnapshots>().await?;

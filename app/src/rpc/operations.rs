@@ -14,19 +14,21 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What came of a start: one of the three. The API's `StartOutcome` is a tagged enum, whose reader buffers and so would
-/// compile the reader of a whole plan once more.
+/// The result of a start request. Exactly one field is set.
+///
+/// This flattens `StartOutcome`, a tagged enum whose buffering deserializer would compile the deserializer of a plan a
+/// second time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Default)]
 pub(crate) struct StartResult {
-    /// It runs.
+    /// The operation was started.
     pub(crate) operation: Option<OperationId>,
-    /// Nothing runs: somebody else has to approve it first.
+    /// The operation needs approval before it starts.
     pub(crate) request: Option<ApprovalId>,
-    /// The facts moved: nothing was started, and this is the plan now.
+    /// The plan has changed since the review, so nothing was started. This is the new plan.
     pub(crate) changed: Option<PlanView>,
 }
 
-/// Makes a plan; nothing changes.
+/// Creates a plan without changing anything.
 #[server(prefix = "/rpc", endpoint = "plan", protocol = Wire)]
 pub(crate) async fn plan(plan: PlanRequest) -> Result<PlanView, AppError> {
     let (console, actor) = caller()?;
@@ -34,7 +36,7 @@ pub(crate) async fn plan(plan: PlanRequest) -> Result<PlanView, AppError> {
     Ok(console.operations.plan(&permit, plan).await?)
 }
 
-/// Starts what was reviewed, or answers the plan as it is now.
+/// Starts the reviewed plan, or returns the new plan if it has changed.
 #[server(prefix = "/rpc", endpoint = "start", protocol = Wire)]
 pub(crate) async fn start(start: StartRequest) -> Result<StartResult, AppError> {
     let (console, actor) = caller()?;
@@ -46,14 +48,13 @@ pub(crate) async fn start(start: StartRequest) -> Result<StartResult, AppError> 
     })
 }
 
-/// Operations, newest first; of one cluster or of all.
+/// Lists the operations of one cluster or of all clusters, newest first.
 #[server(prefix = "/rpc", endpoint = "operations", protocol = Wire)]
 pub(crate) async fn operations(cluster: Option<ClusterId>) -> Result<Vec<OperationSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewOperations>().await?;
     Ok(console.operations.operations(&permit, cluster, None, quorate_core::operations::MAX_LISTED).await?)
 }
 
-/// One operation in full.
 #[server(prefix = "/rpc", endpoint = "operation", protocol = Wire)]
 pub(crate) async fn operation(id: OperationId) -> Result<OperationDetail, AppError> {
     let (console, actor) = caller()?;
@@ -61,7 +62,7 @@ pub(crate) async fn operation(id: OperationId) -> Result<OperationDetail, AppErr
     Ok(console.operations.operation(&permit, &id).await?)
 }
 
-/// Cancels, retries, skips, undoes or hands over.
+/// Applies a user action such as cancel, retry, skip, roll back or finish manually.
 #[server(prefix = "/rpc", endpoint = "steer", protocol = Wire)]
 pub(crate) async fn apply_action(id: OperationId, choice: OperationAction) -> Result<OperationSummary, AppError> {
     let (console, actor) = caller()?;

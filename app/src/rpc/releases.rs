@@ -1,4 +1,4 @@
-//! Releases of etcd.
+//! etcd releases.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -7,7 +7,7 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::version::Version;
 
-/// Which of the offered versions a source holds.
+/// Returns the offered versions that are available from `download_url`.
 #[server(prefix = "/rpc", endpoint = "versions_held", protocol = Wire)]
 pub(crate) async fn available_versions(download_url: String) -> Result<Vec<Version>, AppError> {
     let (console, permit) = permitted::<act::RunDangerous>().await?;

@@ -17,7 +17,7 @@ use {
     secrecy::ExposeSecret,
 };
 
-/// The certificates in use, read from the members now.
+/// Reads the certificates in use from the members.
 #[server(prefix = "/rpc", endpoint = "certificates", protocol = Wire)]
 pub(crate) async fn certificates(id: ClusterId) -> Result<Vec<CertificateStatus>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
@@ -57,7 +57,7 @@ pub(crate) async fn supply_certificate(
     Ok(console.pki.supply_certificate(&permit, &member, MemberCertificate { certificate, key }).await?)
 }
 
-/// Deletes such a certificate from the console.
+/// Deletes an externally issued member certificate from the console.
 #[server(prefix = "/rpc", endpoint = "delete_supplied_certificate", protocol = Wire)]
 pub(crate) async fn delete_supplied_certificate(id: ClusterId, member: String) -> Result<ClusterPki, AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;
@@ -81,7 +81,7 @@ pub(crate) async fn issue_client_certificate(
     Ok(console.pki.issue_client_certificate(&permit, wanted).await?)
 }
 
-/// etcd's users and roles, read now.
+/// Reads the users and roles from etcd.
 #[server(prefix = "/rpc", endpoint = "etcd_users", protocol = Wire)]
 pub(crate) async fn etcd_users(id: ClusterId) -> Result<EtcdAuth, AppError> {
     let (console, permit) = permitted_in::<act::ManageKeys>(Scope::Cluster(id)).await?;

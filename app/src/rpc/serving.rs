@@ -1,4 +1,4 @@
-//! How the console is served.
+//! The console's public URL and TLS certificate.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -7,7 +7,6 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::serving::ServingInfo;
 
-/// The URL, and the certificate that the console itself serves.
 #[server(prefix = "/rpc", endpoint = "serving", protocol = Wire)]
 pub(crate) async fn get_serving() -> Result<ServingInfo, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;

@@ -8,27 +8,26 @@ use leptos::prelude::*;
 use quorate_domain::{ClusterId, TokenId, UserId, tokens::TokenSummary};
 use serde::{Deserialize, Serialize};
 
-/// A fresh token: the only answer that ever holds one. No `Debug`.
+/// The only response that ever contains a token. It deliberately does not implement `Debug`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct NewToken {
-    /// Its row.
     pub(crate) summary: TokenSummary,
-    /// What scripts send; shown once.
+    /// The bearer token, which is shown only once.
     pub(crate) token: String,
 }
 
-/// What the page of tokens shows.
+/// All data for the API tokens page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TokensPage {
-    /// The caller's tokens; an admin sees everybody's.
+    /// The caller's tokens, or all tokens for an admin.
     pub(crate) tokens: Vec<TokenSummary>,
-    /// The clusters that the caller sees, by id and name.
+    /// The ID and name of each cluster that the caller may see.
     pub(crate) clusters: Vec<(ClusterId, String)>,
-    /// The service users whose tokens the caller may make, by id and name.
+    /// The ID and name of each service account for which the caller may create tokens.
     pub(crate) service_users: Vec<(UserId, String)>,
 }
 
-/// Tokens, and what a new one can be for.
+/// Returns the tokens and the options for creating one.
 #[server(prefix = "/rpc", endpoint = "tokens", protocol = Wire)]
 pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
@@ -44,7 +43,6 @@ pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
     Ok(TokensPage { tokens: console.auth.tokens(&permit).await?, clusters, service_users })
 }
 
-/// Makes a token.
 #[server(prefix = "/rpc", endpoint = "create_token", protocol = Wire)]
 pub(crate) async fn create_token(wanted: quorate_domain::tokens::CreateToken) -> Result<NewToken, AppError> {
     use secrecy::ExposeSecret;
@@ -53,7 +51,6 @@ pub(crate) async fn create_token(wanted: quorate_domain::tokens::CreateToken) ->
     Ok(NewToken { summary, token: token.expose_secret().to_owned() })
 }
 
-/// Ends a token.
 #[server(prefix = "/rpc", endpoint = "revoke_token", protocol = Wire)]
 pub(crate) async fn revoke_token(token: TokenId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;

@@ -1,4 +1,4 @@
-//! Users, as admins manage them.
+//! User administration.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
@@ -11,18 +11,15 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What the page of users shows.
+/// All data for the users page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UsersPage {
-    /// All users.
     pub(crate) users: Vec<UserSummary>,
-    /// What is asked of them at login.
     pub(crate) policy: LoginPolicy,
-    /// Who is logged in with which browser.
+    /// The active sessions of all users.
     pub(crate) sessions: Vec<SessionSummary>,
 }
 
-/// All users, what is asked of them, and who is logged in.
 #[server(prefix = "/rpc", endpoint = "users", protocol = Wire)]
 pub(crate) async fn users() -> Result<UsersPage, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
@@ -31,14 +28,13 @@ pub(crate) async fn users() -> Result<UsersPage, AppError> {
     Ok(UsersPage { users, policy, sessions })
 }
 
-/// Changes what is asked at login.
 #[server(prefix = "/rpc", endpoint = "set_login_policy", protocol = Wire)]
 pub(crate) async fn set_login_policy(policy: LoginPolicy) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
     Ok(console.auth.set_login_policy(&permit, policy).await?)
 }
 
-/// Gives a user roles of its own in single clusters; its sessions end.
+/// Sets a user's per-cluster roles and ends that user's sessions.
 #[server(prefix = "/rpc", endpoint = "set_cluster_roles", protocol = Wire)]
 pub(crate) async fn set_cluster_roles(user: UserId, roles: Vec<RoleAssignment>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
@@ -52,21 +48,19 @@ pub(crate) async fn delete_user(user: UserId) -> Result<(), AppError> {
     Ok(console.auth.delete_user(&permit, &user).await?)
 }
 
-/// Takes a user's second factor away.
 #[server(prefix = "/rpc", endpoint = "reset_second_factor", protocol = Wire)]
 pub(crate) async fn reset_second_factor(user: UserId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
     Ok(console.auth.reset_second_factor(&permit, &user).await?)
 }
 
-/// The sessions of a user.
 #[server(prefix = "/rpc", endpoint = "sessions", protocol = Wire)]
 pub(crate) async fn sessions(user: UserId) -> Result<Vec<SessionSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewUsers>().await?;
     Ok(console.auth.sessions(&permit, Some(&user), request()?.session.public_id().as_ref()).await?)
 }
 
-/// Ends a session of a user, or all of them.
+/// Ends one of a user's sessions, or all of them if `id` is `None`.
 #[server(prefix = "/rpc", endpoint = "end_session", protocol = Wire)]
 pub(crate) async fn end_session(user: UserId, id: Option<SessionId>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
@@ -77,14 +71,14 @@ pub(crate) async fn end_session(user: UserId, id: Option<SessionId>) -> Result<(
     Ok(())
 }
 
-/// Makes a user who sets the password with a one-time code.
+/// Creates a user and returns the one-time code for setting a password.
 #[server(prefix = "/rpc", endpoint = "invite_user", protocol = Wire)]
 pub(crate) async fn invite_user(name: String, role: Role) -> Result<OneTimeCode, AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
     Ok(console.auth.invite_user(&permit, &name, role).await?)
 }
 
-/// Makes a service user.
+/// Creates a service account.
 #[server(prefix = "/rpc", endpoint = "add_service_user", protocol = Wire)]
 pub(crate) async fn add_service_user(name: String, role: Role) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
@@ -92,7 +86,7 @@ pub(crate) async fn add_service_user(name: String, role: Role) -> Result<(), App
     Ok(())
 }
 
-/// Gives a user another role; its sessions end.
+/// Changes a user's role and ends that user's sessions.
 #[server(prefix = "/rpc", endpoint = "set_role", protocol = Wire)]
 pub(crate) async fn set_role(user: UserId, role: Role) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;
@@ -108,7 +102,7 @@ pub(crate) async fn set_disabled(user: UserId, disabled: bool) -> Result<(), App
     Ok(())
 }
 
-/// Ends a user's password; a new one is set with the code.
+/// Invalidates a user's password and returns the one-time code for setting a new one.
 #[server(prefix = "/rpc", endpoint = "reset_password", protocol = Wire)]
 pub(crate) async fn reset_password(user: UserId) -> Result<OneTimeCode, AppError> {
     let (console, permit) = permitted::<act::ManageUsers>().await?;

@@ -1,11 +1,11 @@
-//! Vaults: where snapshots are kept. Secrets go in and never come out.
+//! Vaults, the backup storage for snapshots. Their secrets are write-only.
 
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
-// The types keep their module's name: a server function makes a type that is called as it is.
+// These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::{VaultId, snapshots};
 
 /// All vaults, oldest first.
@@ -15,7 +15,7 @@ pub(crate) async fn vaults() -> Result<Vec<snapshots::Vault>, AppError> {
     Ok(console.backups.vaults(&permit).await?)
 }
 
-/// Makes a vault, after its place was tried.
+/// Tests the storage location and creates a vault.
 #[server(prefix = "/rpc", endpoint = "create_vault", protocol = Wire)]
 pub(crate) async fn create_vault(
     vault: snapshots::NewVault,
@@ -30,7 +30,7 @@ pub(crate) async fn create_vault(
     Ok(console.backups.create_vault(&permit, vault, secrets).await?)
 }
 
-/// Changes a vault, after its place was tried; secrets that are none stay.
+/// Tests the storage location and updates a vault. Secrets that are `None` are unchanged.
 #[server(prefix = "/rpc", endpoint = "edit_vault", protocol = Wire)]
 pub(crate) async fn edit_vault(
     id: VaultId,
@@ -46,7 +46,7 @@ pub(crate) async fn edit_vault(
     Ok(console.backups.edit_vault(&permit, &id, vault, secrets).await?)
 }
 
-/// Forgets a vault; what lies in it stays there.
+/// Removes a vault from the console without deleting its files.
 #[server(prefix = "/rpc", endpoint = "delete_vault", protocol = Wire)]
 pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;
@@ -54,7 +54,7 @@ pub(crate) async fn delete_vault(id: VaultId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Writes, reads and deletes a probe; what is wrong stands in `problem`.
+/// Writes, reads and deletes a test object. A failure is reported in the vault's `problem` field.
 #[server(prefix = "/rpc", endpoint = "try_vault", protocol = Wire)]
 pub(crate) async fn test_vault(id: VaultId) -> Result<snapshots::Vault, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;

@@ -1,6 +1,8 @@
-//! How server functions travel: JSON both ways over POST, errors as the problem itself. Invariant: everything but the
-//! arguments' writer and the answer's reader is compiled once (leptos' own `Http` protocol is compiled anew for each
-//! function: 4 KiB of wasm apiece); forms posted by the browser itself (login without wasm) are understood, too.
+//! The protocol of server functions: JSON over POST in both directions, with a `Problem` as the error body. Native form
+//! posts are also accepted, so that login works without wasm.
+//!
+//! Only argument serialization and response deserialization are generic. Leptos' `Http` protocol is compiled for each
+//! function, at 4 KiB of wasm apiece.
 
 use crate::{error::AppError, json};
 use leptos::{
@@ -21,7 +23,6 @@ use std::{future::Future, pin::Pin};
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
 
-/// The protocol.
 pub(crate) struct Wire;
 
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<Value, AppError>> + Send>>;
@@ -63,17 +64,17 @@ fn to_app_error(error: ServerFnErrorErr) -> AppError {
     AppError::from_server_fn_error(error)
 }
 
-/// An answer that this page does not understand.
+/// The error for a response that this page cannot decode.
 pub(crate) fn decode_error() -> AppError {
     to_app_error(ServerFnErrorErr::Deserialization(String::new()))
 }
 
-/// No answer, because nobody was reached.
+/// The error for a request that got no response.
 pub(crate) fn network_error() -> AppError {
     to_app_error(ServerFnErrorErr::Request(String::new()))
 }
 
-/// The answer to a request, or the problem that it is.
+/// Decodes a response body as `T` if `ok` is true, and as a `Problem` otherwise.
 pub(crate) fn decode_response<T: DeserializeOwned>(ok: bool, text: &str) -> Result<T, AppError> {
     json::from_value(parse_response(ok, text)?).ok_or_else(decode_error)
 }
@@ -83,7 +84,7 @@ fn parse_response(ok: bool, text: &str) -> Result<Value, AppError> {
     if ok { Ok(value) } else { Err(AppError(json::from_value(value).ok_or_else(decode_error)?)) }
 }
 
-/// Sends a request and reads the answer as JSON.
+/// Sends a request and parses the response as JSON.
 fn post(path: String, body: String) -> ResponseFuture {
     Box::pin(SendWrapper::new(async move {
         let on_error = |_: JsValue| network_error();

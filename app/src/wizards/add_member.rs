@@ -1,4 +1,4 @@
-//! The wizard of the kind `add_member`: which hosts join, and how.
+//! The wizard for `add_member`.
 
 use crate::{
     components::{
@@ -26,7 +26,6 @@ use quorate_domain::{
     quorum::{Tolerance, quorum},
 };
 
-/// The page.
 #[component]
 pub(crate) fn AddMember() -> AnyView {
     let host = query_param("host");
@@ -37,7 +36,6 @@ pub(crate) fn AddMember() -> AnyView {
     .boxed()
 }
 
-/// What was typed.
 #[derive(Clone, Copy)]
 struct AddMemberForm {
     params: StoredValue<AddMemberParams>,
@@ -49,7 +47,7 @@ struct AddMemberForm {
     task: Task,
 }
 
-/// `wanted` is the host ID in the link, if any. That host is selected and its plan is requested immediately.
+/// `host_id` comes from the link and may be empty. That host is selected and its plan is requested immediately.
 fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView {
     let (plan, task) = (RwSignal::new(None), Task::new());
     let reusable = orphaned_hosts(view, &hosts);
@@ -90,7 +88,8 @@ impl AddMemberForm {
     }
 }
 
-/// What the votes will be with `new` more: "5 voters after this change: 3 needed for a quorum, can lose 2."
+/// Describes the quorum after adding members, for example "5 voters after this change: 3 needed for a quorum, can lose
+/// 2."
 fn quorum_summary(voters: usize, added: usize, learners: bool) -> String {
     let current = format::plural(voters, "voter");
     match (added, learners) {

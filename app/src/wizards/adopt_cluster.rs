@@ -1,5 +1,7 @@
-//! The wizard of the kind `adopt_cluster`. Invariant: secrets go to the console once, sealed before the plan is made; the
-//! plan, and the request that starts it, hold their id only.
+//! The wizard for `adopt_cluster`.
+//!
+//! Credentials are sent once and stored encrypted before planning. The plan and the start request contain only their
+//! ID.
 
 use crate::{
     components::{
@@ -16,7 +18,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Problem, adopt::AdoptParams, host::HostSummary, operation::OperationKind, plan::PlanView};
 
-/// The page.
 #[component]
 pub(crate) fn AdoptCluster() -> AnyView {
     let hosts = PageData::new(rpc::hosts::hosts);
@@ -33,7 +34,6 @@ fn wizard(hosts: Vec<HostSummary>) -> AnyView {
     super::wizard_stages(plan, "Adopt", move || form_view(form, &hosts, plan))
 }
 
-/// What was typed, field by field.
 #[derive(Clone, Copy)]
 struct AdoptForm {
     name: RwSignal<String>,
@@ -48,7 +48,7 @@ struct AdoptForm {
     task: Task,
 }
 
-/// The same, as it is when the button is pressed.
+/// The form's values at the time of submission.
 #[derive(Clone)]
 struct AdoptDraft {
     params: AdoptParams,
@@ -60,7 +60,6 @@ struct AdoptDraft {
 }
 
 impl AdoptDraft {
-    /// Whether there is anything to seal.
     fn has_secrets(&self) -> bool {
         [&self.ca, &self.certificate, &self.key, &self.user, &self.password].iter().any(|text| !text.trim().is_empty())
     }
@@ -97,12 +96,12 @@ impl AdoptForm {
             certificate: text(self.certificate),
             key: text(self.key),
             user: text(self.user),
-            // Spaces may belong to it.
+            // Not trimmed, because a password may contain spaces.
             password: self.password.get_untracked(),
         }
     }
 
-    /// Seals what is secret, then asks for the plan; problems land at their fields.
+    /// Stores the credentials and then requests the plan. Validation errors appear at their fields.
     fn submit(self, plan: RwSignal<Option<PlanView>>) {
         let draft = self.draft();
         self.task.run(move || {
@@ -121,7 +120,7 @@ impl AdoptForm {
                 let request = super::plan_request(OperationKind::AdoptCluster, &params);
                 let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
                 let response = rpc::operations::plan(request).await?;
-                // The page may be gone by now.
+                // The page may have been unmounted by now.
                 let _ = plan.try_set(Some(response));
                 Ok(())
             }

@@ -11,7 +11,6 @@ use leptos::prelude::*;
 use quorate_domain::{operation::OperationKind, plan::PlanRequest};
 use serde_json::json;
 
-/// The page.
 #[component]
 pub(crate) fn ChangeMember() -> AnyView {
     let (id, kind, member) = (path_id(), path_param("kind"), path_param("member"));
@@ -31,8 +30,10 @@ pub(crate) fn ChangeMember() -> AnyView {
     review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back)
 }
 
-/// `member` is an id, or `all` for those that have no favourite; for `finish_removal` it is the task's, for `return_from_restore` a token,
-/// for `compact` the number of revisions to keep, and for `set_authentication` `on` or `off`.
+/// Builds the plan request from the path. `member` is a member ID, or `all` if no member is specified.
+///
+/// Some kinds give it another meaning: a task ID for `finish_removal`, a token for `return_from_restore`, the number of
+/// revisions to keep for `compact`, and `on` or `off` for `set_authentication`.
 fn request_from_path(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
     let params = match (kind, member) {
         (OperationKind::FinishRemoval, task) => json!({ "task": task }),

@@ -1,5 +1,4 @@
-//! The wizard of the kind `copy_keys`: which keys go where, and what becomes of those that are there. What that changes is the
-//! plan's to say.
+//! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
 use crate::{
     components::{
@@ -28,7 +27,6 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-/// The page.
 #[component]
 pub(crate) fn CopyKeys() -> AnyView {
     let (plan, prefix, to) = (plan_signal(), prefix_from_query(), query_param("to"));
@@ -47,7 +45,6 @@ pub(crate) fn CopyKeys() -> AnyView {
     .boxed()
 }
 
-/// What was typed and chosen.
 #[derive(Clone, Copy)]
 struct CopyForm {
     prefix: RwSignal<String>,
@@ -57,15 +54,15 @@ struct CopyForm {
     task: Task,
 }
 
-/// The cluster that the link asks for, or another one than `from`, if there is one.
+/// Returns the initial destination: the cluster named in the link, or else another cluster, or else the first target.
 fn default_destination(from: &ClusterId, targets: &[(ClusterId, String)], requested: &str) -> String {
     let requested = targets.iter().find(|(id, _)| id.as_str() == requested);
     let destination = requested.or_else(|| targets.iter().find(|(id, _)| id != from)).or_else(|| targets.first());
     destination.map(|(id, _)| id.to_string()).unwrap_or_default()
 }
 
-/// What becomes of a key that is there, in a sentence each. Revisions of one place say nothing of another, so they are no
-/// third way here.
+/// The options for existing keys. "Only if unchanged" is not offered, because source and destination revisions are not
+/// comparable.
 fn mode_options() -> Vec<(String, String)> {
     vec![
         option(ImportMode::Skip.as_str(), "Skip: keep the existing value"),
@@ -97,7 +94,7 @@ impl CopyForm {
     }
 }
 
-/// All that is wrong is told at once.
+/// Builds the plan request, and reports all invalid fields together.
 fn copy_request(
     from: ClusterId,
     to: &str,

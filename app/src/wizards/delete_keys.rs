@@ -1,5 +1,5 @@
-//! The wizard of the kind `delete_keys`: which keys go. How many these are, some of their names, and that they are kept first is
-//! the plan's to say.
+//! The wizard for `delete_keys`. It asks only for a prefix; the plan shows the key count, sample keys and the backup
+//! step.
 
 use crate::{
     components::{field::Field, load::load, task::Task},
@@ -23,7 +23,6 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-/// The page.
 #[component]
 pub(crate) fn DeleteKeys() -> AnyView {
     let (plan, prefix) = (plan_signal(), prefix_from_query());

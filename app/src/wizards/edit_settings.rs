@@ -1,4 +1,4 @@
-//! The wizard of the kind `edit_settings`: what all members share, changed once. Invariant: an empty field changes nothing.
+//! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
 use crate::{
     components::{
@@ -26,7 +26,6 @@ use quorate_domain::{
 };
 use std::{collections::BTreeMap, str::FromStr};
 
-/// The page.
 #[component]
 pub(crate) fn EditSettings() -> AnyView {
     let (plan, form) = (plan_signal(), SettingsForm::new());
@@ -37,7 +36,6 @@ pub(crate) fn EditSettings() -> AnyView {
     .boxed()
 }
 
-/// What was typed.
 #[derive(Clone, Copy)]
 struct SettingsForm {
     quota_mib: RwSignal<String>,
@@ -50,7 +48,7 @@ struct SettingsForm {
     task: Task,
 }
 
-/// A number, or none where nothing was typed.
+/// Parses a number. Returns `None` for an empty field, and also adds an error for invalid text.
 fn parse_number<N: FromStr>(text: &str, field: &str, errors: &mut Vec<FieldError>) -> Option<N> {
     let text = text.trim();
     if text.is_empty() {

@@ -1,5 +1,6 @@
-//! The wizard of the kind `import_keys`: which file, what becomes of keys that are there, and what that would do. Invariant: a file is
-//! read by the console to its end before anything else; nothing is written before the plan was reviewed and started.
+//! The wizard for `import_keys`: the file, the handling of existing keys, and a preview.
+//!
+//! The console reads the entire file first. Nothing is written until the plan has been reviewed and started.
 
 mod options;
 mod preview;
@@ -32,7 +33,6 @@ use quorate_domain::{
     plan::PlanView,
 };
 
-/// The page.
 #[component]
 pub(crate) fn ImportKeys() -> AnyView {
     let requested = query_param("file").parse::<KeyFileId>().ok();
@@ -51,11 +51,10 @@ pub(crate) fn ImportKeys() -> AnyView {
     .boxed()
 }
 
-/// What was chosen, and what is known of it.
 #[derive(Clone, Copy)]
 struct ImportWizard {
     cluster: StoredValue<ClusterId>,
-    /// The files that the console keeps.
+    /// The key files that are stored on the console.
     files: RwSignal<Vec<KeyFile>>,
     selected: RwSignal<Option<KeyFile>>,
     mode: RwSignal<String>,
@@ -64,7 +63,7 @@ struct ImportWizard {
     upload: Upload,
     upload_task: Task,
     options: OptionFields,
-    /// The browser has the selected file, so it can be uploaded again with other options.
+    /// Whether the browser has the selected file, so that it can be uploaded again with other options.
     has_local_file: RwSignal<bool>,
 }
 
@@ -105,7 +104,7 @@ impl ImportWizard {
         parse_mode(&self.mode.try_get_untracked().unwrap_or_default())
     }
 
-    /// File and mode that are chosen now; none, too, when the page is gone.
+    /// Returns the selected file and mode, or `None` if there is no file or the page was unmounted.
     fn selection(self) -> Option<(KeyFileId, ImportMode)> {
         let file = self.selected.try_with_untracked(|selected| selected.as_ref().map(|file| file.id.clone()))??;
         Some((file, self.mode()))
@@ -196,7 +195,7 @@ impl ImportWizard {
         self.upload_task.run(move || async move {
             let Some((name, size)) = self.upload.selected_file() else { return Ok(()) };
             if size > MAX_FILE_BYTES {
-                // Told before a byte is sent.
+                // Reject the file before uploading any of it.
                 return Err(
                     Problem::field("file", format!("The file is larger than {} MiB", MAX_FILE_BYTES >> 20)).into()
                 );
@@ -261,7 +260,7 @@ fn parse_mode(name: &str) -> ImportMode {
     ImportMode::ALL.into_iter().find(|mode| mode.as_str() == name).unwrap_or_default()
 }
 
-/// What becomes of a key that is there, in a sentence each.
+/// The options for handling existing keys.
 fn mode_options() -> Vec<(String, String)> {
     let label = |mode| match mode {
         ImportMode::Skip => "Skip: keep the existing value",

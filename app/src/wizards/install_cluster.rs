@@ -1,5 +1,7 @@
-//! The wizard of the kind `install_cluster`. Invariant: the form keeps what was typed while the plan is reviewed;
-//! what it sends is made by `draft::Draft::params`, which is tested without a browser.
+//! The wizard for `install_cluster`.
+//!
+//! The form keeps its values during the plan review. `draft::InstallDraft::params` builds the parameters and is tested
+//! without a browser.
 
 mod draft;
 mod form;
@@ -17,7 +19,6 @@ use leptos::prelude::*;
 pub(super) use pickers::known_issues;
 use quorate_domain::host::HostSummary;
 
-/// The page.
 #[component]
 pub(crate) fn InstallCluster() -> AnyView {
     let hosts = PageData::new(rpc::hosts::hosts);

@@ -1,4 +1,4 @@
-//! The wizard of the kind `replace_member`: where the new member goes.
+//! The wizard for `replace_member`. It asks for the new member's host.
 
 use crate::{
     components::{
@@ -25,7 +25,6 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-/// The page.
 #[component]
 pub(crate) fn ReplaceMember() -> AnyView {
     let (member, plan) = (path_param("member"), plan_signal());

@@ -1,7 +1,9 @@
-//! The wizard of the kind `rescue_cluster`: whether a majority can come back by itself, what is left, and from what the cluster begins
-//! again. Invariant: what the console reads of the survivors decides what can be chosen, and is read again for as long as the page is
-//! open, without taking anything away that somebody types or has focus; a host that is not reached is gone on without only after a person
-//! ticked it, with the typed name in the review.
+//! The quorum recovery wizard (`rescue_cluster`). It shows whether a majority can still be restarted, the surviving
+//! data and the recovery sources.
+//!
+//! The available options come from an inspection of the members, which repeats while the page is open without
+//! disturbing input or focus. An unreachable host is excluded only after the user confirms it here and types the
+//! cluster name in the review.
 
 mod sources;
 mod survivors;
@@ -38,11 +40,11 @@ use quorate_domain::{
 use sources::{OptionsUpdate, source_value};
 use std::time::Duration;
 
-/// How long nothing is read after a look, at least; and how many times as long as the look took, because the end of each log is read.
+/// The pause between inspections is at least this long. It is also at least `INTERVAL_FACTOR` times the duration of the
+/// last inspection, because each one reads the end of every WAL.
 const MIN_INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_FACTOR: u32 = 3;
 
-/// The page.
 #[component]
 pub(crate) fn RescueCluster() -> AnyView {
     let requested = query_param("snapshot").parse::<SnapshotId>().ok();
@@ -53,27 +55,25 @@ pub(crate) fn RescueCluster() -> AnyView {
     .boxed()
 }
 
-/// What was found and chosen.
 #[derive(Clone, Copy)]
 struct RecoveryWizard {
     cluster: StoredValue<ClusterId>,
     name: StoredValue<String>,
     report: RwSignal<Option<SurvivorSummary>>,
-    /// When that was read.
     inspected_at: RwSignal<Option<Timestamp>>,
-    /// A look that somebody asked for, and what is wrong with looking.
+    /// Tracks manual refreshes, and holds the error of any inspection.
     inspect_task: Task,
-    /// Looks that began: one that somebody asked for may overtake one that the page began by itself.
+    /// The number of inspections started. A manual refresh can overtake an automatic one.
     generation: StoredValue<u32>,
     clock: Clock,
-    /// A way out, as [`way_value`] writes it.
+    /// The selected recovery source, encoded by [`source_value`].
     source: RwSignal<String>,
-    /// A snapshot that is to be a way, whose ever it is.
+    /// An additional snapshot to offer as a source. It may belong to any cluster.
     extra_snapshot: RwSignal<Option<SnapshotId>>,
     upload: sources::SnapshotUpload,
-    /// Hosts that a person says are off or cut off.
+    /// The hosts that the user has confirmed to be powered off or isolated.
     unfenced: RwSignal<Vec<HostId>>,
-    /// Hosts without the disk of their data that a person goes on without.
+    /// The hosts without their data disk that the user has chosen to exclude.
     excluded: RwSignal<Vec<HostId>>,
     bump: BumpFields,
     token: RwSignal<String>,
@@ -101,7 +101,7 @@ impl RecoveryWizard {
             task: Task::new(),
             plan: RwSignal::new(None),
         };
-        // In the browser only: a page that is rendered on the server never asks a host.
+        // Effects run only in the browser. Server-side rendering must never contact a host.
         Effect::new(move |previous_run: Option<()>| {
             if previous_run.is_none() {
                 spawn_local(wizard.poll());
@@ -110,11 +110,12 @@ impl RecoveryWizard {
         wizard
     }
 
-    /// Looks again and again while the page is open: members may come back by themselves, and then there is nothing to rescue.
+    /// Inspects the members repeatedly while the page is open. They may return by themselves, which makes recovery
+    /// unnecessary.
     async fn poll(self) {
         while let Some(busy) = self.inspect_task.busy.try_get_untracked() {
             let started_at = browser_now();
-            // What somebody asked for just now is as good.
+            // Skip this round if a manual refresh is running.
             if !busy {
                 let problem = self.inspect().await.err().map(|AppError(problem)| problem);
                 let _ = self.inspect_task.problem.try_set(problem);
@@ -127,12 +128,13 @@ impl RecoveryWizard {
         }
     }
 
-    /// Reads what is left, now.
+    /// Starts a manual inspection.
     fn refresh(self) {
         self.inspect_task.run(move || self.inspect());
     }
 
-    /// Takes in what is left; the answer to an older look than the newest says nothing any more, and would choose another way.
+    /// Inspects the members and updates the page. An outdated response is discarded, because it could change the
+    /// selected source.
     async fn inspect(self) -> Result<(), AppError> {
         let own_generation = self.generation.try_update_value(|generation| {
             *generation += 1;
@@ -148,7 +150,7 @@ impl RecoveryWizard {
             if self.generation.try_get_value() != own_generation {
                 return Ok(());
             }
-            // Another snapshot was asked for meanwhile.
+            // Repeat the inspection if another snapshot was requested in the meantime.
             if self.extra_snapshot.try_get_untracked().as_ref() == Some(&requested) {
                 break (report?, requested);
             }
@@ -165,7 +167,7 @@ impl RecoveryWizard {
         Ok(())
     }
 
-    /// What somebody reads of the newest look; told again only when it is another.
+    /// Derives a memo from the latest report, which notifies only when the derived value changes.
     fn select<T: PartialEq + Default + Send + Sync + 'static>(self, selector: fn(&SurvivorSummary) -> T) -> Memo<T> {
         memo(move || self.report.with(|report| report.as_ref().map(selector).unwrap_or_default()))
     }
@@ -255,7 +257,7 @@ impl RecoveryWizard {
         )
     }
 
-    /// Whether it needs a rescue at all; also beside the plan, for as long as nothing was begun.
+    /// The notice that says whether recovery is needed. It stays visible during the plan review.
     fn quorum_notice(self) -> AnyView {
         let restart_advice = self.select(|report| report.restart_advice.clone());
         let note = move || match restart_advice.get() {

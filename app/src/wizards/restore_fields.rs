@@ -1,5 +1,6 @@
-//! What the wizards of restores and rescues share: which snapshot, how revisions go on, and what is lost. Invariant: each choice says what
-//! it costs before a plan is made; what cannot be typed as it should be is told at its field.
+//! Fields shared by the restore and quorum recovery wizards: snapshot selection, revision bump and data loss.
+//!
+//! Each option states its consequences before a plan is created. Invalid input is reported at its field.
 
 use crate::{
     components::{
@@ -21,10 +22,9 @@ use quorate_domain::{
     snapshots::{RevisionBump, Snapshot},
 };
 
-/// Snapshots to choose from, at most.
 const MAX_LISTED_SNAPSHOTS: usize = 20;
 
-/// How revisions go on.
+/// The fields for the revision bump.
 #[derive(Clone, Copy)]
 pub(super) struct BumpFields {
     mode: RwSignal<String>,
@@ -32,20 +32,17 @@ pub(super) struct BumpFields {
 }
 
 impl BumpFields {
-    /// `way` is chosen: `reckoned`, `revisions` or `not`.
+    /// `mode` is the initial selection: `calculated_bump` (automatic), `revisions` or `not`.
     pub(super) fn new(mode: &str) -> Self {
         Self { mode: RwSignal::new(mode.to_owned()), amount: RwSignal::new(String::new()) }
     }
 
-    /// What was chosen.
-    ///
-    /// # Errors
-    /// The number is none that can be taken, at the field `bump`.
+    /// Returns the selected bump, or an error for the field `bump`.
     pub(super) fn bump(self) -> Result<RevisionBump, FieldError> {
         parse_bump(&self.mode.read_untracked(), &self.amount.read_untracked())
     }
 
-    /// The choice with its reasons.
+    /// Renders the options with an explanation of each.
     pub(super) fn view(self, task: Task) -> AnyView {
         let option = |value: &str, name: &'static str, note: &'static str| RadioOption {
             value: value.to_owned(),
@@ -109,7 +106,7 @@ fn parse_bump(mode: &str, number: &str) -> Result<RevisionBump, FieldError> {
     }
 }
 
-/// Which snapshot: the good ones, newest first, and the one that the link asks for whatever it is.
+/// A picker for a cluster's usable snapshots, newest first, plus the snapshot named in the link.
 #[derive(Clone, Copy)]
 pub(super) struct SnapshotPicker {
     snapshots: StoredValue<Vec<Snapshot>>,
@@ -117,7 +114,7 @@ pub(super) struct SnapshotPicker {
 }
 
 impl SnapshotPicker {
-    /// The one that is asked for is chosen, otherwise the newest.
+    /// Selects the requested snapshot, or else the newest one.
     pub(super) fn new(snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> Self {
         let snapshots = offered_snapshots(snapshots, requested.as_ref());
         let initial = requested.or_else(|| snapshots.first().cloned());
@@ -125,35 +122,30 @@ impl SnapshotPicker {
         Self { snapshots: StoredValue::new(snapshots), selected: RwSignal::new(selected) }
     }
 
-    /// Whether there is none.
     pub(super) fn is_empty(self) -> bool {
         self.snapshots.with_value(Vec::is_empty)
     }
 
-    /// The chosen one; readers are told when it changes.
+    /// Returns the selected snapshot. This read is tracked.
     pub(super) fn snapshot(self) -> Option<Snapshot> {
         self.selected.with(|selected| {
             self.snapshots.with_value(|snapshots| snapshots.iter().find(|s| s.id.as_str() == selected).cloned())
         })
     }
 
-    /// Its id.
-    ///
-    /// # Errors
-    /// None is chosen, at the field `snapshot`.
+    /// Returns the selected snapshot's ID, or an error for the field `snapshot`.
     pub(super) fn id(self) -> Result<SnapshotId, FieldError> {
         let missing = |_| FieldError { field: "snapshot".into(), message: "Select a snapshot".into() };
         self.selected.get_untracked().parse().map_err(missing)
     }
 
-    /// The list.
     pub(super) fn view(self, task: Task) -> AnyView {
         let options = self.snapshots.with_value(|snapshots| snapshots.iter().map(snapshot_option).collect());
         radio_group("Snapshot", "snapshot", self.selected, options, task.field_error("snapshot"))
     }
 }
 
-/// Those that can be restored, newest first; the asked one is among them, however old or bad.
+/// Returns the usable snapshots, newest first. The requested one is always included, even if it is old or unusable.
 fn offered_snapshots(snapshots: Vec<Snapshot>, requested: Option<&Snapshot>) -> Vec<Snapshot> {
     let mut offered: Vec<Snapshot> = snapshots
         .into_iter()
@@ -178,7 +170,7 @@ fn snapshot_option(snapshot: &Snapshot) -> RadioOption {
     RadioOption { value: snapshot.id.to_string(), label: name, note, disabled }
 }
 
-/// `rev 19 204 · 120 keys · 18 MiB · etcd 3.5.16`, and what a person has to know.
+/// Summarizes a snapshot, such as `rev 19 204 · 120 keys · 18 MiB · etcd 3.5.16`, with any caveats.
 fn snapshot_summary(snapshot: &Snapshot) -> String {
     let mut parts = Vec::new();
     parts.extend(snapshot.revision.map(|revision| format!("rev {}", format::count(revision.0))));
@@ -194,8 +186,8 @@ fn snapshot_summary(snapshot: &Snapshot) -> String {
     parts.join(" · ")
 }
 
-/// What everybody loses who wrote after the snapshot. `live` is the newest revision of the cluster that it goes to, if it is the
-/// snapshot's own and answers.
+/// Describes the writes that a restore would lose. `live` is the target cluster's current revision, if it is reachable
+/// and the snapshot is its own.
 pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> String {
     let after = snapshot.lost_after();
     match (snapshot.revision, live) {
@@ -212,7 +204,7 @@ pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> Strin
     }
 }
 
-/// Instead of a form, where no snapshot can be restored.
+/// Replaces the form if there is no snapshot to restore.
 pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
     let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
     let action = link_button(ButtonVariant::Primary, path, "View backups");

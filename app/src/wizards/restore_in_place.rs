@@ -1,5 +1,6 @@
-//! The wizard of the kind `restore_in_place`: which snapshot all members of a cluster begin again with, and how revisions go on.
-//! Invariant: what is lost and that nobody is served meanwhile stands beside the choice, before any plan is made.
+//! The wizard for `restore_in_place`: the snapshot and the revision bump.
+//!
+//! The outage and the data loss are shown next to the selection, before a plan is created.
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
 use crate::{
@@ -21,7 +22,6 @@ use quorate_domain::{
     snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState},
 };
 
-/// The page.
 #[component]
 pub(crate) fn RestoreInPlace() -> AnyView {
     let requested = query_param("snapshot").parse::<SnapshotId>().ok();
@@ -62,7 +62,6 @@ fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapsho
     wizard_stages(form.plan, "Restore", move || form.view(&view))
 }
 
-/// What was chosen and typed.
 #[derive(Clone, Copy)]
 struct RestoreForm {
     cluster: StoredValue<ClusterId>,
@@ -73,7 +72,7 @@ struct RestoreForm {
     plan: RwSignal<Option<PlanView>>,
 }
 
-/// What a snapshot of another cluster means here; none for its own.
+/// Returns a warning if the snapshot belongs to another cluster.
 fn foreign_snapshot_warning(snapshot: &Snapshot, cluster: &ClusterId, name: &str) -> Option<String> {
     (snapshot.cluster.as_ref() != Some(cluster)).then(|| {
         let origin = if snapshot.cluster_name.is_empty() { "an unknown cluster" } else { &snapshot.cluster_name };
@@ -134,10 +133,10 @@ impl RestoreForm {
         .boxed()
     }
 
-    /// What the choice costs, as the cluster stands now.
+    /// Shows the data loss of the selected snapshot, based on the cluster's live revision.
     fn data_loss_note(self, view: &ClusterView) -> AnyView {
         let (id, name) = (view.id.clone(), view.name.clone());
-        // Untracked: other clusters come and go, and this form stays.
+        // Untracked, so that the form is not rendered again when other clusters are added or removed.
         let live = untrack(|| Live::get().cluster(&view.id));
         let texts = memo(move || {
             let snapshot = self.picker.snapshot()?;

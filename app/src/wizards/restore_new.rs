@@ -1,5 +1,7 @@
-//! The wizard of the kind `restore_new`: an install whose members begin with a snapshot. Invariant: the form is the install's own, with
-//! the snapshot and how revisions go on above it; problems of the install stand at the install's fields.
+//! The wizard for `restore_new`, which installs a cluster from a snapshot.
+//!
+//! It reuses the install form, with the snapshot and the revision bump above it. Install errors appear at that form's
+//! fields.
 
 use super::{install_cluster, restore_fields::BumpFields};
 use crate::{
@@ -21,10 +23,9 @@ use quorate_domain::{
     snapshots::{RestoreNewParams, Snapshot},
 };
 
-/// What fields of the install are called in this kind's parameters.
+/// The prefix of the install fields in this kind's parameters.
 const INSTALL_FIELD_PREFIX: &str = "install.";
 
-/// The page.
 #[component]
 pub(crate) fn RestoreNew() -> AnyView {
     let data = PageData::keyed(path_id(), |id| async move {
@@ -46,7 +47,7 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
     }
     let (form, bump) = (install_cluster::InstallForm::new(hosts), BumpFields::new("not"));
     form.name.set(suggested_name(&snapshot.cluster_name));
-    // What wrote it reads it surely.
+    // The version that wrote the snapshot can certainly read it.
     if let Some(version) = snapshot.version {
         form.version.set(version.to_string());
     }
@@ -61,7 +62,7 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
                 let response = rpc::operations::plan(request)
                     .await
                     .map_err(|AppError(problem)| AppError(strip_install_prefix(problem)))?;
-                // The page may be gone by now.
+                // The page may have been unmounted by now.
                 let _ = plan.try_set(Some(response));
                 Ok(())
             }
@@ -70,7 +71,7 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
     wizard_stages(plan, "Restore", move || install_cluster::view(form, snapshot_section(&snapshot, bump, form), submit))
 }
 
-/// `billing-restored`: two clusters of one name are told apart by nobody.
+/// Suggests a name such as `billing-restored`, so that the two clusters can be told apart.
 fn suggested_name(original: &str) -> String {
     if original.is_empty() { String::new() } else { format!("{original}-restored") }
 }
@@ -91,7 +92,7 @@ fn restore_request(
     }
 }
 
-/// Fields of the install by the names that its form has for them.
+/// Maps the names of install fields in errors to the names that the install form uses.
 fn strip_install_prefix(mut problem: Problem) -> Problem {
     for error in &mut problem.fields {
         if let Some(field) = error.field.strip_prefix(INSTALL_FIELD_PREFIX) {
@@ -101,7 +102,7 @@ fn strip_install_prefix(mut problem: Problem) -> Problem {
     problem
 }
 
-/// The snapshot, and how revisions go on.
+/// The snapshot summary and the revision bump fields.
 fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster::InstallForm) -> AnyView {
     let revision = snapshot.revision.map(|revision| format!(" · rev {}", format::count(revision.0)));
     let version = snapshot.version.map(|version| format!(" · etcd {version}"));

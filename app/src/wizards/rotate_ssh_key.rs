@@ -1,12 +1,11 @@
-//! The wizard of the kind `rotate_ssh_key`. Nothing is asked: its link says whether there is to be a new key, or whether hosts that were left
-//! behind get the present one.
+//! The wizard for `rotate_ssh_key`. It has no form: the link selects either a new key or finishing the last rotation on
+//! the remaining hosts.
 
 use super::{plan_request, query_param, request_plan, review_page};
 use crate::{components::task::Task, navigate::Navigator, routes};
 use leptos::prelude::*;
 use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
 
-/// The page.
 #[component]
 pub(crate) fn RotateSshKey() -> AnyView {
     let finish = !query_param("finish").is_empty();

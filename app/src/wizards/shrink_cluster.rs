@@ -1,4 +1,5 @@
-//! The wizard of the kind `shrink_cluster`: how many voters stay. Who leaves, and in which order, is the plan's to say.
+//! The wizard for `shrink_cluster`. It asks for the number of voters to keep; the plan decides which members are
+//! removed and in which order.
 
 use crate::{
     components::{field::Field, load::load, task::Task},
@@ -17,7 +18,6 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-/// The page.
 #[component]
 pub(crate) fn ShrinkCluster() -> AnyView {
     let plan = plan_signal();
@@ -31,7 +31,7 @@ pub(crate) fn ShrinkCluster() -> AnyView {
     .boxed()
 }
 
-/// The next lower odd number, as text; nothing where there is none.
+/// Returns the next lower odd number of voters as text, or an empty string if there is none.
 fn suggested_size(cluster: &ClusterView) -> String {
     match cluster.tolerance.voters {
         0 | 1 => String::new(),

@@ -1,5 +1,5 @@
-//! The wizard of the kind `update_member_urls`: where the others and clients reach a member. Invariant: the fields begin with
-//! what it has now; what is wrong with a URL is the plan's to say, at its field.
+//! The wizard for `update_member_urls`. The fields start with the member's current URLs, and the planner validates
+//! them.
 
 use crate::{
     components::{field::Field, load::load, problem::problem_page, task::Task},
@@ -18,7 +18,6 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-/// The page.
 #[component]
 pub(crate) fn UpdateMemberUrls() -> AnyView {
     let (member, plan) = (path_param("member"), plan_signal());
@@ -75,7 +74,7 @@ impl MemberUrlsForm {
 fn form_view(form: MemberUrlsForm, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
     let task = form.task;
     let heading = format!("URLs of {name}");
-    // It may have left the cluster since the page was made.
+    // The member may have been removed since the page was loaded.
     let member_error = task.field_error("member");
     view! {
         <form

@@ -1,4 +1,5 @@
-//! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate releases.
+//! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate
+//! releases.
 
 use crate::{
     components::{
@@ -48,7 +49,7 @@ fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> 
     .boxed()
 }
 
-/// The known releases that lie in the direction of `kind`, newest first.
+/// Returns the known releases in the direction of `kind`, newest first.
 fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
     let in_direction = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
     let reachable = |target: &Version| {
@@ -59,7 +60,7 @@ fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
     targets
 }
 
-/// The newest release of the nearest line.
+/// Returns the newest release of the nearest minor version.
 fn suggested_target(kind: OperationKind, targets: &[Version]) -> Option<Version> {
     let nearest = if kind == OperationKind::UpgradeCluster { targets.last() } else { targets.first() }?;
     targets.iter().copied().find(|target| target.major_minor() == nearest.major_minor())

@@ -1,4 +1,5 @@
-//! Lists the migrations for `src/migrations.rs` to embed. `sqlx::migrate!` would compile SQLite and Tokio a second time.
+//! Lists the migrations for `src/migrations.rs` to embed. `sqlx::migrate!` would compile SQLite and Tokio a second
+//! time.
 
 use std::{env, fmt::Write, fs, io, path::Path};
 

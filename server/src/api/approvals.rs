@@ -1,5 +1,5 @@
-//! `/api/v1/approvals`: what waits for a second person, and the rule of a cluster that makes it wait. A start makes such a request
-//! where the plan says `second_person`.
+//! `/api/v1/approvals`: approval requests and the two-person rule. Starting a plan that has `second_person` set creates
+//! a request.
 
 use crate::{
     api::{
@@ -25,7 +25,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which requests.
+/// Query parameters for listing approval requests.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ApprovalsQuery {
@@ -77,8 +77,8 @@ pub async fn check_approval(
 
 /// Approve another user's request
 ///
-/// Returns 202 when the operation has started or, without a `Location` header, when the two-person rule has been disabled.
-/// Returns 409 with the current plan if the plan has changed. Such a request cannot be approved.
+/// Returns 202 when the operation has started or, without a `MemberLocation` header, when the two-person rule has been
+/// disabled. Returns 409 with the current plan if the plan has changed. Such a request cannot be approved.
 #[utoipa::path(post, path = "/api/v1/approvals/{id}/approve", tag = "approvals", params(("id" = ApprovalId, Path)),
     request_body = DecisionReason,
     responses(

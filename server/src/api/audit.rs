@@ -1,4 +1,4 @@
-//! `/api/v1/audit`: who did what, as pages and as a file, and whether the trail is whole.
+//! `/api/v1/audit`: listing, exporting and verifying the audit log.
 
 use crate::{
     api::{
@@ -14,7 +14,7 @@ use quorate_domain::audit::{AuditEvent, AuditFilter, AuditPage, AuditVerdict};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which page.
+/// Pagination of the audit log.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditQuery {
@@ -29,7 +29,7 @@ fn default_page_size() -> u32 {
     100
 }
 
-/// What was kept elsewhere.
+/// Query parameters for verifying the audit log.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AnchorQuery {

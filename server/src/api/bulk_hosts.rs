@@ -1,4 +1,4 @@
-//! `/api/v1/hosts/labels` and `/api/v1/hosts/checks`: what is done with many hosts at once.
+//! `/api/v1/hosts/labels` and `/api/v1/hosts/checks`: bulk actions on hosts.
 
 use crate::{
     api::{
@@ -64,8 +64,8 @@ pub async fn label_hosts(
 
 /// Start a bulk host check
 ///
-/// Refreshes the facts of 16 hosts at a time. Send `{}` to check all hosts. If a bulk check is already running, the hosts
-/// are added to it. `GET` returns the progress, and each host shows its own result.
+/// Refreshes the facts of 16 hosts at a time. Send `{}` to check all hosts. If a bulk check is already running, the
+/// hosts are added to it. `GET` returns the progress, and each host shows its own result.
 #[utoipa::path(post, path = "/api/v1/hosts/checks", tag = "hosts", request_body = HostSelection,
     responses((status = 202, body = BulkCheckProgress)))]
 pub async fn check_hosts(

@@ -1,5 +1,7 @@
-//! Who calls the API, and how its input is read. Invariant: a bearer token and nothing else is a proof here; a cookie
-//! that comes along is not looked at. Input that cannot be read is a problem like any other, never plain text.
+//! Authentication and input extractors for the API.
+//!
+//! Only a bearer token authenticates a request; cookies are ignored. Invalid input gets a problem response, never plain
+//! text.
 
 use crate::{api::problem::ApiProblem, http::peer::client_address, state::AppState};
 use axum::{
@@ -18,19 +20,19 @@ use quorate_domain::{Problem, ProblemKind, Scope};
 use serde::de::DeserializeOwned;
 use std::{fmt::Display, str::FromStr};
 
-/// The actor behind the token of this request.
+/// The actor that the request's token belongs to.
 #[derive(Clone, Debug)]
 pub struct Caller(pub Actor);
 
 impl Caller {
-    /// The permit for `A` on the whole console.
+    /// Returns the console-wide permit for `A`.
     pub async fn permit<A: Act>(&self, console: &Console) -> Result<Permit<A>, ApiProblem> {
         Ok(console.auth.permit(&self.0, Scope::Global).await?)
     }
 }
 
 impl Caller {
-    /// Which token asks, for what must not be shared with another one of the same name.
+    /// Identifies the caller's token, for state that tokens with the same name must not share.
     pub fn token_id(&self) -> String {
         match &self.0.auth_method {
             AuthMethod::Token { id, .. } => id.to_string(),
@@ -39,7 +41,7 @@ impl Caller {
     }
 }
 
-/// The layer of every route that needs a token.
+/// Middleware that rejects requests without a valid token.
 pub async fn require_token(State(state): State<AppState>, mut request: Request, next: Next) -> Response {
     let source = client_address(request.extensions());
     let headers = request.headers().clone();
@@ -52,7 +54,7 @@ pub async fn require_token(State(state): State<AppState>, mut request: Request, 
     }
 }
 
-/// The actor behind `Authorization: Bearer …`.
+/// Resolves `Authorization: Bearer …` to an actor.
 pub async fn authenticate_bearer(state: &AppState, headers: &HeaderMap, source: &str) -> Result<Actor, ApiProblem> {
     let unauthenticated = |title: &str| ApiProblem(Problem::new(ProblemKind::Unauthenticated, title));
     let value = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
@@ -88,8 +90,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
                 JsonRejection::BytesRejection(_) => "The request body is too large or incomplete",
                 _ => "Invalid JSON request body",
             };
-            // serde's words name the field and the place; they never repeat a value that did not fail to parse, but
-            // an unknown enum word or a mistyped number can be a secret in the wrong field.
+            // Report only the field. serde's message quotes the value that failed to parse, which could be a secret in
+            // the wrong field.
             let detail = match &rejection {
                 JsonRejection::JsonDataError(error) => field_hint(&error.body_text()),
                 _ => String::new(),
@@ -99,7 +101,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     }
 }
 
-/// `hosts[0].target: invalid type: …` → "See `hosts[0].target`: …" without values.
+/// Reduces a serde error such as `hosts[0].target: invalid type: …` to a message that names the field but no value.
 fn field_hint(text: &str) -> String {
     let inner = text.rsplit_once("target type: ").map_or(text, |(_, inner)| inner);
     if let Some(start) = inner.find("missing field") {
@@ -125,7 +127,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
     }
 }
 
-/// The one id in the path; what is no id at all is an object that is not there.
+/// The ID in the path. A malformed ID is reported as not found.
 pub struct Id<T>(pub T);
 
 impl<T: FromStr, S: Send + Sync> FromRequestParts<S> for Id<T> {
@@ -139,7 +141,7 @@ impl<T: FromStr, S: Send + Sync> FromRequestParts<S> for Id<T> {
     }
 }
 
-/// The two ids in the path, as [`Id`] reads one.
+/// Two IDs in the path, parsed like [`Id`].
 pub struct Ids<A, B>(pub A, pub B);
 
 impl<A: FromStr, B: FromStr, S: Send + Sync> FromRequestParts<S> for Ids<A, B> {

@@ -48,7 +48,8 @@ pub async fn import_cluster_ca(
 
 /// Upload a member certificate
 ///
-/// Stores a certificate that was issued elsewhere. Adding or replacing the member, or renewing certificates, installs it.
+/// Stores a certificate that was issued elsewhere. Adding or replacing the member, or renewing certificates, installs
+/// it.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/member-certificates/{member}", tag = "clusters",
     params(("id" = ClusterId, Path), ("member" = String, Path)),
     request_body = MemberCertificate, responses((status = 200, body = ClusterPki)))]

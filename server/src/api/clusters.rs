@@ -1,4 +1,5 @@
-//! `/api/v1/clusters`: what is known of clusters right now. Answers come from memory; nothing here dials etcd.
+//! `/api/v1/clusters`: cluster status, events, configuration and logs. Status responses come from memory and do not
+//! query etcd.
 
 use crate::{
     api::{
@@ -24,12 +25,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 
-/// Which clusters.
+/// Query parameters for listing clusters.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ClustersQuery {
-    /// Search terms. Each term must match the name, health, labels, versions, or a member's name, URL or host. `key=value`
-    /// matches a label, `key=` matches any label with that key, and a leading `-` excludes matches. Default: all clusters.
+    /// Search terms. Each term must match the name, health, labels, versions, or a member's name, URL or host.
+    /// `key=value` matches a label, `key=` matches any label with that key, and a leading `-` excludes matches.
+    /// Default: all clusters.
     #[serde(default)]
     pub filter: String,
 }
@@ -104,7 +106,7 @@ pub async fn list_cluster_members(
     Ok(Json(cluster_view(&state, &caller, id).await?.members))
 }
 
-/// Which events.
+/// Pagination of cluster events.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PageQuery {
@@ -149,7 +151,7 @@ pub async fn list_cluster_configurations(
     Ok(Json(state.console.operations.configurations(&permit).await?))
 }
 
-/// What is to be a way out beside those that there are.
+/// Query parameters for listing quorum recovery options.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SurvivorsQuery {
@@ -159,8 +161,9 @@ pub struct SurvivorsQuery {
 
 /// List quorum recovery options
 ///
-/// Inspects the data of each reachable member of a cluster that has lost quorum, and reports the data loss of each recovery
-/// option. The cluster's valid snapshots are included as options. Requires permission to run a quorum recovery.
+/// Inspects the data of each reachable member of a cluster that has lost quorum, and reports the data loss of each
+/// recovery option. The cluster's valid snapshots are included as options. Requires permission to run a quorum
+/// recovery.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/survivors", tag = "clusters",
     params(("id" = ClusterId, Path), SurvivorsQuery), responses((status = 200, body = SurvivorSummary)))]
 pub async fn list_cluster_survivors(
@@ -188,13 +191,14 @@ pub async fn list_cluster_patroni_scopes(
     Ok(Json(state.console.operations.patroni(&permit).await?))
 }
 
-/// Which lines of which members.
+/// Query parameters for reading member logs.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct JournalQuery {
     /// Member name. Default: all members.
     pub member: Option<String>,
-    /// The member's `cursor` from an earlier response. Returns the lines after the cursor instead of the most recent lines.
+    /// The member's `cursor` from an earlier response. Returns the lines after the cursor instead of the most recent
+    /// lines.
     pub after: Option<String>,
     /// Number of most recent lines per member, at most 5000.
     #[serde(default = "default_line_count")]

@@ -1,4 +1,4 @@
-//! How the console connects to a cluster, and which operations that allows.
+//! A cluster's connection settings and the operations that they allow.
 
 use crate::{
     api::{

@@ -13,7 +13,8 @@ use quorate_domain::{ClusterId, Scope, space::ConsistencyReport};
 
 /// Check the consistency of a cluster
 ///
-/// Compares the key-value hashes of all voting members at one revision. Changes nothing. Every member reads its whole database.
+/// Compares the key-value hashes of all voting members at one revision. Changes nothing. Every member reads its whole
+/// database.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/consistency-check", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = ConsistencyReport)))]
 pub async fn check_cluster_consistency(

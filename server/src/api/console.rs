@@ -1,4 +1,4 @@
-//! `/api/v1/console/backups`: copies of the console's own database. They are brought back by `quorate restore`.
+//! `/api/v1/console/backups`: backups of the console's own database. `quorate restore` restores them.
 
 use crate::{
     api::{

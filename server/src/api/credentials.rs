@@ -1,4 +1,4 @@
-//! `/api/v1/credentials`: certificates and logins of clusters. They go in and never come out.
+//! `/api/v1/credentials`: the certificates and logins of clusters. They are write-only.
 
 use crate::{
     api::{

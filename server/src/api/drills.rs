@@ -1,5 +1,4 @@
-//! `/api/v1/drills`: restores that are tried out. Invariant: a drill changes nothing that stays but its own row; it is begun by an answer
-//! that does not wait for its end.
+//! `/api/v1/drills`: restore drills. A drill runs in the background and leaves nothing behind except its own record.
 
 use crate::{
     api::{
@@ -19,7 +18,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which drills.
+/// Query parameters for listing drills.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DrillsQuery {
@@ -30,8 +29,8 @@ pub struct DrillsQuery {
 /// Start a restore drill
 ///
 /// Restores the snapshot into a temporary etcd and compares the restored keys with the originals. The drill runs on the
-/// console's machine or on a host. The host must be trusted and reachable, have no running operation, and have free disk
-/// space of 2.5 times the database size.
+/// console's machine or on a host. The host must be trusted and reachable, have no running operation, and have free
+/// disk space of 2.5 times the database size.
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/drills", tag = "snapshots", params(("id" = SnapshotId, Path)),
     request_body = NewDrill, responses((status = 202, body = Drill)))]
 pub async fn start_drill(

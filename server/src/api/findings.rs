@@ -69,7 +69,7 @@ pub async fn set_finding_settings(
     Ok(Json(state.console.monitoring.change_settings(&permit, |settings| *settings = new_settings).await?))
 }
 
-/// Which alerts.
+/// Query parameters for listing alerts.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AlertQuery {

@@ -1,4 +1,4 @@
-//! Labels, maintenance, trends and saved filters: what keeps many clusters manageable.
+//! Cluster labels, maintenance windows, trends and saved filters.
 
 use crate::{
     api::{
@@ -18,7 +18,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// How fine.
+/// The resolution of a trend.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TrendQuery {
@@ -110,7 +110,7 @@ pub async fn save_filter(
     Ok(Json(state.console.clusters.save_filter(&permit, filter).await?))
 }
 
-/// Which filter.
+/// Identifies a saved filter.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct FilterQuery {

@@ -1,4 +1,4 @@
-//! `/api/v1/host-cas`: authorities that sign host keys; and known_hosts lines for hosts that wait for trust.
+//! `/api/v1/host-cas`: SSH host certificate authorities, and known_hosts entries for hosts that are not trusted yet.
 
 use crate::{
     api::{
@@ -40,12 +40,12 @@ pub async fn add_host_ca(
     Ok((StatusCode::CREATED, Json(state.console.hosts.add_host_ca(&permit, request).await?)))
 }
 
-/// What becomes of the hosts that are trusted by an authority.
+/// Query parameters for removing a host CA.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveHostCa {
-    /// Also revoke trust in the hosts that are trusted through this CA. Nothing is sent to those hosts until a user trusts
-    /// them again. Without this parameter, a CA that is in use is not removed.
+    /// Also revoke trust in the hosts that are trusted through this CA. Nothing is sent to those hosts until a user
+    /// trusts them again. Without this parameter, a CA that is in use is not removed.
     #[serde(default)]
     pub distrust: bool,
 }

@@ -88,13 +88,13 @@ pub struct InstalledKey {
     pub placed: KeyInstallResult,
 }
 
-/// Which hosts.
+/// Query parameters for listing hosts.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct HostsQuery {
-    /// Search terms. Each term must match the name, labels, SSH connection, operating system or addresses, or be `free` or
-    /// `ready`. `key=value` matches a label, `key=` matches any label with that key, `check=clock` matches hosts that do
-    /// not pass that check, and a leading `-` excludes matches. Default: all hosts.
+    /// Search terms. Each term must match the name, labels, SSH connection, operating system or addresses, or be `free`
+    /// or `ready`. `key=value` matches a label, `key=` matches any label with that key, `check=clock` matches hosts
+    /// that do not pass that check, and a leading `-` excludes matches. Default: all hosts.
     #[serde(default)]
     pub filter: String,
 }
@@ -171,7 +171,7 @@ pub async fn set_host_labels(
     Ok(Json(state.console.hosts.set_host_labels(&permit, &id, &labels).await?))
 }
 
-/// Which events.
+/// Pagination of host events.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct HistoryQuery {
@@ -275,7 +275,8 @@ pub async fn list_host_checks(
 
 /// List pending host tasks
 ///
-/// These tasks are waiting for the host to become reachable again. To run a task now, plan a `finish_removal` operation.
+/// These tasks are waiting for the host to become reachable again. To run a task now, plan a `finish_removal`
+/// operation.
 #[utoipa::path(get, path = "/api/v1/hosts/{id}/tasks", tag = "hosts", params(("id" = HostId, Path)),
     responses((status = 200, body = Vec<HostTask>)))]
 pub async fn list_host_tasks(

@@ -1,6 +1,8 @@
-//! `Idempotency-Key`: a start that is sent twice starts once. Invariant: a key belongs to one actor and one request;
-//! while the first is under way a second waits for its answer. Kept in memory, bounded, for a day: after a restart
-//! the claims on cluster and hosts still keep a repeat from starting a second operation.
+//! `Idempotency-Key` support: a start request that is sent twice starts one operation.
+//!
+//! A key belongs to one caller and one request body. A duplicate waits while the first request is in flight. A bounded
+//! number of keys is kept in memory for a day. After a restart, the claims on clusters and hosts still prevent a
+//! duplicate operation.
 
 use quorate_domain::{OperationId, Problem, ProblemKind, Timestamp};
 use std::{
@@ -12,24 +14,22 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 const RETENTION_MILLIS: u64 = 24 * 60 * 60 * 1000;
 const MAX_KEYS: usize = 1000;
 
-/// What is known of one key.
+/// The state of one idempotency key.
 #[derive(Debug, Default)]
 pub struct Slot {
-    /// The request it belongs to and the operation that came of it.
+    /// The hash of the request and the operation that it started.
     pub started: Option<(String, OperationId)>,
 }
 
 type Slots = HashMap<(String, String), (Timestamp, Arc<AsyncMutex<Slot>>)>;
 
-/// The keys of all actors.
+/// The idempotency keys of all callers.
 #[derive(Clone, Debug, Default)]
 pub struct IdempotencyCache(Arc<Mutex<Slots>>);
 
 impl IdempotencyCache {
-    /// The slot of `actor`'s `key`, held until the guard drops.
-    ///
-    /// # Errors
-    /// `Invalid` for a key that is empty or longer than 200 characters.
+    /// Locks the slot for `actor`'s `key` until the guard is dropped. Rejects a key that is empty or longer than 200
+    /// characters.
     pub async fn lock(&self, actor: &str, key: &str, now: Timestamp) -> Result<OwnedMutexGuard<Slot>, Problem> {
         if key.is_empty() || key.len() > 200 {
             return Err(Problem::new(ProblemKind::Invalid, "Idempotency-Key must be 1 to 200 characters long"));

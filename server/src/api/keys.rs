@@ -1,6 +1,6 @@
-//! `/api/v1/clusters/{id}/keys`: keys as pages, and what is set about them. Invariant: a key in a path or a query is only
-//! ever its written form (`\xNN` for bytes that are no text), and a value is in no path. Values, changes, leases, searches and
-//! rules have a file each.
+//! `/api/v1/clusters/{id}/keys`: key listings and key settings.
+//!
+//! A key in a path or query always uses escaped notation (`\xNN` for non-text bytes). Values never appear in a URL.
 
 pub mod edits;
 pub mod files;
@@ -27,15 +27,12 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Reads a key that came as a query parameter.
-///
-/// # Errors
-/// `Invalid` at `field`, with the place of the backslash that begins nothing.
+/// Parses a key in escaped notation. An invalid escape is reported for `field`, with its position.
 pub(super) fn parse_key(field: &str, text: &str) -> Result<Key, Problem> {
     text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))
 }
 
-/// Which page of keys.
+/// Query parameters for listing keys.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ListKeysQuery {

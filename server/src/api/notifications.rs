@@ -1,4 +1,4 @@
-//! `/api/v1/notification-channels`: where alerts are sent. URLs and credentials are never returned.
+//! `/api/v1/notification-channels`: destinations for alerts. URLs and credentials are never returned.
 
 use crate::{
     api::{

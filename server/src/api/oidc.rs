@@ -1,4 +1,4 @@
-//! `/api/v1/single-sign-on`: login through an OpenID Connect provider. The client's secret goes in and never comes out.
+//! `/api/v1/single-sign-on`: OpenID Connect settings. The client secret is write-only.
 
 use crate::{
     api::{
@@ -36,7 +36,8 @@ pub async fn get_single_sign_on(State(state): State<AppState>, caller: Caller) -
 
 /// Update single sign-on settings
 ///
-/// Requires a token with the `destructive` scope, because control of the identity provider allows logging in as any user.
+/// Requires a token with the `destructive` scope, because control of the identity provider allows logging in as any
+/// user.
 #[utoipa::path(put, path = "/api/v1/single-sign-on", tag = "users", request_body = OidcSettingsRequest,
     responses((status = 204)))]
 pub async fn set_single_sign_on(

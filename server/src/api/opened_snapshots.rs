@@ -1,5 +1,7 @@
-//! `/api/v1/opened-snapshots`: snapshots that are open like a cluster. Invariant: their keys are read by the routes of keys
-//! (`/clusters/{id}/keys…`), which take the id of an opened snapshot for a cluster's and refuse every change there.
+//! `/api/v1/opened-snapshots`: snapshots that are opened for browsing.
+//!
+//! Their keys are read through `/clusters/{id}/keys…`. Those routes accept an opened snapshot's ID as the cluster ID
+//! and refuse all writes to it.
 
 use crate::{
     api::{
@@ -21,8 +23,8 @@ use quorate_domain::{
 /// Open a snapshot for browsing
 ///
 /// Poll the opened snapshot until its `phase` is `open`. Then use its `id` as the cluster ID to read keys with
-/// `/clusters/{id}/keys` and compare them with `/clusters/{id}/keys/compare`. The snapshot is closed ten minutes after the
-/// last request for it.
+/// `/clusters/{id}/keys` and compare them with `/clusters/{id}/keys/compare`. The snapshot is closed ten minutes after
+/// the last request for it.
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/open", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 202, body = OpenedSnapshot)))]
 pub async fn open_snapshot(
@@ -86,7 +88,7 @@ pub async fn take_keys_of_snapshot(
     Id(id): Id<ClusterId>,
     Body(request): Body<ExtractKeysRequest>,
 ) -> Result<(StatusCode, Json<KeyFile>), ApiProblem> {
-    // Ids of opened snapshots are known to be such only while they are open.
+    // An ID is recognized as an opened snapshot only while that snapshot is open.
     state.console.auth.permit_opened::<act::ReadSnapshots>(&caller.0, &id).await?;
     let from =
         state.console.auth.permit::<act::ReadValues>(&caller.0, Scope::Keys(id, request.prefix.0.clone())).await?;

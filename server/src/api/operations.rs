@@ -1,4 +1,4 @@
-//! `/api/v1/operations`: starting, following and steering. One shape for all kinds.
+//! `/api/v1/operations`: starting, monitoring and controlling operations of every kind.
 
 use crate::{
     api::{
@@ -24,7 +24,7 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
 
-/// Which operations.
+/// Query parameters for listing operations.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ListQuery {
@@ -57,9 +57,9 @@ pub async fn list_operations(
 
 /// Start an operation
 ///
-/// Send the `kind`, `params` and `digest` of a reviewed plan. Returns 409 with the current plan if the plan has changed. If
-/// the plan has `second_person` set, include a `reason`. The request then creates an approval request, and nothing runs
-/// until another user approves it.
+/// Send the `kind`, `params` and `digest` of a reviewed plan. Returns 409 with the current plan if the plan has
+/// changed. If the plan has `second_person` set, include a `reason`. The request then creates an approval request, and
+/// nothing runs until another user approves it.
 #[utoipa::path(post, path = "/api/v1/operations", tag = "operations",
     request_body(content = StartRequest, example = json!({
         "kind": "adopt_cluster",
@@ -108,7 +108,7 @@ async fn start(
             let response = started_response(&operation);
             (Some(operation), response)
         }
-        // The same again is the same request, so no key has to be remembered for it.
+        // Repeating the start returns the same approval request, so the key need not be stored.
         StartOutcome::Requested { request } => (None, approval_response(request)),
         StartOutcome::PlanChanged { plan } => (None, problem::plan_changed(plan)),
     })
@@ -137,7 +137,7 @@ pub async fn get_operation(
     Ok(Json(state.console.operations.operation(&permit, &id).await?))
 }
 
-/// Where to go on.
+/// The position from which to resume an operation's output.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AfterQuery {
@@ -163,8 +163,8 @@ pub async fn get_operation_output(
 
 /// Stream operation events
 ///
-/// Streams progress and output as server-sent events. The data of each event is a `LiveMessage`. Output is replayed from
-/// `after` or `Last-Event-ID`. The stream ends when the operation ends.
+/// Streams progress and output as server-sent events. The data of each event is a `LiveMessage`. Output is replayed
+/// from `after` or `Last-Event-ID`. The stream ends when the operation ends.
 #[utoipa::path(get, path = "/api/v1/operations/{id}/events", tag = "operations",
     params(("id" = OperationId, Path), AfterQuery),
     responses((status = 200, content_type = "text/event-stream", body = String)))]

@@ -1,4 +1,4 @@
-//! `/api/v1/plans`: what would be done. Nothing here changes anything.
+//! `/api/v1/plans`: creates plans without changing anything.
 
 use crate::{
     api::{

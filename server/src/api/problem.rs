@@ -1,5 +1,6 @@
-//! Errors as `/api/v1`, the layers and the event stream send them (RFC 9457). Invariant: status, kind and words come
-//! from the domain's `Problem`; nothing else about an error leaves the console.
+//! Error responses (RFC 9457) for the API, the middleware and the event stream.
+//!
+//! The status, kind and message come from the domain's `Problem`. No other error details leave the console.
 
 use axum::{
     Json,
@@ -17,7 +18,7 @@ use utoipa::ToSchema;
 const PROBLEM_JSON: &str = "application/problem+json";
 const OUTDATED_REQUEST_TITLE: &str = "The request cannot be approved because its plan has changed";
 
-/// A problem on its way out.
+/// A `Problem` as an HTTP response.
 #[derive(Debug)]
 pub struct ApiProblem(pub Problem);
 
@@ -69,7 +70,8 @@ impl IntoResponse for ApiProblem {
     }
 }
 
-/// What routing and layers refuse (wrong method, too large, too slow) comes as a problem, too.
+/// Middleware that converts rejections from the router and other layers (wrong method, body too large, timeout) to
+/// problem responses.
 pub async fn convert_rejections(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let (kind, title) = match response.status() {
@@ -89,14 +91,14 @@ pub async fn convert_rejections(request: Request, next: Next) -> Response {
     Response::from_parts(parts, Body::from(serde_json::to_vec(&body).unwrap_or_default()))
 }
 
-/// The facts moved since the review: 409 with the plan as it is now.
+/// Returns 409 with the current plan, for a plan that has changed since its review.
 pub fn plan_changed(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, "The plan has changed since it was created")
         .with_detail("Nothing was started. Review the plan in this response and send its digest and params.");
     problem_response(problem, Some(plan))
 }
 
-/// The facts moved since somebody asked for approval: 409 with the plan as it is now.
+/// Returns 409 with the current plan, for a plan that has changed since approval was requested.
 pub fn request_outdated(plan: Box<PlanView>) -> Response {
     let problem = Problem::new(ProblemKind::Conflict, OUTDATED_REQUEST_TITLE)
         .with_detail("Nothing was started. The requester must create a new plan and request approval again.");

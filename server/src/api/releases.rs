@@ -1,4 +1,4 @@
-//! `/api/v1/releases`: what could be installed.
+//! `/api/v1/releases`: the installable etcd releases.
 
 use crate::{
     api::{
@@ -13,7 +13,7 @@ use quorate_domain::version::VersionOffer;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which source.
+/// The download source to check.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ReleaseQuery {

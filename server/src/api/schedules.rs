@@ -1,4 +1,4 @@
-//! `/api/v1/clusters/{id}/schedules`: when snapshots of a cluster are taken by themselves.
+//! `/api/v1/clusters/{id}/schedules`: snapshot schedules.
 
 use crate::{
     api::{
@@ -17,7 +17,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// A line whose next runs are asked for.
+/// A cron expression to preview.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RunsQuery {

@@ -1,4 +1,4 @@
-//! `/api/v1/serving`: how people come to this console.
+//! `/api/v1/serving`: the console's public URL and TLS certificate.
 
 use crate::{
     api::{caller::Caller, problem::ApiProblem},

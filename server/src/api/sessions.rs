@@ -1,4 +1,5 @@
-//! `/api/v1/sessions` and those of one user: who is logged in with which browser. Nothing here could be used as a cookie.
+//! `/api/v1/sessions` and `/api/v1/users/{id}/sessions`: browser sessions. No response contains a value that works as a
+//! cookie.
 
 use crate::{
     api::{

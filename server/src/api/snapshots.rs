@@ -1,4 +1,6 @@
-//! `/api/v1/snapshots`, and those of a cluster. A file is streamed, out with its length and a tag, and in to its end or not at all.
+//! `/api/v1/snapshots` and the snapshots of a cluster.
+//!
+//! Files are streamed. A download has a length and an ETag. An upload is stored completely or not at all.
 
 use crate::{
     api::{
@@ -18,10 +20,9 @@ use quorate_domain::{
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// How many a page has where nobody says.
 const DEFAULT_PAGE_SIZE: u32 = 50;
 
-/// Which snapshots; all without anything.
+/// Optional filters and pagination for listing snapshots.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SnapshotQuery {
@@ -31,8 +32,8 @@ pub struct SnapshotQuery {
     pub vault: Option<VaultId>,
     /// Filter by state.
     pub state: Option<SnapshotState>,
-    /// Pagination cursor: `{at}_{id}` of the last snapshot on the previous page. The cursor stays valid if that snapshot is
-    /// deleted.
+    /// Pagination cursor: `{at}_{id}` of the last snapshot on the previous page. The cursor stays valid if that
+    /// snapshot is deleted.
     pub after: Option<String>,
     /// Page size, at most 200.
     pub limit: Option<u32>,
@@ -55,12 +56,12 @@ pub struct Protection {
     pub protected: bool,
 }
 
-/// What becomes of a snapshot's bytes.
+/// Query parameters for deleting a snapshot.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DeleteSnapshotQuery {
-    /// Only remove the snapshot from the console, without deleting its files. Use this if the backup storage is permanently
-    /// unavailable.
+    /// Only remove the snapshot from the console, without deleting its files. Use this if the backup storage is
+    /// permanently unavailable.
     #[serde(default)]
     #[param(value_type = Option<bool>)]
     pub forget: bool,
@@ -99,9 +100,9 @@ pub async fn list_snapshots(
 
 /// Upload a snapshot
 ///
-/// The body is a file from `etcdctl snapshot save`, or a copy of a member's `db` file, which has no trailing checksum. It
-/// can be inside a gzip, tar or zip file. The state becomes `good` only if the upload is complete and the database is
-/// intact.
+/// The body is a file from `etcdctl snapshot save`, or a copy of a member's `db` file, which has no trailing checksum.
+/// It can be inside a gzip, tar or zip file. The state becomes `good` only if the upload is complete and the database
+/// is intact.
 #[utoipa::path(post, path = "/api/v1/snapshots", tag = "snapshots", params(SnapshotUpload),
     request_body(content = [u8], content_type = "application/octet-stream"),
     responses((status = 201, body = Snapshot)))]
@@ -192,8 +193,8 @@ pub async fn protect_snapshot(
 
 /// Verify a failed snapshot again
 ///
-/// Reads the entire file from backup storage in the background. If the file is intact, the state becomes `good`. Poll the
-/// snapshot until its state is `good` or its `problem` changes.
+/// Reads the entire file from backup storage in the background. If the file is intact, the state becomes `good`. Poll
+/// the snapshot until its state is `good` or its `problem` changes.
 #[utoipa::path(post, path = "/api/v1/snapshots/{id}/check", tag = "snapshots", params(("id" = SnapshotId, Path)),
     responses((status = 202, body = Snapshot)))]
 pub async fn check_snapshot(
@@ -220,8 +221,8 @@ pub async fn cancel_snapshot(
 
 /// Take a snapshot
 ///
-/// The source is an up-to-date follower or, if there is none, the leader. Poll the snapshot until its state is `good` or
-/// `failed`.
+/// The source is an up-to-date follower or, if there is none, the leader. Poll the snapshot until its state is `good`
+/// or `failed`.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/snapshots", tag = "snapshots", params(("id" = ClusterId, Path)),
     request_body(content = TakeSnapshot, example = json!({})),
     responses((status = 202, body = Snapshot)))]

@@ -1,4 +1,4 @@
-//! `/api/v1/ssh-keys`: keys that hosts are entered with, beside the console's own.
+//! `/api/v1/ssh-keys`: SSH keys and agents for logging in to hosts, other than the console's own key.
 
 use crate::{
     api::{

@@ -1,4 +1,4 @@
-//! `/api/v1/tokens`: API tokens. The answer that makes one is the only place where it ever stands.
+//! `/api/v1/tokens`: API tokens. A token's secret appears only in the response that creates it.
 
 use crate::{
     api::{

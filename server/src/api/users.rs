@@ -1,4 +1,4 @@
-//! `/api/v1/users`: people and service users. A token needs to be made by the command line to change them.
+//! `/api/v1/users`: users and service accounts. Only a token that was created on the command line can change them.
 
 use crate::{
     api::{

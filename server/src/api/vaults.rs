@@ -1,4 +1,4 @@
-//! `/api/v1/vaults`: where snapshots are kept. Secrets go in and never come out.
+//! `/api/v1/vaults`: backup storage for snapshots. Secrets are write-only.
 
 use crate::{
     api::{
@@ -35,12 +35,12 @@ pub struct StorageRequest {
     /// Secret access key for S3-compatible storage. Omit it to keep the stored key.
     #[schema(value_type = Option<String>, format = Password)]
     pub secret_access_key: Option<SecretString>,
-    /// The session token of a temporary access key. Send it together with `secret_access_key`; a new secret without it deletes the
-    /// stored token.
+    /// The session token of a temporary access key. Send it together with `secret_access_key`; a new secret without it
+    /// deletes the stored token.
     #[schema(value_type = Option<String>, format = Password)]
     pub session_token: Option<SecretString>,
-    /// The age identity (`AGE-SECRET-KEY-1…`) that decrypts snapshots. Omit it to keep the stored identity. An empty string
-    /// deletes it.
+    /// The age identity (`AGE-SECRET-KEY-1…`) that decrypts snapshots. Omit it to keep the stored identity. An empty
+    /// string deletes it.
     #[schema(value_type = Option<String>, format = Password)]
     pub identity: Option<SecretString>,
 }

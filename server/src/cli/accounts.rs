@@ -1,4 +1,4 @@
-//! `quorate user …`.
+//! `quorate user …`: user administration from the command line.
 
 use crate::{
     serve::{self, StartError},
@@ -18,7 +18,7 @@ use std::{
     sync::Arc,
 };
 
-/// Users.
+/// User commands.
 #[derive(Subcommand)]
 pub(super) enum UserCommand {
     /// Create a user who can log in immediately
@@ -31,7 +31,8 @@ pub(super) enum UserCommand {
         /// viewer, operator or admin
         #[arg(long)]
         role: Role,
-        /// Read the password as one line from standard input (the default; without this flag, a terminal shows a prompt)
+        /// Read the password as one line from standard input (the default; without this flag, a terminal shows a
+        /// prompt)
         #[arg(long)]
         password_stdin: bool,
     },
@@ -50,7 +51,8 @@ pub(super) enum UserCommand {
         /// Login name
         #[arg(long)]
         name: String,
-        /// Read the password as one line from standard input (the default; without this flag, a terminal shows a prompt)
+        /// Read the password as one line from standard input (the default; without this flag, a terminal shows a
+        /// prompt)
         #[arg(long)]
         password_stdin: bool,
     },
@@ -87,9 +89,9 @@ pub(super) enum UserCommand {
     },
     /// Suspend login throttling for a user after failed login attempts
     ///
-    /// Logins with this name are not throttled for ten minutes. The correct password and code are still required. Failed
-    /// attempts by other clients never throttle a browser in which the user has logged in since the account was last
-    /// changed.
+    /// Logins with this name are not throttled for ten minutes. The correct password and code are still required.
+    /// Failed attempts by other clients never throttle a browser in which the user has logged in since the account was
+    /// last changed.
     Unlock {
         /// Login name
         name: String,
@@ -108,7 +110,7 @@ pub(super) enum UserCommand {
     },
 }
 
-/// A role in a cluster, or none of its own.
+/// A role in a cluster, or `None` to use the console role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ClusterRoleArg(Option<ClusterRole>);
 
@@ -123,7 +125,7 @@ impl FromStr for ClusterRoleArg {
     }
 }
 
-/// Of whom a second factor is asked.
+/// The users who must have a second factor.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum TotpRequirement {
     Nobody,
@@ -151,7 +153,7 @@ pub(super) async fn run(command: UserCommand, settings: &Settings) -> Result<(),
     Ok(())
 }
 
-/// What is done by the methods that the browser and the API use, with a permit of whoever sits at this shell.
+/// Runs a command through the same service methods as the UI and the API, as the command-line actor.
 async fn run_with_permit(command: UserCommand, console: &Console) -> Result<(), StartError> {
     let permit = console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
     match command {
@@ -237,7 +239,7 @@ async fn list_sessions(console: &Console) -> Result<(), StartError> {
     Ok(())
 }
 
-/// One line of standard input without its end; at a terminal it is asked for and not shown.
+/// Reads one line from standard input, without its line ending. On a terminal, prompts for it with echo disabled.
 fn read_password(from_pipe: bool) -> Result<SecretString, StartError> {
     let read_error = |source| StartError::System { context: "cannot read the password from standard input", source };
     let stdin = std::io::stdin();
@@ -252,7 +254,7 @@ fn read_password(from_pipe: bool) -> Result<SecretString, StartError> {
     Ok(SecretString::from(line))
 }
 
-/// A terminal that does not show what is typed, until this is dropped.
+/// Disables terminal echo until it is dropped.
 struct EchoGuard(Termios);
 
 impl EchoGuard {

@@ -1,4 +1,4 @@
-//! `quorate audit …`.
+//! `quorate audit …`: verifies the audit log.
 
 use crate::{serve::StartError, settings::Settings};
 use clap::Subcommand;
@@ -6,7 +6,7 @@ use quorate_core::{actor::Actor, permit::act};
 use quorate_domain::Scope;
 use std::process::ExitCode;
 
-/// The audit trail.
+/// Audit log commands.
 #[derive(Subcommand)]
 pub(super) enum AuditCommand {
     /// Verify the hash chain of the entire audit log

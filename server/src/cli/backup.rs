@@ -1,6 +1,8 @@
-//! `quorate backup` and `quorate restore`: what is left when the console's machine is gone. Invariant: a backup never holds the master key
-//! and never overwrites a file; a restore touches nothing before the copy was proven, and nothing that is there but by `--replace`;
-//! standard output carries the copy alone, so words go to standard error.
+//! `quorate backup` and `quorate restore`: disaster recovery for the console itself.
+//!
+//! A backup never contains the master key and never overwrites a file. A restore changes nothing until the backup is
+//! verified, and replaces an existing database only with `--replace`. `backup` writes its messages to standard error,
+//! because standard output can carry the backup.
 
 use crate::{
     serve::{self, StartError},
@@ -21,10 +23,10 @@ use std::{
     sync::Arc,
 };
 
-/// Standard input or output.
+/// The path that means standard input or output.
 const STDIO: &str = "-";
 
-/// Where a copy goes.
+/// The destination of a backup.
 #[derive(Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct BackupArgs {
@@ -36,7 +38,7 @@ pub(super) struct BackupArgs {
     vault: Option<String>,
 }
 
-/// Where a copy comes from.
+/// The source of a restore.
 #[derive(Args)]
 pub(super) struct RestoreArgs {
     /// File written by `quorate backup`, or - for standard input
@@ -56,7 +58,7 @@ pub(super) struct RestoreArgs {
 impl BackupArgs {
     pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
         let database = settings.data_dir.join(DATABASE_FILE);
-        // Opening would make one, and a copy of that would look like a backup.
+        // Opening would create an empty database, whose backup would look valid.
         if !database.exists() {
             return Err(refusal(format!(
                 "database {} not found; specify the console's --data-dir",
@@ -74,7 +76,7 @@ impl BackupArgs {
             let copy = console.backups.copy_database().await?;
             write_backup(&copy, target)?;
             report_written(&copy, target);
-            // A database that cannot be written can be copied all the same.
+            // A read-only database can still be backed up, so this failure is only a warning.
             if let Err(error) = console.backups.record_cli_backup(&copy, &display_name(target)).await {
                 eprintln!(
                     "quorate: the backup was written but could not be recorded in the console: {}",
@@ -118,7 +120,7 @@ fn display_name(target: &Path) -> String {
     if target == Path::new(STDIO) { "standard output".to_owned() } else { target.display().to_string() }
 }
 
-/// Writes a copy where it is wanted; a file has its name only once it is whole and on the disk.
+/// Writes the backup to `target`. A file gets its final name only after it is complete and synced to disk.
 fn write_backup(copy: &DatabaseBackup, target: &Path) -> Result<(), StartError> {
     let write_error = |source| StartError::File { action: "writing", path: target.to_owned(), source };
     let mut from = File::open(copy.path()).map_err(write_error)?;
@@ -166,7 +168,7 @@ impl RestoreArgs {
         if self.key.is_none() && external_key.is_none() && !data_dir.join(KEY_FILE).exists() {
             return Err(refusal("the backup's secrets are encrypted; pass your copy of master.key with --key FILE"));
         }
-        // Before anything is read that may be long.
+        // Load the key first, so that a bad key fails before the backup is read.
         let master_key = load_key()?;
         let staged = self.stage(&data_dir).await?;
         let store = staged.open(master_key, now).await?;

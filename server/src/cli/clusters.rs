@@ -1,16 +1,17 @@
-//! `quorate cluster …`: what is left to do at the console's own machine when the people who would have to agree are not to be had.
+//! `quorate cluster …`: emergency overrides on the console's host, for when no approver is available.
 
 use super::accounts::open_console;
 use crate::{serve::StartError, settings::Settings};
 use clap::Subcommand;
 
-/// Clusters.
+/// Cluster commands.
 #[derive(Subcommand)]
 pub(super) enum ClusterCommand {
     /// Disable a cluster's two-person rule without approval
     ///
-    /// For emergencies: one user can then start operations that would need approval. The change is recorded in the audit
-    /// log and in the cluster's events. Pending approval requests become invalid. Enable the rule again afterwards.
+    /// For emergencies: one user can then start operations that would need approval. The change is recorded in the
+    /// audit log and in the cluster's events. Pending approval requests become invalid. Enable the rule again
+    /// afterwards.
     TwoPersonRuleOff {
         /// Cluster name or ID
         cluster: String,

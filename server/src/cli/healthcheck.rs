@@ -1,6 +1,7 @@
-//! `quorate healthcheck`: one request to `/readyz`, for containers and units. Invariant: no more HTTP than that takes; a console
-//! that serves TLS is asked through it, and whatever certificate it has will do: nothing that is secret is said, and whether
-//! people trust it is another question than whether it is ready.
+//! `quorate healthcheck`: sends one request to `/readyz`, for containers and systemd units.
+//!
+//! It implements only the HTTP that this needs. It accepts any TLS certificate, because the request contains no secrets
+//! and readiness does not depend on trust.
 
 use crate::settings::{Settings, parse_listen};
 use clap::Args;
@@ -17,7 +18,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-/// What a console that serves TLS answers to a request in the clear.
+/// The status that a TLS listener returns for a plaintext request.
 const TLS_REQUIRED_STATUS: u16 = 400;
 
 /// Check whether a running console is ready.
@@ -78,7 +79,7 @@ async fn request_status(mut stream: impl AsyncRead + AsyncWrite + Unpin, address
     code.ok_or_else(|| std::io::Error::new(std::io::ErrorKind::InvalidData, "invalid HTTP response"))
 }
 
-/// Takes every certificate whose key the other side has.
+/// Accepts any certificate, but still verifies that the server has its private key.
 #[derive(Debug)]
 struct AnyCertificate(Arc<CryptoProvider>);
 

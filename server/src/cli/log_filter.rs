@@ -2,7 +2,8 @@
 
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
-/// Accepts the level names of syslog and etcd too. Fails if the filter is only a word that looks like a misspelled level.
+/// Accepts the level names of syslog and etcd too. Fails if the filter is only a word that looks like a misspelled
+/// level.
 pub(super) fn parse(setting: &str) -> Result<EnvFilter, String> {
     let directives = setting.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let directives: Vec<String> = directives

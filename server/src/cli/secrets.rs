@@ -1,4 +1,4 @@
-//! `quorate secrets …`.
+//! `quorate secrets …`: master key rotation.
 
 use crate::{
     serve::{self, StartError},
@@ -12,14 +12,14 @@ use quorate_core::{
 use quorate_domain::plural::pluralize;
 use quorate_store::{RotationReport, rotate_master_key};
 
-/// What secrets are sealed with.
+/// Master key commands.
 #[derive(Subcommand)]
 pub(super) enum SecretsCommand {
     /// Generate a new master key and re-encrypt all secrets
     ///
     /// Stop the console first. The previous key is kept next to the new key with the suffix `.old` until the console
-    /// starts. If systemd supplies the key, delete that file yourself after the start. To complete an interrupted rotation,
-    /// run the command again. Earlier console backups need the previous key, so keep it with them.
+    /// starts. If systemd supplies the key, delete that file yourself after the start. To complete an interrupted
+    /// rotation, run the command again. Earlier console backups need the previous key, so keep it with them.
     Rotate,
 }
 

@@ -1,4 +1,5 @@
-//! `quorate token …`. Invariant: a token is printed once, on standard output, alone; whatever else is said goes to standard error.
+//! `quorate token …`: API tokens. A new token is printed once, as the only content of standard output. Other messages
+//! go to standard error.
 
 use super::accounts::open_console;
 use crate::{serve::StartError, settings::Settings};
@@ -10,14 +11,14 @@ use quorate_domain::{
 };
 use secrecy::ExposeSecret;
 
-/// Tokens.
+/// API token commands.
 #[derive(Subcommand)]
 pub(super) enum TokenCommand {
     /// Create an API token and print it (shown only once)
     ///
-    /// A token created with this command can also manage users and tokens, if its role allows that and it is not limited to
-    /// specific clusters.
-    /// For example: quorate token create --name ci --role operator --cluster orders --expires 30d --user ci-bot
+    /// A token created with this command can also manage users and tokens, if its role allows that and it is not
+    /// limited to specific clusters. For example: quorate token create --name ci --role operator --cluster orders
+    /// --expires 30d --user ci-bot
     Create {
         /// Name that describes the token's purpose
         #[arg(long)]
@@ -34,8 +35,8 @@ pub(super) enum TokenCommand {
         /// Expiry: a number of days (90d), the last valid day (2027-02-28, UTC), or never
         #[arg(long, default_value = "90d", value_name = "END")]
         expires: TokenExpiry,
-        /// User or service account that owns the token; the token works only while the account does [default: the oldest
-        /// user with a sufficient role]
+        /// User or service account that owns the token; the token works only while the account does [default: the
+        /// oldest user with a sufficient role]
         #[arg(long)]
         user: Option<String>,
     },

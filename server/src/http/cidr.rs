@@ -1,15 +1,15 @@
-//! Addresses and networks of trusted proxies. Invariant: an address without a prefix is exactly itself.
+//! Addresses and networks of trusted proxies. An address without a prefix length matches only itself.
 
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, net::IpAddr, str::FromStr};
 
-/// `10.0.0.1`, `10.0.0.0/8`, `fd00::/8`.
+/// An IP address or network, such as `10.0.0.1`, `10.0.0.0/8` or `fd00::/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cidr(IpNet);
 
 impl Cidr {
-    /// Whether `address` is in it; an IPv4 address mapped into IPv6 counts as itself.
+    /// Whether the network contains `address`. An IPv4-mapped IPv6 address is treated as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }

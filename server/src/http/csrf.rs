@@ -1,6 +1,7 @@
-//! Requests that another site makes a browser send. Invariant: on routes that take the cookie, everything that is not
-//! a plain page load carries proof that this very site made it, server functions and the event stream included
-//! whatever their method. `/api/v1` takes no cookie and needs none of this.
+//! CSRF protection for the routes that accept the session cookie.
+//!
+//! Every request other than a plain page load must be same-origin. That includes server functions and the event stream,
+//! whatever their method. `/api/v1` accepts no cookie and is exempt.
 
 use axum::{
     extract::Request,
@@ -12,7 +13,7 @@ use quorate_domain::{Problem, ProblemKind};
 
 use crate::{api::problem::ApiProblem, sign_on};
 
-/// The layer.
+/// Middleware that rejects cross-site requests.
 pub async fn check(request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if is_page_load(request.method(), path) || is_same_origin(request.headers()) {
@@ -27,8 +28,10 @@ pub async fn check(request: Request, next: Next) -> Response {
     }
 }
 
-/// Whether it only shows something. A file does more: a link to a masked value would write in the name of whoever follows
-/// it that it was revealed. Proving oneself anew is asked for by this site only.
+/// Whether a request only displays a page.
+///
+/// Downloads do not count, because a link to a masked value would record a reveal in the name of the user who follows
+/// it. Reauthentication may also be started only from this site.
 fn is_page_load(method: &Method, path: &str) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
         && !path.starts_with("/rpc/")
@@ -37,8 +40,8 @@ fn is_page_load(method: &Method, path: &str) -> bool {
         && path != sign_on::REAUTH
 }
 
-/// Whether the browser says that the request comes from this site. Programs other than browsers send neither header,
-/// and nobody makes them send a cookie unawares.
+/// Whether the browser reports that the request is same-origin. Other clients send neither header, and they cannot be
+/// tricked into sending a cookie.
 fn is_same_origin(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let site_ok = text("sec-fetch-site".parse::<http::HeaderName>().unwrap_or(header::ORIGIN))

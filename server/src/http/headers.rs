@@ -1,5 +1,7 @@
-//! Headers that every answer carries. Invariant: a fresh nonce per request, known to the page renderer through
-//! [`CspNonce`] and to the browser through the header, and nowhere else; no `unsafe-inline` anywhere.
+//! Security headers for every response.
+//!
+//! Each request gets a new CSP nonce. Only the page renderer (through [`CspNonce`]) and the response header have it.
+//! The policy never allows `unsafe-inline`.
 
 use axum::{
     extract::{Request, State},
@@ -13,11 +15,11 @@ use http::{HeaderName, HeaderValue, header};
 #[derive(Clone, Debug)]
 pub struct CspNonce(pub String);
 
-/// The layer; the state says whether people come over TLS.
+/// Middleware that adds the headers. The state is whether users connect over HTTPS.
 pub async fn add(State(https): State<bool>, mut request: Request, next: Next) -> Response {
     let nonce = STANDARD.encode(rand::random::<[u8; 16]>());
     request.extensions_mut().insert(CspNonce(nonce.clone()));
-    // Assets are the same for everybody and revalidate by ETag; everything else is somebody's.
+    // Assets are public and revalidated by ETag. All other responses are private.
     let private = !crate::assets::is_asset(request.uri().path());
     let mut response = next.run(request).await;
     let headers = response.headers_mut();

@@ -1,6 +1,7 @@
-//! Where a request comes from and whom it means. Invariant: `X-Forwarded-For` counts only from a declared proxy, and
-//! a `Host` that is neither the public URL nor a loopback name (DNS rebinding) reaches no handler. From here on every request has
-//! a `Host` header, those of HTTP/2 too.
+//! Determines the client's address and validates the `Host` header.
+//!
+//! `X-Forwarded-For` is accepted only from a trusted proxy. To prevent DNS rebinding, `Host` must be the public URL or
+//! a loopback name. After this layer every request has a `Host` header, including HTTP/2 requests.
 
 use crate::{
     api::problem::ApiProblem,
@@ -16,23 +17,22 @@ use http::{Extensions, HeaderMap, HeaderValue, header};
 use quorate_domain::{Problem, ProblemKind};
 use std::{net::IpAddr, sync::Arc};
 
-/// The client's address, for throttling, audit rows and the metrics gate.
+/// The client's address, for rate limiting, the audit log and access to `/metrics`.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddress(pub IpAddr);
 
-/// The client's address in words; empty where the layer did not run.
+/// Returns the client's address as text, or an empty string if this layer did not run.
 pub fn client_address(extensions: &Extensions) -> String {
     extensions.get::<ClientAddress>().map(|source| source.0.to_string()).unwrap_or_default()
 }
 
-/// What the layer needs to know.
+/// The settings that decide which host names and peers are accepted.
 #[derive(Clone, Debug)]
 pub struct PeerPolicy {
-    /// The URL people type.
     pub public_url: PublicUrl,
-    /// Whose `X-Forwarded-For` is believed.
+    /// The proxies whose `X-Forwarded-For` header is accepted.
     pub trusted_proxies: Arc<[Cidr]>,
-    /// The console speaks TLS itself, so that anybody may come.
+    /// Whether the console terminates TLS itself, in which case any peer may connect.
     pub serves_tls: bool,
 }
 
@@ -41,7 +41,7 @@ impl PeerPolicy {
         self.trusted_proxies.iter().any(|cidr| cidr.contains(address))
     }
 
-    /// The client behind `peer`: the last forwarded address that is not a trusted proxy itself.
+    /// Returns the client's address: the last forwarded address that is not itself a trusted proxy.
     fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         if !self.trusts(peer) {
             return peer;
@@ -50,7 +50,7 @@ impl PeerPolicy {
         let hops: Vec<&str> = forwarded.flat_map(|value| value.split(',')).map(str::trim).collect();
         let mut client = peer;
         for hop in hops.into_iter().rev() {
-            // Whatever stands left of something unreadable was not written by a trusted proxy.
+            // Entries to the left of an invalid one were not written by a trusted proxy.
             let Ok(address) = hop.parse::<IpAddr>() else { break };
             client = address;
             if !self.trusts(address) {
@@ -61,7 +61,7 @@ impl PeerPolicy {
     }
 }
 
-/// The layer.
+/// Middleware that records the client's address and rejects unknown hosts and peers.
 pub async fn check(State(policy): State<PeerPolicy>, mut request: Request, next: Next) -> Response {
     let Some(ConnectInfo(Peer(peer))) = request.extensions().get::<ConnectInfo<Peer>>().copied() else {
         return ApiProblem(Problem::new(ProblemKind::Internal, "Cannot determine the client address")).into_response();
@@ -69,7 +69,7 @@ pub async fn check(State(policy): State<PeerPolicy>, mut request: Request, next:
     let peer = peer.ip().to_canonical();
     let client = policy.client(peer, request.headers()).to_canonical();
     request.extensions_mut().insert(ClientAddress(client));
-    // A balancer's probe knows the address only, and these answers say nothing.
+    // A load balancer's probe knows only the IP address, and these responses reveal nothing.
     if matches!(request.uri().path(), "/healthz" | "/readyz") {
         return next.run(request).await;
     }
@@ -88,7 +88,7 @@ pub async fn check(State(policy): State<PeerPolicy>, mut request: Request, next:
         .with_detail(format!("Use {}. To trust a proxy, set --trusted-proxy.", policy.public_url));
         return ApiProblem(problem).into_response();
     }
-    // HTTP/2 names the host elsewhere; who compares it with an origin looks here.
+    // HTTP/2 has the host in `:authority`. Copy it to `Host`, which the CSRF check compares with the origin.
     let authority_header =
         request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok());
     if let Some(authority_header) = authority_header {

@@ -1,5 +1,7 @@
-//! The URL people type. Invariant: an origin only (scheme, host, port), in small letters, without the scheme's own
-//! port, so that comparing texts compares origins.
+//! The console's public URL.
+//!
+//! It is only an origin (scheme, host and port), in lowercase and without the default port, so equal strings mean equal
+//! origins.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{
@@ -8,7 +10,7 @@ use std::{
     str::FromStr,
 };
 
-/// `https://quorate.example.net` or `http://127.0.0.1:3000`.
+/// An origin, such as `https://quorate.example.net` or `http://127.0.0.1:3000`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicUrl {
     https: bool,
@@ -16,17 +18,17 @@ pub struct PublicUrl {
 }
 
 impl PublicUrl {
-    /// The URL of a console that is reached at the address it listens on.
+    /// The URL of a console that users reach at its listen address.
     pub fn from_listen(listen: SocketAddr, https: bool) -> Self {
         Self { https, authority: normalize(&listen.to_string(), https) }
     }
 
-    /// The same in the clear.
+    /// Like `from_listen`, for plain HTTP.
     pub fn plain(listen: SocketAddr) -> Self {
         Self::from_listen(listen, false)
     }
 
-    /// The name or address that people type, without a port.
+    /// The host name or address, without the port.
     pub fn host(&self) -> String {
         let name = match self.authority.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((address, _)) => address,
@@ -35,30 +37,28 @@ impl PublicUrl {
         name.to_owned()
     }
 
-    /// The port people come to.
     pub fn port(&self) -> u16 {
         let default_port = if self.https { 443 } else { 80 };
         self.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(default_port)
     }
 
-    /// Whether people come over TLS.
     pub fn is_https(&self) -> bool {
         self.https
     }
 
-    /// Whether a `Host` header names it by this very URL.
+    /// Whether a `Host` header matches this URL.
     pub fn is_host(&self, host: &str) -> bool {
         normalize(host, self.https) == self.authority
     }
 
-    /// Whether a `Host` header names this console: by its URL, or by a loopback name. Any other name is somebody
-    /// else's DNS entry that points here.
+    /// Whether a `Host` header matches this URL or is a loopback name. Any other name is a foreign DNS record that
+    /// points to this console.
     pub fn accepts_host(&self, host: &str) -> bool {
         self.is_host(host) || is_loopback_name(host)
     }
 }
 
-/// Small letters, without the scheme's own port.
+/// Converts an authority to lowercase and removes the default port.
 fn normalize(authority: &str, https: bool) -> String {
     let lowercase = authority.to_ascii_lowercase();
     let default_port = if https { ":443" } else { ":80" };

@@ -1,6 +1,8 @@
-//! What browsers keep for the console beside the session's id, each in a cookie of its own: that somebody logged in here before, a
-//! login that went to a provider, and why the last one failed. Invariant: all of it is signed (`core::users`) and costs no row, so that
-//! strangers leave nothing in the database; every cookie is for this host and no script.
+//! Signed cookies other than the session ID: the known-browser marker, the current single sign-on attempt and the last
+//! single sign-on error.
+//!
+//! They need no database row, so unauthenticated clients cannot write to the database. Every cookie is host-only and
+//! `HttpOnly`.
 
 use super::cookie_name;
 use crate::http::public_url::PublicUrl;
@@ -18,23 +20,22 @@ use std::{
 };
 use tower_sessions::{cookie::Cookie, session::Id};
 
-/// Browsers drop what is larger, with its name and attributes.
+/// Browsers drop a cookie that is much larger than this, counting its name and attributes.
 const MAX_VALUE_BYTES: usize = 3800;
 const CLEAR_SITE_DATA: HeaderName = HeaderName::from_static("clear-site-data");
 
-/// What is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CookieKind {
-    /// What the browser is known by.
+    /// Marks a browser from which a user has logged in before.
     KnownBrowser,
-    /// A login that went to a provider.
+    /// A single sign-on attempt that is waiting for the provider's callback.
     SsoAttempt,
-    /// Why the last such login failed.
+    /// The error from the last single sign-on attempt.
     SsoError,
 }
 
 impl CookieKind {
-    /// Its part of the cookie's name, and the purpose that it is signed for.
+    /// The suffix of the cookie's name. It is also the purpose that the value is signed for.
     fn name(self) -> &'static str {
         match self {
             Self::KnownBrowser => "known",
@@ -51,7 +52,7 @@ impl CookieKind {
     }
 }
 
-/// The cookies that came with a request, and what goes back beside its answer.
+/// The cookies of a request, and the headers to add to its response.
 #[derive(Clone)]
 pub struct Jar {
     name: Arc<str>,
@@ -80,7 +81,7 @@ impl Jar {
         }
     }
 
-    /// What the browser sent of it, whoever wrote that.
+    /// Returns a cookie's value without verifying its signature.
     pub(super) fn raw_value(&self, kind: CookieKind) -> Option<String> {
         let name = format!("{}-{}", self.name, kind.name());
         let texts = self.incoming.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
@@ -88,10 +89,7 @@ impl Jar {
         cookies.find(|cookie| cookie.name() == name).map(|cookie| cookie.value().to_owned())
     }
 
-    /// What the browser kept.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Verifies and decodes a signed cookie.
     pub(super) async fn read<T: DeserializeOwned>(
         &self,
         console: &Console,
@@ -103,10 +101,7 @@ impl Jar {
         }
     }
 
-    /// Gives the browser something to keep; false for what is too large for a cookie.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Signs and sets a cookie. Returns false if the value is too large for a cookie.
     pub(super) async fn store(
         &self,
         console: &Console,
@@ -121,30 +116,32 @@ impl Jar {
         Ok(fits)
     }
 
-    /// The same with a text that is signed already.
+    /// Sets a cookie whose value is already signed.
     pub(super) fn set_signed(&self, kind: CookieKind, text: &str) {
         self.set(&format!("-{}", kind.name()), text, Some(kind.max_age_seconds()));
     }
 
-    /// Takes something back that the browser keeps.
+    /// Deletes a cookie if the browser sent it.
     pub(super) fn remove(&self, kind: CookieKind) {
         if self.raw_value(kind).is_some() {
             self.set(&format!("-{}", kind.name()), "", Some(0));
         }
     }
 
-    /// The session goes on under this id.
+    /// Sets the session cookie to a new ID.
     pub(super) fn renew_session(&self, id: &Id) {
         self.set("", &id.to_string(), None);
     }
 
-    /// The session ended, and the browser forgets its id.
+    /// Deletes the session cookie.
     pub(super) fn end_session(&self) {
         self.set("", "", Some(0));
     }
 
-    /// Whatever pages put into the browser's storage goes; which keys somebody looked at is there. Cookies stay: those of other sites
-    /// of the domain would go, too. So does the cache, which holds files that are the same for everybody.
+    /// Clears the browser's storage, which records the keys that the user viewed.
+    ///
+    /// Cookies are not cleared, because that would affect other sites in the domain. The cache is kept too, because it
+    /// has only public files.
     pub(super) fn clear_storage(&self) {
         self.add(CLEAR_SITE_DATA, HeaderValue::from_static("\"storage\""));
     }
@@ -163,7 +160,8 @@ impl Jar {
     }
 }
 
-/// The layer: outside of that of the session, whose cookie stands first.
+/// Middleware that provides the `Jar` and applies its headers. It must be outside the session layer, so that its
+/// cookies come after that layer's.
 pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, next: Next) -> Response {
     let jar = Jar::new(&url, request.headers());
     request.extensions_mut().insert(jar.clone());
@@ -176,9 +174,11 @@ pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, n
     response
 }
 
-/// Takes out that the session layer removes its cookie, as it does for each id that it does not find. While a session takes a new id a
-/// request with the old one may be under way, and its answer may come last: it would take the new id from the browser. A dead id
-/// that stays there opens nothing. Whoever logs out gives it back by [`Jar::end_session`].
+/// Drops the cookie removals that the session layer adds for every unknown ID.
+///
+/// During an ID rotation, a request with the old ID may still be in flight. If its response arrived last, it would
+/// delete the new cookie. A stale ID in the browser is harmless, and logout deletes the cookie through
+/// [`Jar::end_session`].
 fn drop_removals(headers: &mut HeaderMap) {
     let is_removal = |cookie: &HeaderValue| cookie.to_str().is_ok_and(|text| text.contains("; Max-Age=0"));
     let cookies: Vec<HeaderValue> = headers.get_all(header::SET_COOKIE).iter().cloned().collect();

@@ -1,5 +1,7 @@
-//! Sessions as rows. Invariant: times are the console's clock's; neither saving nor another id brings back a session that was ended
-//! meanwhile. That the database holds a hash of the id only, so that reading it logs nobody in, is the store's doing.
+//! Stores sessions in the database.
+//!
+//! All times come from the console's clock. Neither saving a session nor rotating its ID can revive one that has ended.
+//! The store crate saves only a hash of the ID, so the database contains no usable cookie.
 
 use super::{IDLE_TIMEOUT_MILLIS, LOGIN_KEY, Login, MAX_LIFETIME_MILLIS};
 use async_trait::async_trait;
@@ -14,15 +16,13 @@ use tower_sessions::{
     session_store::{Error, Result},
 };
 
-/// What a session holds, by its keys.
 type SessionData = HashMap<String, serde_json::Value>;
 
-/// The console's sessions.
+/// The `tower_sessions` store, backed by the console's database.
 #[derive(Clone)]
 pub struct DbSessionStore(Console);
 
 impl DbSessionStore {
-    /// Over a console.
     pub fn new(console: Console) -> Self {
         Self(console)
     }
@@ -32,7 +32,7 @@ impl DbSessionStore {
         let login = login_from_data(&record.data);
         let data = serde_json::to_vec(&record.data).map_err(|error| Error::Encode(error.to_string()))?;
         let (id, created_at) = (row_id(&record.id), now);
-        // Without a login nobody is behind it: it is halfway to one, and has no longer than that step.
+        // Without a `Login`, this is a pending login. It has no user and expires with the second-factor step.
         let Some(Login { public_id, user, logged_in_at, last_seen: seen_at, source, browser, .. }) = login else {
             let (public_id, expires_at) = (new_public_id(), now.plus_millis(PENDING_LOGIN_TTL_MILLIS));
             let (source, browser) = (String::new(), String::new());
@@ -59,17 +59,17 @@ impl fmt::Debug for DbSessionStore {
     }
 }
 
-/// A session's id as the store takes it.
+/// Converts a session ID to the form that the store expects.
 pub fn row_id(id: &Id) -> String {
     id.to_string()
 }
 
-/// What lists will call a new session.
+/// Generates the public ID of a new session.
 pub(super) fn new_public_id() -> SessionId {
     SessionId::from_random(rand::random())
 }
 
-/// The login in a row's data.
+/// Decodes the `Login` from a row's serialized data.
 pub fn decode_login(data: &[u8]) -> Option<Login> {
     login_from_data(&serde_json::from_slice(data).ok()?)
 }
@@ -78,10 +78,7 @@ fn login_from_data(data: &SessionData) -> Option<Login> {
     serde_json::from_value(data.get(LOGIN_KEY)?.clone()).ok()
 }
 
-/// Writes that a session was used now, and leaves what else is in it as another request may have put it there meanwhile.
-///
-/// # Errors
-/// The storage failed.
+/// Updates a session's last activity. It reads the row again first, to keep changes made by concurrent requests.
 pub async fn record_activity(console: &Console, id: &Id) -> Result<()> {
     let Some(row) = console.auth.session(&row_id(id)).await.map_err(|error| backend_error(&error))? else {
         return Ok(());
@@ -94,11 +91,8 @@ pub async fn record_activity(console: &Console, id: &Id) -> Result<()> {
     sessions.save(&Record { id: *id, data, expiry_date: OffsetDateTime::UNIX_EPOCH }).await
 }
 
-/// Goes on with a session under a new id, which it answers, and with `login`; none where it ended meanwhile. Whoever sends the id
-/// `before` is nobody from now on.
-///
-/// # Errors
-/// The storage failed.
+/// Moves a session to a new ID with the data `login`, which invalidates `old_id`. Returns the new ID, or `None` if the
+/// session has ended.
 pub async fn rotate_id(console: &Console, old_id: &Id, login: &Login) -> Result<Option<Id>> {
     let login = serde_json::to_value(login).map_err(|error| Error::Encode(error.to_string()))?;
     let (id, data) = (Id::default(), SessionData::from([(LOGIN_KEY.to_owned(), login)]));
@@ -108,7 +102,7 @@ pub async fn rotate_id(console: &Console, old_id: &Id, login: &Login) -> Result<
     Ok(rotated.then_some(id))
 }
 
-/// Why the storage failed, if it did.
+/// Returns the message of a storage backend error, or `None` for other errors.
 pub fn backend_message(error: &tower_sessions::session::Error) -> Option<String> {
     match error {
         tower_sessions::session::Error::Store(Error::Backend(reason)) => Some(reason.clone()),
@@ -123,7 +117,7 @@ fn backend_error(error: &(dyn std::error::Error + 'static)) -> Error {
 #[async_trait]
 impl SessionStore for DbSessionStore {
     async fn create(&self, record: &mut Record) -> Result<()> {
-        // 128 random bits do not collide; a row that is there all the same makes the insert fail.
+        // 128 random bits do not collide in practice. If the row does exist, the insert fails.
         self.0.auth.create_session(&self.row(record)?).await.map_err(|error| backend_error(&error))
     }
 

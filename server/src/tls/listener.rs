@@ -1,5 +1,7 @@
-//! What is listened on, in the clear or through TLS. Invariant: whoever connects and says nothing holds up nobody else: each
-//! handshake runs by itself, has a deadline, and only so many run at once, of which one address has a part.
+//! The plain and TLS listeners.
+//!
+//! A stalled client cannot block others. Each handshake runs in its own task with a deadline, and concurrent handshakes
+//! are limited both in total and per address.
 
 use axum::{extract::connect_info::Connected, serve::IncomingStream};
 use rustls::ServerConfig;
@@ -20,18 +22,16 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::either::Either;
 
-/// How long a client may take to shake hands.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many may do so at once; more wait to be accepted.
+/// Further connections wait to be accepted.
 const MAX_HANDSHAKES: usize = 1024;
-/// How many of them may come from one address; more are hung up on.
+/// Further connections from the same address are closed.
 const MAX_HANDSHAKES_PER_ADDRESS: usize = MAX_HANDSHAKES / 4;
-/// Connections that are through and not taken yet.
+/// The capacity of the queue of connections that have completed the handshake.
 const READY_QUEUE_SIZE: usize = 64;
 
 type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
-/// A bound listener.
 pub struct Listener {
     address: SocketAddr,
     transport: Transport,
@@ -43,18 +43,12 @@ enum Transport {
 }
 
 impl Listener {
-    /// In the clear.
-    ///
-    /// # Errors
-    /// The socket has no address.
+    /// Creates a listener for plain HTTP.
     pub fn plain(tcp: TcpListener) -> io::Result<Self> {
         Ok(Self { address: tcp.local_addr()?, transport: Transport::Plain(tcp) })
     }
 
-    /// Through TLS. `url` is told to those who come without.
-    ///
-    /// # Errors
-    /// The socket has no address.
+    /// Creates a TLS listener. Clients that send plain HTTP get an error that names `url`.
     pub fn tls(tcp: TcpListener, config: ServerConfig, url: String) -> io::Result<Self> {
         let address = tcp.local_addr()?;
         let (sender, ready) = mpsc::channel(READY_QUEUE_SIZE);
@@ -84,7 +78,7 @@ impl axum::serve::Listener for Listener {
             }
             Transport::Tls { ready, .. } => match ready.recv().await {
                 Some((stream, peer)) => (Either::Right(stream), peer),
-                // The task ends with this listener only.
+                // The accept task ends only when this listener is dropped.
                 None => std::future::pending().await,
             },
         }
@@ -105,10 +99,11 @@ impl Connected<IncomingStream<'_, Listener>> for Peer {
     }
 }
 
-/// The next connection, without Nagle's algorithm: the end of an answer would wait for the client's delayed acknowledgement, 40 ms on Linux.
+/// Accepts a connection and disables Nagle's algorithm. Otherwise the end of a response would wait for the client's
+/// delayed ACK, which takes 40 ms on Linux.
 async fn accept(tcp: &mut TcpListener) -> (TcpStream, SocketAddr) {
     let (stream, peer) = axum::serve::Listener::accept(tcp).await;
-    // Fails only for a connection that is gone, which whoever reads it finds out.
+    // This fails only for a closed connection, which the first read reports.
     let _ = stream.set_nodelay(true);
     (stream, peer)
 }
@@ -130,7 +125,7 @@ async fn accept_all(
                 let (acceptor, sender, url) = (acceptor.clone(), sender.clone(), Arc::clone(&url));
                 let task = handshakes.spawn(async move {
                     if let Ok(Some(stream)) = timeout(HANDSHAKE_TIMEOUT, handshake(acceptor, stream, peer, &url)).await {
-                        // Nobody takes it any more when the console stops.
+                        // The receiver is dropped at shutdown.
                         let _ = sender.send((stream, peer)).await;
                     }
                 });
@@ -152,7 +147,7 @@ async fn handshake(
 ) -> Option<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await.is_ok() && first[0].is_ascii_uppercase() {
-        // A person typed http://, or a probe does not know better: in words instead of a broken connection.
+        // This looks like plain HTTP, from a user or a probe. Explain the problem instead of dropping the connection.
         reject_plain_http(stream, url).await;
         return None;
     }
@@ -172,7 +167,7 @@ async fn reject_plain_http(mut stream: TcpStream, url: &str) {
          connection: close\r\n\r\n{text}",
         text.len()
     );
-    // Whoever does not listen does not hear it.
+    // Best effort: the client may already have disconnected.
     let _ = stream.write_all(response.as_bytes()).await;
     let _ = stream.shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! A certificate with its key, as files hold it. Invariant: what is returned fits each other and can be served at once.
+//! Loads a certificate and its private key from PEM files, and verifies that they match.
 
 use super::TlsError;
 use quorate_domain::{Timestamp, serving::ServedCertificate};
@@ -10,13 +10,13 @@ use sha2::{Digest, Sha256};
 use std::{net::IpAddr, path::Path, sync::Arc};
 use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certificate};
 
-/// A pair that can be served.
+/// A certificate and key that are ready to be served.
 pub(super) struct CertificatePair {
     pub(super) key: Arc<CertifiedKey>,
     pub(super) info: ServedCertificate,
 }
 
-/// Reads a chain of certificates, the console's own first, and the key.
+/// Reads a certificate chain, with the leaf certificate first, and its key.
 pub(super) fn read(certificate: &Path, key: &Path) -> Result<CertificatePair, TlsError> {
     let invalid = |path: &Path, problem: String| TlsError::Content { path: path.to_owned(), problem };
     let pem = |path: &Path| std::fs::read(path).map_err(TlsError::file(path));

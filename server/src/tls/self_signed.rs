@@ -1,6 +1,7 @@
-//! A certificate that the console makes for itself, where nobody else does. Invariant: it lies with its key in one private file, and
-//! stays what people have compared until it has to be another one: when it comes to its end, or people come to another name. The key
-//! stays then, too; whoever wants another one removes the file.
+//! Generates the console's self-signed certificate.
+//!
+//! The certificate and key share one private file. Users verify the fingerprint, so the certificate is replaced only
+//! when it nears expiry or the public host name changes. The key is reused; delete the file to get a new one.
 
 use super::{TlsError, pair};
 use crate::http::public_url::PublicUrl;
@@ -16,21 +17,20 @@ use std::{
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 
-/// Its file in the data directory.
+/// The file's name in the data directory.
 const FILE: &str = "self-signed.pem";
-/// How long it is good for: the longest that all browsers take.
+/// The longest validity that all browsers accept.
 const VALIDITY_DAYS: i64 = 825;
-/// So many days before its end it is made anew.
+/// The certificate is renewed this many days before it expires.
 const RENEW_BEFORE_DAYS: i64 = 30;
-/// How its key begins in the file.
 const KEY_PEM_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// The file, with a certificate that can be served at `url` for a while from `now` on.
+/// Returns the file's path, after creating or renewing the certificate if needed for `url` at `now`.
 pub(super) fn ensure(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
     let path = data_dir.join(FILE);
     let mut key = None;
     if path.exists() {
-        // One that cannot be read is the caller's to say.
+        // The caller reports an unreadable file when it loads it.
         let Ok(served) = pair::read(&path, &path) else { return Ok(path) };
         let Some(reason) = renewal_reason(&served.info, url, now) else { return Ok(path) };
         tracing::warn!(
@@ -56,7 +56,7 @@ pub(super) fn ensure(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result
     Ok(path)
 }
 
-/// Why a certificate that the console made has to be another one; none while it is fine.
+/// Returns the reason why the certificate must be renewed, or `None` if it is still valid.
 pub(super) fn renewal_reason(served: &ServedCertificate, url: &PublicUrl, now: Timestamp) -> Option<&'static str> {
     if served.not_after <= now.plus_millis(RENEW_BEFORE_DAYS * 86_400_000) {
         return Some("the previous certificate has expired or expires soon");
@@ -64,13 +64,13 @@ pub(super) fn renewal_reason(served: &ServedCertificate, url: &PublicUrl, now: T
     (!served.names.contains(&subject_name(url))).then_some("the previous certificate does not match the public URL")
 }
 
-/// The name that people type, as a certificate writes it.
+/// Returns the public host name in the form that a certificate uses.
 fn subject_name(url: &PublicUrl) -> String {
     let host = url.host();
     host.parse::<IpAddr>().map_or(host, |address| address.to_string())
 }
 
-/// Certificate and key, both in PEM; the key is the one before, if there is one.
+/// Returns a certificate and its key as PEM. Reuses `key` if it is given.
 fn generate(url: &PublicUrl, key: Option<KeyPair>, now: Timestamp) -> Result<Zeroizing<String>, rcgen::Error> {
     let host = subject_name(url);
     let mut names: Vec<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
@@ -81,7 +81,7 @@ fn generate(url: &PublicUrl, key: Option<KeyPair>, now: Timestamp) -> Result<Zer
     params.distinguished_name.push(DnType::CommonName, host);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let now = OffsetDateTime::from_unix_timestamp(now.0 / 1000).map_err(|_| rcgen::Error::Time)?;
-    // Somebody's clock is a little behind.
+    // Allow for clients whose clocks are slightly behind.
     params.not_before = now - Duration::hours(1);
     params.not_after = now + Duration::days(VALIDITY_DAYS);
     let key = key.map_or_else(KeyPair::generate, Ok)?;

@@ -1,4 +1,4 @@
-//! Pairs of files that fit and that do not.
+//! Tests for loading, reloading and renewing TLS certificates.
 
 use super::*;
 use quorate_testkit::pki::Pki;

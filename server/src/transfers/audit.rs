@@ -1,4 +1,4 @@
-//! The audit trail as a file. Invariant: see `transfers::files`: what cannot be begun is a problem, what cannot be ended breaks off.
+//! The audit log download. An error before the first byte is a problem response; a later error aborts the transfer.
 
 use crate::{
     api::{caller::Params, problem::ApiProblem},
@@ -17,7 +17,7 @@ use quorate_domain::{Problem, Scope, audit::AuditFilter};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// How the file is written.
+/// The format of an audit log export.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct AuditFileQuery {
@@ -25,7 +25,7 @@ pub struct AuditFileQuery {
     pub format: Option<String>,
 }
 
-/// Rows to be saved.
+/// Downloads the audit log for a browser session.
 pub async fn export(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -35,7 +35,7 @@ pub async fn export(
     export_response(&state, &actor.require()?, &filter, &query).await
 }
 
-/// A file on its way to whoever may see the trail.
+/// Authorizes `actor` and streams the audit log as a file.
 pub async fn export_response(
     state: &AppState,
     actor: &Actor,

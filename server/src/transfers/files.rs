@@ -1,5 +1,7 @@
-//! Files of keys, out of the console and into it. Invariant: what cannot be begun is a problem and no file; a file that cannot be ended breaks
-//! off, so that nobody takes its part for the whole.
+//! Uploads and downloads of key files.
+//!
+//! An error before the first byte is a problem response. A later error aborts the transfer, so that a partial file is
+//! never mistaken for a complete one.
 
 use crate::{
     api::{
@@ -30,14 +32,14 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// The revision that a file shows.
+/// The revision at which the keys were read.
 const REVISION_HEADER: HeaderName = HeaderName::from_static("quorate-revision");
-/// How many keys are in it.
+/// The number of keys in the file.
 const KEYS_HEADER: HeaderName = HeaderName::from_static("quorate-keys");
-/// How many are not, because their values are masked.
+/// The number of keys that were omitted because their values are masked.
 const OMITTED_HEADER: HeaderName = HeaderName::from_static("quorate-left-out");
 
-/// What a file that comes in is called, and how it is written.
+/// The name and parsing options of an uploaded file.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct UploadQuery {
@@ -45,8 +47,8 @@ pub struct UploadQuery {
     #[serde(default)]
     #[param(value_type = Option<String>)]
     pub name: String,
-    /// `ndjson`, `json`, `json-map`, `yaml`, `etcdctl`, `etcdctl-simple`, `consul`, `csv`, `tsv`, `env` or `properties`.
-    /// Detected if absent.
+    /// `ndjson`, `json`, `json-map`, `yaml`, `etcdctl`, `etcdctl-simple`, `consul`, `csv`, `tsv`, `env` or
+    /// `properties`. Detected if absent.
     pub format: Option<String>,
     /// The encoding to remove: `base64` or `hex` from keys and values, or `base64-values` from values only.
     pub decode: Option<String>,
@@ -79,7 +81,7 @@ fn parse_choice<T: Copy>(
     input.map(|input| allowed.iter().copied().find(|value| name(*value) == input).ok_or_else(unknown)).transpose()
 }
 
-/// Whether a kept file goes out with what is masked.
+/// Query parameters for downloading a stored key file.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DownloadQuery {
@@ -88,13 +90,13 @@ pub struct DownloadQuery {
     pub reveal: bool,
 }
 
-/// Whether a request brings a file of keys; such a one may be large and take its time.
+/// Whether a path is a key file upload, which has a larger body limit and no timeout.
 pub fn is_key_file_upload(path: &str) -> bool {
     let cluster_path = path.strip_prefix("/api/v1/clusters/").or_else(|| path.strip_prefix("/transfers/clusters/"));
     cluster_path.and_then(|rest| rest.split_once('/')).is_some_and(|(_, rest)| rest == "keys/files")
 }
 
-/// Keeps a file of keys.
+/// Uploads a key file for a browser session.
 pub async fn upload(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -105,7 +107,7 @@ pub async fn upload(
     Ok((StatusCode::CREATED, Json(store_upload(&state, &actor.require()?, id, &query, body).await?)))
 }
 
-/// A file that comes in from whoever may write keys.
+/// Authorizes `actor` and stores an uploaded key file.
 pub async fn store_upload(
     state: &AppState,
     actor: &Actor,
@@ -117,7 +119,7 @@ pub async fn store_upload(
     Ok(state.console.keys.store_key_file(&permit, &query.name, query.options()?, body.into_data_stream()).await?)
 }
 
-/// Keys and values below a prefix, to be saved.
+/// Exports the keys under a prefix for a browser session.
 pub async fn export(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -127,7 +129,7 @@ pub async fn export(
     export_response(&state, &actor.require()?, id, &query.into_export_query()?).await
 }
 
-/// An export on its way to whoever may have it.
+/// Authorizes `actor` and streams a key export.
 pub async fn export_response(
     state: &AppState,
     actor: &Actor,
@@ -147,7 +149,7 @@ pub async fn export_response(
     Ok((headers, Body::from_stream(export.parts)).into_response())
 }
 
-/// A kept file, to be saved.
+/// Downloads a stored key file for a browser session.
 pub async fn download(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -157,7 +159,7 @@ pub async fn download(
     download_response(&state, &actor.require()?, id, &file, &query).await
 }
 
-/// A kept file on its way to whoever may read values.
+/// Authorizes `actor` and streams a stored key file.
 pub async fn download_response(
     state: &AppState,
     actor: &Actor,
@@ -177,7 +179,7 @@ pub async fn download_response(
     Ok((headers, Body::from_stream(download.parts)).into_response())
 }
 
-/// The name of a kept file, whatever it was written in when it was brought: `back.json` is `back.ndjson` now.
+/// Returns the download name of a stored file, which is always NDJSON: `back.json` becomes `back.ndjson`.
 fn download_name(name: &str) -> String {
     let name = file_name(&Key::raw(name));
     let stem = name.rsplit_once('.').map_or(name.as_str(), |(stem, _)| stem);

@@ -1,5 +1,4 @@
-//! Values as files. Invariant: whatever the key is called, the file has a plain name, and a browser saves the bytes instead of
-//! showing them.
+//! Value downloads. The file name is sanitized, and the browser saves the bytes instead of rendering them.
 
 use crate::{
     api::{
@@ -23,22 +22,20 @@ use quorate_domain::{
 };
 use serde::Deserialize;
 
-/// The longest name of a file.
 const MAX_NAME_LENGTH: usize = 80;
 
-/// Which value.
+/// Identifies the value to download.
 #[derive(Debug, Deserialize)]
 pub struct FileQuery {
-    /// The key.
     key: Key,
-    /// As it was at this revision; now, if none.
+    /// Defaults to the current revision.
     revision: Option<JsonU64>,
-    /// Although it is masked; leaves an audit row.
+    /// Download a masked value. This is recorded in the audit log.
     #[serde(default)]
     reveal: bool,
 }
 
-/// The bytes of a value.
+/// Downloads the raw bytes of a value.
 pub async fn value(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -52,7 +49,7 @@ pub async fn value(
     Ok(attachment(&query.key, bytes))
 }
 
-/// Bytes to be saved under the name of a key.
+/// Returns `bytes` as an attachment that is named after `key`.
 pub fn attachment(key: &Key, bytes: Vec<u8>) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -62,12 +59,12 @@ pub fn attachment(key: &Key, bytes: Vec<u8>) -> Response {
     (headers, bytes).into_response()
 }
 
-/// A strong tag of a value.
+/// Returns the strong ETag of a value.
 pub fn value_etag(mod_revision: JsonU64) -> String {
     format!("\"{mod_revision}\"")
 }
 
-/// The last name in a key, with nothing in it that a shell, a header or a file system would act on.
+/// Returns the key's last segment, without characters that are special to a shell, a header or a file system.
 pub(super) fn file_name(key: &Key) -> String {
     let last = key.as_bytes().rsplit(|byte| *byte == b'/').find(|name| !name.is_empty()).unwrap_or_default();
     let sanitize = |byte: &u8| {

@@ -1,5 +1,7 @@
-//! Snapshots as files, out of the console and into it. Invariant: a file comes with its length and a tag that changes with its bytes, so
-//! that a download that broke off goes on where it was; nothing is held in memory; who asks for the head alone reads nothing.
+//! Snapshot uploads and downloads.
+//!
+//! A download has a length and a content-based ETag, so it can be resumed. Files are streamed, never buffered. A HEAD
+//! request does not read the file.
 
 use crate::{
     api::{
@@ -27,7 +29,7 @@ use serde::Deserialize;
 use std::ops::Range;
 use utoipa::IntoParams;
 
-/// What is brought, and where to.
+/// The owner and destination of an uploaded snapshot.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SnapshotUpload {
@@ -41,12 +43,12 @@ pub struct SnapshotUpload {
     pub name: String,
 }
 
-/// Whether a request brings a snapshot; such a one may be as large as a disk and take its time.
+/// Whether a path is a snapshot upload, which has no body limit and no timeout.
 pub fn is_snapshot_upload(path: &str) -> bool {
     matches!(path, "/api/v1/snapshots" | "/transfers/snapshots")
 }
 
-/// A snapshot, to be saved.
+/// Downloads a snapshot for a browser session.
 pub async fn download(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -57,7 +59,7 @@ pub async fn download(
     download_response(&state, &actor.require()?, &id, &method, &headers).await
 }
 
-/// Takes a snapshot in.
+/// Uploads a snapshot for a browser session.
 pub async fn upload(
     State(state): State<AppState>,
     Extension(actor): Extension<SessionActor>,
@@ -68,7 +70,7 @@ pub async fn upload(
     Ok((StatusCode::CREATED, Json(store_upload(&state, &actor.require()?, query, &headers, body).await?)))
 }
 
-/// A snapshot that comes in from whoever may bring one.
+/// Authorizes `actor` and stores an uploaded snapshot.
 pub async fn store_upload(
     state: &AppState,
     actor: &Actor,
@@ -84,7 +86,7 @@ pub async fn store_upload(
     Ok(state.console.backups.upload_snapshot(&permit, upload, body.into_data_stream()).await?)
 }
 
-/// A snapshot on its way to whoever may have it.
+/// Authorizes `actor` and streams a snapshot, with support for range and conditional requests.
 pub async fn download_response(
     state: &AppState,
     actor: &Actor,
@@ -130,16 +132,16 @@ pub async fn download_response(
     Ok((status, response_headers, Body::from_stream(download.read(read_range).await?)).into_response())
 }
 
-/// What of a file a request is about.
+/// The part of a file that a request asks for.
 #[derive(Debug, PartialEq, Eq)]
 enum RangeRequest {
     Full,
     Partial(Range<u64>),
-    /// What is asked for is not in the file.
+    /// The range is outside the file.
     Unsatisfiable,
 }
 
-/// One range is answered; several, and one of a file that is another by now, are answered with the whole.
+/// Evaluates `Range` and `If-Range`. Multiple ranges, an invalid header or a changed file result in the full file.
 fn requested_range(headers: &HeaderMap, tag: &str, bytes: u64) -> RangeRequest {
     let Some(range) = headers.get(header::RANGE).and_then(|range| range.to_str().ok()) else {
         return RangeRequest::Full;

@@ -1,5 +1,6 @@
-//! The access table: every API operation × {nobody, viewer, operator, admin}. A test holds it complete against the
-//! OpenAPI document, another asks the running console each question.
+//! The access table: every API operation × {unauthenticated, viewer, operator, admin}. One test checks that the table
+//! covers
+//! the OpenAPI document, and another sends each request to a running console.
 
 use crate::support::App;
 use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, tokens::CreateToken};
@@ -12,7 +13,6 @@ struct AccessRule {
     id: &'static str,
     method: Method,
     path: &'static str,
-    /// The weakest role that may.
     min_role: Role,
     body: Option<Value>,
 }
@@ -21,7 +21,7 @@ fn row(id: &'static str, method: Method, path: &'static str, min_role: Role, bod
     AccessRule { id, method, path, min_role, body }
 }
 
-/// The table. Ids in paths are well-formed and belong to nothing: who may gets 404 at worst.
+/// IDs in paths are well-formed but do not exist, so an authorized caller gets 404 at worst.
 fn access_table() -> Vec<AccessRule> {
     use {Method as M, Role as R};
     let install = json!({"kind": "install_cluster", "params": {"name": "x", "members": []}});
@@ -388,7 +388,7 @@ async fn api_enforces_the_access_table_for_every_role() {
     assert_eq!(denied, expected, "each denial is an audit row");
 }
 
-/// What a role in the cluster of the paths makes of the table, with every role in the console beside it.
+/// Runs the table for every combination of console role and cluster role.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
     let app = App::with_users().await;
@@ -410,7 +410,7 @@ async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
         let new_token = CreateToken { destructive: true, ..CreateToken::new(name, strongest) };
         let created = app.console.auth.create_token_for(Some(role.as_str()), new_token).await;
         let token = created.expect("a token").1;
-        // About an opened snapshot and a cluster at once.
+        // The skipped operation involves both an opened snapshot and a cluster.
         for row in access_table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {
             let path = app.url(&format!("/api/v1{}", row.path));
             let mut request = client.request(row.method.clone(), path).bearer_auth(token.expose_secret());

@@ -1,4 +1,4 @@
-//! The two-person rule over HTTP: the rule, a request, its decision, who is told of it, and the way around it at the machine itself.
+//! The two-person rule over HTTP: requests, decisions, live updates, and the command-line override.
 
 use crate::{
     keys::{ClusterFixture, error_field},
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::{process::Command, time::Duration};
 
 impl ClusterFixture {
-    /// A cluster that has the rule, and the token of a second admin.
+    /// Returns a fixture whose cluster has the rule enabled, and the token of a second admin.
     async fn with_two_person_rule() -> (Self, String) {
         let fixture = Self::new(1).await;
         let on = json!({"on": true, "reason": "it is prod"});
@@ -30,7 +30,7 @@ impl ClusterFixture {
         (fixture, second_token)
     }
 
-    /// A request to start the deletion of some keys.
+    /// Plans and requests a key deletion. Returns the status, the body and the `MemberLocation` header.
     async fn request_deletion(&self, reason: Value) -> (StatusCode, Value, String) {
         let params = json!({"cluster": self.cluster, "prefix": "/gone/"});
         let plan = self.json(Method::POST, "/plans", json!({"kind": "delete_keys", "params": params})).await;

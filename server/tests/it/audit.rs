@@ -1,4 +1,4 @@
-//! The audit trail as its readers meet it: pages, filters, files, and whether it is whole.
+//! Reading the audit log: paging, filters, export and integrity verification.
 
 use crate::support::App;
 use quorate_domain::{
@@ -10,7 +10,7 @@ use reqwest::{Client, Response, StatusCode};
 use serde_json::{Value, json};
 use sqlx::{ConnectOptions, SqliteConnection, sqlite::SqliteConnectOptions};
 
-/// Writes rows as other parts of the console do, through a second way into its database.
+/// Appends audit records through a second connection to the console's database.
 async fn append_records(app: &App, rows: impl IntoIterator<Item = NewAudit>) {
     let key = MasterKey::load_or_create(&app.data_dir(), None).expect("key");
     let store = Store::open(&app.data_dir(), key).await.expect("store");
@@ -34,7 +34,7 @@ fn row(n: i64, actor: &str, action: &str, object: &str) -> NewAudit {
     }
 }
 
-/// The file as root has it: without the rules that protect the trail.
+/// Opens the database file directly and drops the triggers that make the audit log append-only.
 async fn open_without_triggers(app: &App) -> SqliteConnection {
     let options = SqliteConnectOptions::new().filename(app.data_dir().join(DATABASE_FILE));
     let mut conn = options.connect().await.expect("the file opens");
@@ -86,7 +86,7 @@ async fn audit_paging_filtering_and_export_agree_on_ten_thousand_rows() {
     .await;
     let reader = AuditClient::with_role(&app, Role::Operator).await;
 
-    // Somebody asks for all of it at once: that many come, and where there are more the answer says so.
+    // A large limit is honored, and the response says whether more rows exist.
     let large_page = reader.page("limit=10000").await;
     assert_eq!((large_page.events.len(), large_page.next), (10_000, large_page.events.last().map(|row| row.seq)));
     assert!(large_page.events.windows(2).all(|pair| pair[0].seq == pair[1].seq + 1));
@@ -157,7 +157,7 @@ async fn csv_export_escapes_spreadsheet_formulas() {
         lines[1]
     );
     assert!(lines[2].contains(",\"'-1\",") && lines[2].contains(",\"a,b\"\"c\","), "{}", lines[2]);
-    // A link on another site cannot make a browser fetch it.
+    // A link on another site cannot trigger the download.
     let cross_site = browser.client.get(app.url("/transfers/audit?format=csv")).header("sec-fetch-site", "cross-site");
     assert_eq!(cross_site.send().await.expect("answer").status(), StatusCode::FORBIDDEN);
     let viewer = app.logged_in("viewer").await;

@@ -1,4 +1,4 @@
-//! Audit rows that are sent elsewhere: what arrives, in which order, and what becomes of a receiver that is not there.
+//! Audit log delivery to syslog and webhooks: content, order, and unavailable receivers.
 
 use crate::support::App;
 use axum::{Router, body::Bytes, extract::State, http::HeaderMap, response::IntoResponse, routing};
@@ -30,16 +30,16 @@ use tokio_rustls::TlsAcceptor;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &str = "a-secret-of-enough-length";
 
-/// What arrived.
+/// The syslog messages received so far.
 type ReceivedLines = Arc<Mutex<Vec<String>>>;
 
-/// The newest rows and how sending goes, asked in a way that leaves no row.
+/// Returns the newest audit records and the delivery status, without adding an audit record.
 async fn page(app: &App) -> AuditPage {
     let permit = app.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
     app.console.audit.audit_page(&permit, None, 200).await.expect("a page")
 }
 
-/// The frames of RFC 6587 in a stream that ends.
+/// Reads the stream to its end and appends its RFC 6587 frames to `received`.
 async fn read_frames(mut stream: impl AsyncRead + Unpin, received: &ReceivedLines) {
     let mut bytes = Vec::new();
     if stream.read_to_end(&mut bytes).await.is_err() {
@@ -54,7 +54,7 @@ async fn read_frames(mut stream: impl AsyncRead + Unpin, received: &ReceivedLine
     }
 }
 
-/// The numbers of the rows in lines of syslog.
+/// Returns the audit sequence numbers in the received syslog lines.
 fn seqs(received: &ReceivedLines) -> Vec<i64> {
     let lines = received.lock().expect("lock").clone();
     let seq = |line: &String| line.split("seq=\"").nth(1)?.split('"').next()?.parse().ok();
@@ -74,7 +74,7 @@ async fn syslog_server_receives_every_record_in_order_after_an_outage() {
         shipping.problem.contains("Connecting failed") && shipping.failing_since.is_some() && shipping.shipped == 0
     })
     .await;
-    // Nobody waited for it meanwhile.
+    // The outage does not block user actions.
     app.add_user("otto", Role::Viewer).await;
 
     let (listener, received) = (socket.listen(16).expect("the same port"), ReceivedLines::default());
@@ -158,7 +158,7 @@ async fn syslog_over_udp_sends_one_record_per_datagram() {
     assert!(line.starts_with("<110>1 ") && line.contains("seq=\"1\"") && line.contains("vault.create"), "{line}");
 }
 
-/// A receiver, and what it answers.
+/// A webhook server that records each batch and returns a configurable response.
 #[derive(Clone)]
 struct WebhookReceiver {
     response: Arc<Mutex<(StatusCode, Option<String>)>>,

@@ -23,7 +23,7 @@ struct AdoptedCluster {
 impl AdoptedCluster {
     async fn new() -> Self {
         let mut etcd = SecuredEtcd::start().await;
-        // etcd judges the issued certificates by the real time.
+        // etcd validates the issued certificates against the real time.
         let clock = TestClock::new(SystemClock.now());
         let app = App::open(tempfile::tempdir().expect("a directory"), clock, |_| {}).await;
         app.add_user("admin", Role::Admin).await;

@@ -1,4 +1,4 @@
-//! The binary: what it prints, and what it says when it cannot start.
+//! The `quorate` binary: command output and startup errors.
 
 mod accounts;
 mod backup_restore;
@@ -40,14 +40,14 @@ fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// A `serve` of its own; killed when dropped.
+/// A `quorate serve` process that is killed on drop.
 struct ServeProcess {
     process: Child,
     address: String,
     log: Receiver<String>,
 }
 
-/// The next line of a log that holds `words`; none when it ends before.
+/// Returns the next log line that contains `expected`, or `None` if the log ends first.
 fn wait_for_line(log: &Receiver<String>, expected: &str) -> Option<String> {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
@@ -71,7 +71,7 @@ impl ServeProcess {
     }
 
     fn try_start(dir: &Path, extra_args: &[&str]) -> Option<Self> {
-        // With port 0 nobody would know where it listens.
+        // Pick a free port first, because with port 0 the test would not know the console's address.
         let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("port").to_string();
         let args = [&["serve", "--listen", &address], extra_args].concat();
         let mut process = quorate(dir, &args).spawn().expect("serve");

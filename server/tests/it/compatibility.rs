@@ -1,5 +1,5 @@
-//! Compatibility with every release under `tests/releases`. The files there are written once, by the release itself, and
-//! never edited. `docs/testing.md` explains how to add a release.
+//! Compatibility with every release under `tests/releases`. The files there are written once, by the release itself,
+//! and never edited. `docs/testing.md` explains how to add a release.
 
 mod data;
 mod interface;

@@ -1,4 +1,4 @@
-//! Many clusters over HTTP: labels, filters, maintenance and numbers, of a real cluster that is adopted as a person would.
+//! Fleet features over HTTP, on a real adopted cluster: labels, filters, maintenance windows and metrics.
 
 use crate::{
     keys::{ClusterFixture, error_field},
@@ -30,9 +30,9 @@ impl ClusterFixture {
         send_json(self.cluster_request(role, Method::DELETE, "/maintenance", &[])).await.0
     }
 
-    /// Tries to delete a key by an operation like any other.
+    /// Tries to start an ordinary operation, which deletes one key.
     async fn try_operation(&self) -> (StatusCode, Value) {
-        // There already, where the last one was refused.
+        // The key already exists if the previous attempt was rejected.
         let key = json!({"key": "/gone/a", "seen": "0", "value": "x"});
         send_json(self.cluster_request(Role::Admin, Method::PUT, "/keys/value", &[]).json(&key)).await;
         let params = json!({"cluster": self.cluster, "prefix": "/gone/"});
@@ -112,7 +112,7 @@ async fn maintenance_window_blocks_other_users_until_it_ends() {
     assert_eq!(fixture.end_maintenance(Role::Admin).await, StatusCode::NO_CONTENT);
     assert_eq!(fixture.end_maintenance(Role::Admin).await, StatusCode::NOT_FOUND);
 
-    // One's own keeps oneself off nothing, and it is over by itself.
+    // A window does not block its owner, and it expires automatically.
     assert_eq!(fixture.set_maintenance(Role::Admin, window.clone()).await.0, StatusCode::OK);
     let (status, started) = fixture.try_operation().await;
     assert_eq!(status, StatusCode::ACCEPTED, "{started}");

@@ -1,5 +1,4 @@
-//! Registered hosts over the API, as far as it takes no host: names and addresses belong to one host each, and no way to a
-//! host is a circle.
+//! Host API tests that need no real host: unique names and addresses, jump host chains, SSH keys and host CAs.
 
 use crate::support::App;
 use quorate_domain::Role;
@@ -230,7 +229,8 @@ async fn host_ca_is_validated_unique_and_removable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_key_scan_result_is_not_applied_to_a_changed_address() {
-    /// The console tries the port and then asks for three kinds of keys: with a fifth connection a second question has begun.
+    /// A key scan probes the port and then requests three key types, so a fifth connection means that a second scan has
+    /// started.
     const SECOND_SCAN_CONNECTIONS: usize = 5;
     let app = App::with_users().await;
     let token = app.token(Role::Admin, false).await;

@@ -1,5 +1,6 @@
-//! The key browser over HTTP, on real etcd that is adopted as a person would: without a host. What bytes, numbers and
-//! races do on the way is asked here; rules that are pure are asked beside their code.
+//! The key API over HTTP, on a real etcd cluster that is adopted without hosts. These tests cover encodings, large
+//! numbers
+//! and races end to end. Pure rules have unit tests next to their code.
 
 mod crash;
 mod edge_cases;
@@ -20,7 +21,7 @@ use quorate_testkit::etcd::EtcdCluster;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 
-/// A console that has a cluster, and its three users with tokens.
+/// A console with one adopted cluster, and an API token for each of the three roles.
 pub(crate) struct ClusterFixture {
     pub(crate) app: App,
     etcd: EtcdCluster,
@@ -30,12 +31,12 @@ pub(crate) struct ClusterFixture {
 }
 
 impl ClusterFixture {
-    /// Over a new cluster of so many members.
+    /// Starts and adopts a cluster with `members` members.
     pub(crate) async fn new(members: usize) -> Self {
         Self::with_cluster(EtcdCluster::start(members).await, Value::Null).await
     }
 
-    /// Over a cluster that wants this of its clients.
+    /// Adopts a running cluster with `credentials`, which may be null.
     pub(crate) async fn with_cluster(etcd: EtcdCluster, credentials: Value) -> Self {
         let app = App::with_users().await;
         let tokens = [
@@ -52,7 +53,7 @@ impl ClusterFixture {
         self.cluster = self.adopt_cluster("orders", &self.etcd, credentials).await;
     }
 
-    /// Takes another cluster in; answers its id.
+    /// Adopts another cluster and returns its ID.
     pub(crate) async fn adopt_cluster(&self, name: &str, etcd: &EtcdCluster, credentials: Value) -> String {
         self.adopt_endpoint(name, etcd.member(0).client_url(), credentials).await
     }
@@ -86,7 +87,7 @@ impl ClusterFixture {
         self.http.request(method, self.app.url(&format!("/api/v1{path}"))).bearer_auth(token)
     }
 
-    /// As admin, expecting success; null sends no body.
+    /// Sends a request as admin, asserts success and returns the JSON response. A null `body` is not sent.
     pub(crate) async fn json(&self, method: Method, path: &str, body: Value) -> Value {
         let mut request = self.request(Role::Admin, method, path);
         if !body.is_null() {
@@ -99,7 +100,7 @@ impl ClusterFixture {
         response_body
     }
 
-    /// Something below this cluster.
+    /// Builds a request for a path under `/clusters/{id}`.
     pub(crate) fn cluster_request(
         &self,
         role: Role,
@@ -110,19 +111,19 @@ impl ClusterFixture {
         self.request(role, method, &format!("/clusters/{}{path}", self.cluster)).query(query)
     }
 
-    /// GET as admin, expecting success.
+    /// Sends a GET for a cluster path as admin and asserts success.
     pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Value {
         let (status, response) = send_json(self.cluster_request(Role::Admin, Method::GET, path, query)).await;
         assert_eq!(status, StatusCode::OK, "{path} {query:?}: {response}");
         response
     }
 
-    /// POST as admin.
+    /// Sends a POST for a cluster path as admin.
     async fn post(&self, path: &str, body: Value) -> (StatusCode, Value) {
         send_json(self.cluster_request(Role::Admin, Method::POST, path, &[]).json(&body)).await
     }
 
-    /// Writes a key as admin; `seen` 0 makes it.
+    /// Writes a key as admin. A `mod_revision` of 0 creates the key.
     async fn put(&self, key: &str, mod_revision: u64, value: &str) -> (StatusCode, Value) {
         self.put_with(json!({"key": key, "seen": mod_revision.to_string(), "value": value})).await
     }
@@ -131,7 +132,7 @@ impl ClusterFixture {
         send_json(self.cluster_request(Role::Admin, Method::PUT, "/keys/value", &[]).json(&body)).await
     }
 
-    /// Makes a key as admin; its revision.
+    /// Creates a key as admin and returns its revision.
     async fn create_key(&self, key: &str, value: &str) -> u64 {
         let (status, response) = self.put(key, 0, value).await;
         assert_eq!((status, &response["outcome"]), (StatusCode::OK, &json!("done")), "{key}: {response}");
@@ -142,14 +143,14 @@ impl ClusterFixture {
         self.cluster_request(Role::Admin, Method::GET, "/keys/value/raw", &[("key", key)]).send().await.expect("answer")
     }
 
-    /// The bytes of a value, as admin.
+    /// Reads the raw value of `key` as admin.
     async fn value_bytes(&self, key: &str) -> Vec<u8> {
         let response = self.get_raw(key).await;
         assert_eq!(response.status(), StatusCode::OK, "{key}");
         response.bytes().await.expect("bytes").to_vec()
     }
 
-    /// The names below `prefix`, all pages.
+    /// Lists the names under `prefix`, following all pages.
     async fn list_names(&self, role: Role, prefix: &str, separator: &str, limit: &str) -> Vec<String> {
         let mut names = Vec::new();
         let mut after: Option<String> = None;
@@ -168,12 +169,12 @@ impl ClusterFixture {
     }
 }
 
-/// A 64-bit number.
+/// Parses a 64-bit number that the API encodes as a JSON string.
 fn parse_u64(value: &Value) -> u64 {
     value.as_str().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{value} is no 64-bit number"))
 }
 
-/// The field that a problem is about.
+/// Returns the name of the first invalid field in a problem response.
 pub(crate) fn error_field(problem: &Value) -> &str {
     problem["fields"][0]["field"].as_str().unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Tests on real hosts: the binary installs real clusters over real SSH. They need the lab (`make test` raises it) and
-//! fail without it.
+//! Tests on real hosts: the binary installs real clusters over SSH. They fail without the lab, which `make test`
+//! starts.
 
 mod adopt;
 mod alerts;
@@ -69,7 +69,7 @@ use tempfile::TempDir;
 /// An install takes seconds; a loaded machine may take much longer.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Leased hosts, registered with a console of their own.
+/// Leased lab hosts, registered with a dedicated console process.
 pub(crate) struct LabEnv {
     pub(crate) app: App,
     pub(crate) lab: Lab,
@@ -78,7 +78,7 @@ pub(crate) struct LabEnv {
 }
 
 impl LabEnv {
-    /// `hosts` fresh hosts, registered as the login with passwordless sudo.
+    /// Leases `hosts` fresh hosts and registers them with the login that has passwordless sudo.
     pub(crate) async fn new(hosts: usize) -> Self {
         Self::with_login(hosts, logins::SUDO, &[]).await
     }
@@ -94,7 +94,7 @@ impl LabEnv {
         Self { app, lab, host_ids: ids, _dir: dir }
     }
 
-    /// Parameters of an install of all hosts from the lab's mirror.
+    /// Returns the parameters to install a cluster on all hosts from the lab's mirror.
     pub(crate) fn install_params(&self, name: &str) -> Value {
         let members: Vec<Value> = self
             .host_ids
@@ -105,7 +105,7 @@ impl LabEnv {
         json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.lab.mirror()})
     }
 
-    /// Fails unless the hosts carry the guide's result and the members agree.
+    /// Asserts that every host has the standard installation and that all members are healthy and listed.
     pub(crate) async fn assert_installed(&self) {
         for host in self.lab.hosts() {
             assert_host(&self.lab, host).await;
@@ -119,7 +119,7 @@ impl LabEnv {
     }
 }
 
-/// What the guide leaves on a host: paths, owners, modes, unit, state.
+/// Asserts the standard installation on one host: paths, owners, modes, configuration and unit state.
 async fn assert_host(lab: &Lab, host: &LabHost) {
     let stat = lab
         .exec(host, "stat -c '%n %U:%G %a' /usr/bin/etcd /usr/bin/etcdctl /usr/bin/etcdutl /etc/etcd /etc/etcd/etcd.conf /var/lib/etcd")

@@ -1,4 +1,4 @@
-//! Set-up, login, throttling, and what ends a session.
+//! Initial setup, login, throttling and the end of sessions.
 
 use crate::{
     sign_on::{oidc_settings, save_oidc_settings},
@@ -165,7 +165,8 @@ async fn reauthentication_rotates_the_session_id_and_keeps_streams_open() {
         "one session"
     );
 
-    // The stream was asked about by now, more than once; it ends with the session and not before.
+    // The stream's session is rechecked several times during this wait. The stream must end with the session, and not
+    // before.
     let read_until = async |stream: &mut reqwest::Response, expected: &str, max_seconds: u64| {
         let mut received = String::new();
         let read = async {
@@ -193,7 +194,7 @@ async fn late_response_to_the_old_session_id_keeps_the_new_cookie() {
     let old_cookie =
         response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
     assert_eq!(browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
-    // Another request of this browser was sent before, and is answered only now.
+    // Simulate a request that this browser sent earlier and that is handled only now.
     let late = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
     let late = late.send().await.expect("session");
     assert!(!late.headers().contains_key("set-cookie"), "{:?}", late.headers());

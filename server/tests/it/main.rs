@@ -1,5 +1,4 @@
-//! The console as its clients meet it: started in this process, spoken to over HTTP. Each test has a console of its
-//! own; nothing is shared and nothing is left behind.
+//! HTTP integration tests of the console. Each test starts its own console, shares nothing and leaves nothing behind.
 
 mod access;
 mod approvals;

@@ -1,5 +1,5 @@
-//! Many hosts over the API, as far as it takes none: labels, filters, the look at all of them, and what is told of each afterwards.
-//! Nothing listens where these hosts are said to be.
+//! Bulk host features that need no real host: labels, filters, bulk checks and event history. Nothing listens on the
+//! addresses of these hosts.
 
 use crate::support::{App, until};
 use quorate_domain::Role;
@@ -13,7 +13,7 @@ struct HostsFixture {
 }
 
 impl HostsFixture {
-    /// Registered hosts `h1`, `h2` … with these labels.
+    /// Registers the hosts `h1`, `h2`, … with these labels.
     async fn with_labels(labels: &[&[&str]]) -> Self {
         let app = App::with_users().await;
         let token = app.token(Role::Admin, false).await;
@@ -36,7 +36,7 @@ impl HostsFixture {
         names.join(" ")
     }
 
-    /// What is told of a host, newest first.
+    /// Returns a host's events, newest first.
     async fn events(&self, host: usize, query: &str) -> Vec<Value> {
         let (status, events) =
             self.call(Method::GET, &format!("/hosts/{}/events{query}", self.ids[host]), Value::Null).await;

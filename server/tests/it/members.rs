@@ -1,4 +1,4 @@
-//! Members of a cluster whose hosts the console does not know: what it does with their client ports alone.
+//! Member operations on a cluster without registered hosts, through the client ports only.
 
 use crate::keys::ClusterFixture;
 use quorate_testkit::{
@@ -11,7 +11,8 @@ use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_is_promoted_when_etcd_authentication_is_enabled() {
-    // The guide's release tells its status to anybody, and so a learner's too.
+    // Use 3.5.30, because the default release (3.5.16) reports a member's status, including a learner's, without
+    // authentication.
     let mut etcd = EtcdCluster::start_version("3.5.30", 1).await;
     let learner = etcd.add_learner(0).await;
     let name = etcd.member(learner).name().to_owned();

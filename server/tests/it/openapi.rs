@@ -1,4 +1,4 @@
-//! The API's document. Whoever changes it sees the change in the snapshot and answers for scripts that use it.
+//! The OpenAPI document. Every change appears in the snapshot, so that its effect on API clients can be reviewed.
 
 #[test]
 fn document_matches_the_snapshot() {

@@ -1,4 +1,4 @@
-//! What every request passes: host names, other sites, headers, assets, sizes.
+//! Handling that applies to every request: host names, cross-site checks, headers, static assets and size limits.
 
 use crate::support::App;
 use quorate_domain::{ClusterId, Role, keys::MAX_MERGE_BYTES};
@@ -171,7 +171,7 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
     };
     let header =
         |response: &Response, name: &str| response.headers().get(name).map(|v| v.to_str().expect("text").to_owned());
-    // It comes from `public/`, so it is there as soon as the site was built (`make build`, `make test`).
+    // This file comes from `public/`, so it exists once the site is built (`make build`, `make test`).
     let icon = "/favicon.svg";
     let mut seen_tags: Vec<String> = Vec::new();
     for encoding in [None, Some("gzip"), Some("br")] {
@@ -191,7 +191,7 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
         assert_eq!(revalidated.status(), StatusCode::NOT_MODIFIED, "{accept}");
         assert_eq!(header(&revalidated, "etag").as_deref(), Some(tag.as_str()));
         assert!(revalidated.bytes().await.expect("body").is_empty());
-        // What a browser has in another encoding is another thing.
+        // The ETag of another encoding does not match.
         for other_tag in &seen_tags {
             let response = get(icon, &[("accept-encoding", accept), ("if-none-match", other_tag)]).await;
             assert_eq!(response.status(), StatusCode::OK, "{accept}");

@@ -28,7 +28,7 @@ impl ApiClient {
         response
     }
 
-    /// The message with which creating the storage fails at `field`.
+    /// Returns the message with which creating the storage fails at `field`.
     async fn creation_error(&self, body: &Value, field: &str) -> String {
         let (status, problem) = self.app.api(&self.token, Method::POST, "/vaults", body.clone()).await;
         let expected = (StatusCode::UNPROCESSABLE_ENTITY, &json!(field));

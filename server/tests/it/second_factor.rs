@@ -1,4 +1,4 @@
-//! The second factor: what a password alone still opens (nothing), codes that are good once, and the ways back in.
+//! Two-factor authentication: a password alone grants nothing, codes are single-use, and accounts can be recovered.
 
 use crate::support::{App, Browser, PASSWORD};
 use quorate_core::{actor::Actor, permit::act};
@@ -12,7 +12,7 @@ use totp_rs::{Algorithm, Secret, TOTP};
 
 const STEP_MILLIS: i64 = 30_000;
 
-/// The code that an app with this key shows, so many steps from now.
+/// Returns the code that an authenticator app with `key` shows `steps` time steps from now.
 pub fn totp_code(app: &App, key: &str, steps: i64) -> String {
     let secret = Secret::Encoded(key.replace(' ', "")).to_bytes().expect("base32");
     let totp = TOTP::new(Algorithm::SHA1, 6, 0, 30, secret).expect("a key");
@@ -25,7 +25,7 @@ fn recovery_codes(response: &Value) -> Vec<String> {
     codes.iter().map(|code| code.as_str().expect("text").to_owned()).collect()
 }
 
-/// Sets up a second factor for `name`, who has none: its key and recovery codes, and the browser that did it.
+/// Enrolls a second factor for `name`. Returns the TOTP key, the recovery codes and the browser that enrolled.
 async fn enrol<'a>(app: &'a App, name: &str) -> (String, Vec<String>, Browser<'a>) {
     let browser = app.logged_in(name).await;
     assert_eq!(browser.rpc("enrol", json!({})).await.status(), StatusCode::FORBIDDEN, "the password comes first");
@@ -41,7 +41,7 @@ async fn enrol<'a>(app: &'a App, name: &str) -> (String, Vec<String>, Browser<'a
     (key, recovery, browser)
 }
 
-/// A browser that has given the right password and nothing else; `step` is what the console wants next.
+/// Returns a browser that has passed only the password step. `step` is the expected next step.
 async fn pending_login<'a>(app: &'a App, name: &str, step: &str) -> Browser<'a> {
     let browser = app.browser();
     let response: Value = browser.log_in(name, PASSWORD).await.json().await.expect("json");

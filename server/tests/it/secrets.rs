@@ -1,4 +1,4 @@
-//! Promise 6: secrets stay in. Marker secrets go in wherever one can; afterwards they are looked for everywhere.
+//! Secrets never leak: marker secrets are entered wherever possible, and then searched for in every output.
 
 use crate::support::{App, PASSWORD};
 use quorate_domain::{Role, tokens::CreateToken};
@@ -11,7 +11,7 @@ use std::{
 use tokio::task::JoinHandle;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// All that is logged in this process, at the finest level.
+/// Captures everything that this process logs, at trace level.
 #[derive(Clone, Default)]
 struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
@@ -38,7 +38,7 @@ fn contains_text(haystack: &[u8], needle: &str) -> bool {
     haystack.windows(needle.len()).any(|window| window == needle.as_bytes())
 }
 
-/// Reads a stream beside the test until it ends.
+/// Reads an event stream in the background until it ends.
 fn collect_stream(mut stream: Response) -> JoinHandle<String> {
     assert_eq!(stream.status(), StatusCode::OK);
     tokio::spawn(async move {
@@ -53,7 +53,7 @@ fn collect_stream(mut stream: Response) -> JoinHandle<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_never_leak() {
     let logged = CapturedLog::default();
-    // Everything but the browser's half, which runs in this process too and writes its cookies down.
+    // Exclude the HTTP client, which runs in this process too and logs its cookies.
     let filter = tracing_subscriber::EnvFilter::new("trace,cookie_store=off,reqwest=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(logged.clone()).init();
     let app = App::start().await;
@@ -78,7 +78,7 @@ async fn secrets_never_leak() {
     let token = app.console.auth.create_token_for(Some("anna"), ci).await.expect("token").1;
     let token = secrecy::ExposeSecret::expose_secret(&token).to_owned();
 
-    // Everything that can be read, and bodies that cannot be.
+    // Read every resource, and send malformed bodies that contain a secret.
     let client = Client::new();
     let mut responses = Vec::new();
     for path in [

@@ -1,4 +1,4 @@
-//! Service users over HTTP and on the pages' own functions: made and changed by admins, never logged in, working by their tokens.
+//! Service accounts through the API and RPC: admins manage them, they cannot log in, and they work only through tokens.
 
 use crate::support::{App, PASSWORD};
 use quorate_core::{actor::Actor, permit::act};
@@ -6,7 +6,7 @@ use quorate_domain::{Role, Scope};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// The API as an admin has it, with a token that the command line made.
+/// An API client with an admin token that was created on the command line.
 struct ApiClient<'a> {
     app: &'a App,
     token: String,
@@ -21,7 +21,7 @@ impl<'a> ApiClient<'a> {
         self.app.api(&self.token, method, path, body).await
     }
 
-    /// A service user; answers its id.
+    /// Creates a service account and returns its ID.
     async fn create_service_user(&self, name: &str, role: &str) -> String {
         let (status, created) = self.call(Method::POST, "/service-users", json!({"name": name, "role": role})).await;
         assert_eq!(status, StatusCode::CREATED, "{created}");
@@ -29,7 +29,7 @@ impl<'a> ApiClient<'a> {
         created["id"].as_str().expect("an id").to_owned()
     }
 
-    /// A token for a user of this id.
+    /// Requests a token for the user with the ID `owner`.
     async fn token_for(&self, owner: &str, role: &str) -> (StatusCode, Value) {
         self.call(Method::POST, "/tokens", json!({"name": "works", "role": role, "owner": owner})).await
     }
@@ -51,7 +51,7 @@ async fn service_user_authenticates_only_with_tokens() {
     assert_eq!(app.api(token, Method::GET, "/audit", Value::Null).await.0, StatusCode::OK, "as its role lets it");
     assert_eq!(app.api(token, Method::GET, "/users", Value::Null).await.0, StatusCode::FORBIDDEN);
 
-    // No door.
+    // A service account cannot log in or get a password.
     for password in ["", PASSWORD, "works"] {
         assert_eq!(app.browser().log_in("bot", password).await.status(), StatusCode::UNAUTHORIZED);
     }
@@ -61,7 +61,7 @@ async fn service_user_authenticates_only_with_tokens() {
     let new_password = secrecy::SecretString::from("river glass mint oak");
     assert!(app.console.auth.set_password("bot", new_password).await.is_err(), "nor by the command line");
 
-    // Disabled, its tokens are dead; enabled, they work again, and nobody is invited.
+    // Disabling the account disables its tokens. Enabling it restores them, without an invitation.
     let path = format!("/users/{bot}");
     assert_eq!(api.call(Method::PATCH, &path, json!({"disabled": true})).await.1["state"], "disabled");
     assert_eq!(app.api(token, Method::GET, "/hosts", Value::Null).await.0, StatusCode::UNAUTHORIZED);
@@ -71,7 +71,7 @@ async fn service_user_authenticates_only_with_tokens() {
     assert_eq!((&enabled["state"], &enabled["tokens"]), (&json!("active"), &json!(1)));
     assert_eq!(app.api(token, Method::GET, "/hosts", Value::Null).await.0, StatusCode::OK);
 
-    // Its role is changed and taken away as a person's is.
+    // Role changes and deletion work as for any user.
     assert_eq!(api.call(Method::PATCH, &path, json!({"role": "viewer"})).await.0, StatusCode::OK);
     assert_eq!(app.api(token, Method::GET, "/audit", Value::Null).await.0, StatusCode::FORBIDDEN);
     assert_eq!(api.call(Method::DELETE, &path, Value::Null).await.0, StatusCode::NO_CONTENT);
@@ -96,7 +96,7 @@ async fn only_admins_create_tokens_for_others_and_only_for_service_users() {
         let body = json!({"name": "x", "role": "viewer", "owner": owner});
         assert_eq!(app.api(&operator, Method::POST, "/tokens", body).await.0, StatusCode::FORBIDDEN, "{owner}");
     }
-    // In the browser, too; there the password is asked for before one that may destroy.
+    // The same applies in the browser, where a destructive token also requires re-authentication.
     let browser = app.logged_in("admin").await;
     let token_body = |destructive: bool| {
         let token = json!({"name": "b", "role": "viewer", "destructive": destructive, "clusters": [], "owner": bot,

@@ -1,4 +1,4 @@
-//! Sessions as people see and end them, and who can never be locked out.
+//! Listing and ending sessions, and protection against lockout.
 
 use crate::support::{App, PASSWORD};
 use quorate_core::{
@@ -131,7 +131,7 @@ async fn invitation_is_renewed_or_withdrawn_and_a_deleted_user_loses_access() {
     assert!(audit.iter().any(|row| row.starts_with("user.delete|ok|admin|operator")), "{audit:?}");
 }
 
-/// What takes an admin away.
+/// A change that removes a user's admin access.
 #[derive(Clone, Copy, Debug)]
 enum AdminRemoval {
     Disable,
@@ -230,7 +230,7 @@ async fn login_flood_for_one_user_spares_other_users_and_known_browsers() {
         "the browser that admin had before does not"
     );
 
-    // Whoever has no such browser any more is let in from the console's own machine.
+    // A user without a known browser can be unlocked from the console's machine.
     let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
     app.console.auth.unlock_user(&permit, &app.user_id("admin").await).await.expect("unlocked");
     assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
@@ -260,7 +260,7 @@ async fn known_browser_has_its_own_login_limit_for_its_own_user_only() {
         StatusCode::TOO_MANY_REQUESTS,
         "it is a stranger to admin"
     );
-    // Written by hand it is worth nothing.
+    // A forged cookie is ignored.
     let forged = format!("quorate-{}-known=eyJ1c2VyIjoidS1hIn0.AAAA", app.address.port());
     let body = json!({"name": "admin", "password": PASSWORD});
     let request = app.browser().client.post(app.url("/rpc/login")).header("cookie", forged).json(&body);
@@ -294,7 +294,8 @@ async fn password_change_invalidates_known_browsers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_user_names_from_one_address_do_not_throttle_real_users() {
     let app = App::with_users().await;
-    // More than one address had before all of its names were slowed, so many at a time as hashing keeps up with here.
+    // Try enough names to trigger a per-address limit if there were one, in batches that password hashing can keep up
+    // with.
     for round in 0..6 {
         let attempts = (0..8).map(|n| {
             let browser = app.browser();

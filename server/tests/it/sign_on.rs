@@ -1,4 +1,4 @@
-//! Single sign-on with a real provider: who comes in, as what, and who does not.
+//! Single sign-on with a real OpenID Connect provider: who is admitted, with which role, and who is rejected.
 
 use crate::support::{App, Browser, PASSWORD};
 use quorate_core::{
@@ -18,13 +18,13 @@ use secrecy::SecretString;
 use serde_json::{Value, json};
 use sqlx::{ConnectOptions, sqlite::SqliteConnectOptions};
 
-/// Where an answer leads.
+/// Asserts a redirect and returns its target.
 pub fn location(response: &Response) -> String {
     assert_eq!(response.status(), StatusCode::SEE_OTHER);
     response.headers()["location"].to_str().expect("text").to_owned()
 }
 
-/// Why the last login by the provider failed in this browser.
+/// Returns the reason why the last single sign-on failed in this browser.
 pub async fn sign_on_error(browser: &Browser<'_>) -> String {
     let offer: Value = browser.rpc("login_offer", json!({})).await.json().await.expect("json");
     let text = |key: &str| offer["refused"][key].as_str().unwrap_or_default().to_owned();
@@ -36,7 +36,7 @@ pub async fn save_oidc_settings(app: &App, settings: OidcSettings, secret: &str)
     app.console.auth.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
 }
 
-/// Settings for a provider: dba are admins, ops operators, people viewers.
+/// Returns provider settings that map the groups `dba` to admin, `ops` to operator and `users` to viewer.
 pub fn oidc_settings(issuer: &str) -> OidcSettings {
     let role = |group: &str, role| GroupRole { group: group.to_owned(), role };
     OidcSettings {
@@ -49,7 +49,8 @@ pub fn oidc_settings(issuer: &str) -> OidcSettings {
     }
 }
 
-/// A console with an admin who has a password, and its provider, whose clock is the machine's.
+/// Starts a provider and a console with a password admin. The console's clock is set to the real time, which the
+/// provider uses.
 pub async fn with_provider() -> (App, Provider) {
     let app = App::start().await;
     app.clock.advance(SystemClock.now().0 - app.console.now().0);
@@ -59,7 +60,7 @@ pub async fn with_provider() -> (App, Provider) {
     (app, provider)
 }
 
-/// Goes through the provider as `name`; where the console leads to in the end.
+/// Signs on as `name` through the provider, and returns the console's final redirect target.
 pub async fn sign_on(browser: &Browser<'_>, name: &str) -> String {
     let auth_url = location(&browser.page("/login/oidc?next=/hosts").await);
     let callback_url = UserAgent::default().log_in(&auth_url, name).await;
@@ -68,7 +69,7 @@ pub async fn sign_on(browser: &Browser<'_>, name: &str) -> String {
 
 const REJECTED_URL: &str = "/login?refused=1&next=/hosts";
 
-/// How many rows there are of sessions, of anybody and nobody.
+/// Returns the number of session rows, including anonymous ones.
 async fn session_count(app: &App) -> i64 {
     let options = SqliteConnectOptions::new().filename(app.data_dir().join(DATABASE_FILE));
     let mut conn = options.connect().await.expect("the file opens");
@@ -88,7 +89,7 @@ async fn unfinished_sign_ons_store_nothing_and_block_nobody() {
     assert_eq!(session_count(&app).await, 0);
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts", "from the same address");
 
-    // An attempt that the browser still has is good once all the same.
+    // A login attempt is single-use, even if the browser keeps its cookie.
     let browser = app.browser();
     let redirect = browser.page("/login/oidc").await;
     let attempt_cookie =
@@ -129,7 +130,7 @@ async fn sign_on_creates_a_user_with_the_role_of_their_groups() {
     assert_eq!(sign_on(&otto, "otto").await, "/hosts", "groups of the ID token count, too");
     assert_eq!(app.user("otto").await.role, Role::Admin);
 
-    // The subject is the person: a name that the provider changed is not followed.
+    // The subject identifies the user. A name change at the provider is ignored.
     provider.set_users(json!({"anna": {"sub": "gone"}, "anne": {"groups": ["people"], "sub": "7"}})).await;
     assert_eq!(sign_on(&app.browser(), "anne").await, "/hosts");
     let anna = app.user("anna").await;
@@ -154,7 +155,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
     let first = app.browser();
     assert_eq!(sign_on(&first, "anna").await, "/hosts");
 
-    // Another user has that name, and is an admin: nobody becomes that user by it.
+    // A local admin has the same name. Signing on must not take over that account.
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "admin").await, REJECTED_URL);
     assert!(
@@ -173,7 +174,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
         sign_on_error(&browser).await
     );
 
-    // The group is gone: no way in, and what was open ends.
+    // Without a mapped group, sign-on fails and existing sessions end.
     assert_eq!(first.user_name().await.as_deref(), Some("anna"));
     for (user_groups, expected) in
         [(json!(["other", "Ops"]), "returned by the provider: 2."), (json!([]), "empty list of groups")]
@@ -198,7 +199,7 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
     app.console.auth.set_disabled(&permit, &anna, false).await.expect("enabled");
     assert_eq!(sign_on(&browser, "anna").await, "/hosts", "enabled is active: there is no invitation to redeem");
 
-    // Whoever says no at the provider; what the provider writes about it is not shown.
+    // The user declines at the provider. The provider's own description is not shown.
     let auth_url = location(&app.browser().page("/login/oidc").await);
     assert!(auth_url.starts_with(&provider.issuer));
     let browser = app.browser();
@@ -249,7 +250,7 @@ async fn callback_is_single_use_bound_to_its_browser_and_expires() {
     );
     assert!(sign_on_error(&browser).await.contains("has expired") && browser.user_name().await.is_none());
 
-    // Settings of another client in between.
+    // The client ID changes between the start and the callback.
     let callback_url = start_sign_on(&browser).await;
     save_oidc_settings(
         &app,
@@ -335,7 +336,7 @@ async fn provider_groups_cannot_demote_the_last_admin_with_a_password() {
     );
     assert!(app.console.auth.set_role(&permit, &admin, Role::Viewer).await.is_err());
 
-    // With a password of her own she is a way in as well; the groups cannot take the last one away then.
+    // Once anna has a password, she counts as a password admin, and groups cannot demote the last such admin.
     app.console.auth.set_password("anna", SecretString::from(PASSWORD)).await.expect("set");
     app.console.auth.set_disabled(&permit, &admin, true).await.expect("disabled");
     provider.set_users(json!({"anna": {"groups": ["people"]}})).await;
@@ -380,7 +381,7 @@ async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() 
     let rejected = app.browser().log_in("local", PASSWORD).await;
     assert_eq!(rejected.status(), StatusCode::FORBIDDEN);
 
-    // An invitation that would open nothing is not made; one from before says what to do, and is not spent.
+    // An unusable invitation is not created. An older invitation explains what to do, and is not consumed.
     let invited = app.console.auth.invite_user(&permit, "nora", Role::Viewer).await.err().expect("refused");
     assert!(Problem::from(invited).message_for("role").is_some_and(|reason| reason.contains("single sign-on")));
     app.console.auth.invite_user(&permit, "olga", Role::Admin).await.expect("admins have passwords");
@@ -426,7 +427,7 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
     let wal_contains = |needle: &[u8]| wal.windows(needle.len()).any(|window| window == needle);
     assert!(wal_contains(b"settings.single_sign_on") && !wal_contains(b"sealed-at-once"), "in clear");
 
-    // The secret stays with its issuer.
+    // The stored secret is not reused for another issuer.
     let other_issuer = oidc_settings("https://evil.example.net");
     let rejected = admin.rpc("set_single_sign_on", json!({"settings": other_issuer, "client_secret": null})).await;
     let rejected: Value = rejected.json().await.expect("json");

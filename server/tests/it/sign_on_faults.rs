@@ -1,4 +1,6 @@
-//! A provider that lies, because a real one cannot be made to: what it says must not let anybody in.
+//! A fake OpenID Connect provider that misbehaves in ways that a real provider cannot be made to. No such response may
+//! log
+//! anyone in.
 
 use crate::{
     second_factor::totp_code,
@@ -26,7 +28,7 @@ use std::{
 };
 use tokio::net::TcpListener;
 
-/// What it answers when somebody asks for its configuration.
+/// How the provider responds to a discovery request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Discovery {
     Valid,
@@ -41,7 +43,7 @@ enum Discovery {
     NoAuthTime,
 }
 
-/// How it signs.
+/// How the provider signs ID tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Signing {
     Valid,
@@ -168,7 +170,7 @@ async fn user_info(State(provider): State<FakeProvider>) -> Json<Value> {
     Json(provider.behavior.lock().expect("lock").user_info.clone())
 }
 
-/// A console that believes the liar, and how it stands after a login.
+/// A console that is configured to use the fake provider.
 struct SignOnFixture {
     app: App,
     provider: FakeProvider,
@@ -183,7 +185,7 @@ impl SignOnFixture {
         Self { app, provider }
     }
 
-    /// Claims that are right for a login with this nonce.
+    /// Returns valid claims for a login with this nonce.
     fn valid_claims(&self, nonce: &str) -> Value {
         let now = self.app.console.now().0 / 1000;
         json!({
@@ -192,7 +194,7 @@ impl SignOnFixture {
         })
     }
 
-    /// Begins a login; where it comes back to, with the claims that would be right.
+    /// Starts a login, and returns the callback URL and valid claims for it.
     async fn start_login(&self, browser: &Browser<'_>) -> (String, Value) {
         let auth_url: reqwest::Url = location(&browser.page("/login/oidc").await).parse().expect("a url");
         let query_param =
@@ -206,7 +208,7 @@ impl SignOnFixture {
         (callback_url, self.valid_claims(&query_param("nonce")))
     }
 
-    /// A whole login with claims that were changed; whether it led in, and else why not.
+    /// Runs a complete login with modified claims. Returns the reason if it is rejected.
     async fn log_in(&self, change: impl FnOnce(&mut Value)) -> Result<(), String> {
         let browser = self.app.browser();
         let (callback_url, mut claims) = self.start_login(&browser).await;

@@ -1,4 +1,4 @@
-//! Proving anew who one is, without a password: at the provider, or by a code.
+//! Re-authentication without a password: at the provider, or with a TOTP code.
 
 use crate::{
     second_factor::totp_code,
@@ -9,12 +9,12 @@ use quorate_testkit::oidc_provider::{CLIENT_SECRET, UserAgent};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-/// Something that wants a fresh proof.
+/// Calls a function that requires re-authentication.
 async fn try_protected_action(browser: &Browser<'_>) -> StatusCode {
     browser.rpc("enrol", json!({})).await.status()
 }
 
-/// Goes to the provider as the page's link does; where that sends to.
+/// Starts re-authentication as the page's link does, and returns the redirect target.
 async fn start_reauthentication(browser: &Browser<'_>) -> String {
     let request = browser.get("/login/oidc/again").header("sec-fetch-site", "same-origin");
     location(&request.send().await.expect("an answer"))
@@ -35,7 +35,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
     assert_eq!(cross_site.status(), StatusCode::FORBIDDEN, "no other site sends there");
     assert_eq!(location(&app.browser().page("/login/oidc/again").await), "/login?next=/login/oidc/again");
 
-    // Somebody else at the provider proves nothing.
+    // Logging in at the provider as another user does not re-authenticate.
     let auth_url = start_reauthentication(&browser).await;
     assert!(auth_url.contains("prompt=login") && auth_url.contains("max_age=0"), "{auth_url}");
     let other_callback = UserAgent::default().log_in(&auth_url, "otto").await;
@@ -45,7 +45,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
     let page = browser.page("/login/again?refused=1").await.text().await.expect("html");
     assert!(page.contains("A different user logged in at the provider"), "the page says it");
 
-    // A request of another tab, which notes that the session is used, takes nothing away.
+    // A request from another tab updates the session's activity, and must not discard the pending attempt.
     let auth_url = start_reauthentication(&browser).await;
     app.clock.advance(61_000);
     assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
@@ -87,7 +87,7 @@ async fn second_factor_is_required_after_sso_and_reauthenticates_alone() {
     let confirmed = browser.rpc("confirm_enrolment", json!({"code": totp_code(&app, &key, 0)})).await;
     assert_eq!(confirmed.status(), StatusCode::OK);
 
-    // From now on the provider is half of a login.
+    // From now on, a login needs both the provider and a code.
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "anna").await, "/login/code?next=/hosts");
     assert_eq!(browser.user_name().await, None);
@@ -105,7 +105,7 @@ async fn second_factor_is_required_after_sso_and_reauthenticates_alone() {
     assert_eq!(browser.rpc("renew_recovery_codes", json!({})).await.status(), StatusCode::OK);
     assert_eq!(browser.rpc("remove_second_factor", json!({})).await.status(), StatusCode::OK);
 
-    // A password is not skipped so.
+    // A user who has a password cannot re-authenticate with a code alone.
     let admin = app.logged_in("admin").await;
     assert_eq!(reauthenticate_with_code(&admin, "000000".into()).await, StatusCode::UNPROCESSABLE_ENTITY);
 }

@@ -1,5 +1,5 @@
-//! The console while its database cannot be written. How the storage itself tells such faults apart is the store's
-//! tests' business; a data directory that is read-only at start is `lab::read_only`'s.
+//! The console while its database is locked. The store's own tests cover how such faults are classified, and
+//! `lab::read_only` covers a read-only data directory at startup.
 
 use crate::support::App;
 use quorate_domain::Role;
@@ -17,7 +17,7 @@ async fn locked_database_rejects_writes_clearly_and_allows_reads() {
         let hosts = json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "one"}]});
         client.post(app.url("/api/v1/hosts")).bearer_auth(&token).json(&hosts).send().await.expect("answer")
     };
-    // The first use of a token is written down; after it nothing but the change itself waits for the database.
+    // The first use of a token is recorded. After that, only the change itself needs to write to the database.
     assert_eq!(list().await.status(), StatusCode::OK);
 
     let key = MasterKey::load_or_create(&app.data_dir(), None).expect("key");

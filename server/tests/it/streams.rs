@@ -1,4 +1,4 @@
-//! The event stream: who gets it, when it ends, and that it keeps nobody logged in and no process alive.
+//! The event stream: who may open it and when it ends. It must not keep a session or the process alive.
 
 use crate::support::{App, Browser, PASSWORD, until};
 use quorate_core::{actor::Actor, permit::act};
@@ -7,7 +7,7 @@ use reqwest::{Response, StatusCode};
 use serde_json::json;
 use std::time::Duration;
 
-/// Reads until `wanted` was seen; false when the stream ended before.
+/// Reads until `expected` appears. Returns false if the stream ends first.
 pub(crate) async fn read_until(response: &mut Response, expected: &str) -> bool {
     let mut received = String::new();
     let read = async {
@@ -43,14 +43,14 @@ async fn stream_requires_a_login_and_starts_with_hello() {
     assert!(read_until(&mut open_stream(&browser).await, "event: hello").await);
 }
 
-/// What ends a session, and with it its stream.
+/// An event that ends a session and its stream.
 #[derive(Clone, Copy, Debug)]
 enum SessionEnd {
     Logout,
     NewPassword,
     RoleChange,
     Disabled,
-    /// A stream is no activity.
+    /// An open stream does not count as activity.
     IdleTimeout,
     MaxLifetime,
 }

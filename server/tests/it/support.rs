@@ -1,4 +1,4 @@
-//! A console under test and clients of it. Invariant: time is the test's own clock; nothing sleeps.
+//! An in-process console and its HTTP clients. Time comes from a test clock, so no test needs to sleep.
 
 use quorate_core::{
     Console,
@@ -43,7 +43,7 @@ impl App {
         Self::with_settings(|_| {}).await
     }
 
-    /// The same with other settings.
+    /// Starts a console without users, with modified settings.
     pub async fn with_settings(configure: impl FnOnce(&mut Settings)) -> Self {
         let dir = tempfile::Builder::new().prefix("q").tempdir().expect("directory");
         Self::open(dir, TestClock::default(), configure).await
@@ -81,7 +81,7 @@ impl App {
         Self { console, clock, address, stop, server_task, dir }
     }
 
-    /// A console with a user of each role, named by it.
+    /// Starts a console with one user per role, each named after the role.
     pub async fn with_users() -> Self {
         let app = Self::start().await;
         for role in Role::ALL {
@@ -94,19 +94,17 @@ impl App {
         self.console.auth.add_user(name, role, SecretString::from(PASSWORD)).await.expect("user");
     }
 
-    /// The user of this name.
     pub async fn user(&self, name: &str) -> UserSummary {
         let permit = self.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
         let users = self.console.auth.users(&permit).await.expect("users");
         users.into_iter().find(|user| user.name == name).expect(name)
     }
 
-    /// The id of the user of this name.
     pub async fn user_id(&self, name: &str) -> UserId {
         self.user(name).await.id
     }
 
-    /// A token made by the command line for the user named as `role`.
+    /// Creates a token, as the command line does, for the user that is named after `role`.
     pub async fn token(&self, role: Role, destructive: bool) -> String {
         let new_token = CreateToken { destructive, ..CreateToken::new(role.as_str(), role) };
         let created = self.console.auth.create_token_for(Some(role.as_str()), new_token).await;
@@ -117,7 +115,7 @@ impl App {
         format!("http://{}{path}", self.address)
     }
 
-    /// What the API answers to this token; null sends no body.
+    /// Calls the API with `token` and returns the status and JSON body. A null `body` is not sent.
     pub async fn api(&self, token: &str, method: Method, path: &str, body: Value) -> (StatusCode, Value) {
         let mut request = Client::new().request(method, self.url(&format!("/api/v1{path}"))).bearer_auth(token);
         if !body.is_null() {
@@ -137,7 +135,7 @@ impl App {
         assert_eq!(summary["state"], "done", "{summary}");
     }
 
-    /// Another way into its database, as the command line has one.
+    /// Opens a second connection to the console's database, as the command line does.
     pub async fn open_store(&self) -> Store {
         let key = MasterKey::load_or_create(self.dir.path(), None).expect("key");
         Store::open(self.dir.path(), key).await.expect("store")
@@ -147,13 +145,13 @@ impl App {
         self.dir.path().to_owned()
     }
 
-    /// A browser: keeps cookies, follows nothing.
+    /// Returns a client that keeps cookies and does not follow redirects.
     pub fn browser(&self) -> Browser<'_> {
         let client = Client::builder().cookie_store(true).redirect(Policy::none()).timeout(Duration::from_secs(20));
         Browser { app: self, client: client.build().expect("client") }
     }
 
-    /// A browser that `name` is logged in with.
+    /// Returns a browser that is logged in as `name`.
     pub async fn logged_in(&self, name: &str) -> Browser<'_> {
         let browser = self.browser();
         let response = browser.log_in(name, PASSWORD).await;
@@ -161,7 +159,7 @@ impl App {
         browser
     }
 
-    /// All audit rows as text, newest first.
+    /// Returns the audit records as `action|outcome|actor|object|detail`, newest first.
     pub async fn audit_log(&self) -> Vec<String> {
         let token = self.token(Role::Admin, false).await;
         let response = Client::new().get(self.url("/api/v1/audit?limit=1000")).bearer_auth(token).send().await;
@@ -196,19 +194,19 @@ impl Browser<'_> {
         self.get(path).send().await.expect(path)
     }
 
-    /// A page load that another site sent here.
+    /// Loads `url` as a navigation from another site.
     pub async fn cross_site_get(&self, url: &str) -> Response {
         let request = self.client.get(url).header("accept", "text/html").header("sec-fetch-site", "cross-site");
         request.send().await.expect(url)
     }
 
-    /// A server function with a JSON argument.
+    /// Calls a server function with a JSON argument.
     pub async fn rpc(&self, name: &str, body: Value) -> Response {
         let request = self.client.post(self.app.url(&format!("/rpc/{name}"))).json(&body);
         self.same_site(request).send().await.expect(name)
     }
 
-    /// A server function that a plain form can post.
+    /// Calls a server function with a form-encoded body.
     pub async fn form(&self, name: &str, fields: &[(&str, &str)]) -> Response {
         let body: Vec<String> = fields.iter().map(|(k, v)| format!("{k}={}", v.replace(' ', "+"))).collect();
         let request = self.client.post(self.app.url(&format!("/rpc/{name}")));
@@ -220,7 +218,7 @@ impl Browser<'_> {
         self.form("login", &[("name", name), ("password", password)]).await
     }
 
-    /// The name the console has this browser under; none when it is not logged in.
+    /// Returns the name of the logged-in user, or `None` without a session.
     pub async fn user_name(&self) -> Option<String> {
         let response = self.rpc("session", serde_json::json!({})).await;
         let session: Value = response.json().await.expect("session");
@@ -235,13 +233,13 @@ impl Browser<'_> {
     }
 }
 
-/// Status and JSON of an answer; null when it is none.
+/// Sends the request and returns the status and JSON body. The body is null if it is not JSON.
 pub async fn send_json(request: RequestBuilder) -> (StatusCode, Value) {
     let response = request.send().await.expect("an answer");
     (response.status(), response.json().await.unwrap_or(Value::Null))
 }
 
-/// Polls `what` until it holds. A busy machine is no failure, so the deadline is generous.
+/// Polls `condition` until it is true. The timeout is generous, so that a busy machine does not fail the test.
 pub async fn until<F: Future<Output = bool>>(description: &str, mut condition: impl FnMut() -> F) {
     let wait = async {
         let mut tick = tokio::time::interval(Duration::from_millis(20));

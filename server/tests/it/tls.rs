@@ -1,4 +1,4 @@
-//! TLS by the console itself: what browsers get, what silent clients cannot do, and certificates that change.
+//! TLS served by the console itself: browser behavior, idle clients and certificate changes.
 
 use crate::support::{App, PASSWORD};
 use quorate_domain::{Role, serving::ServingInfo};
@@ -17,7 +17,7 @@ use tokio::{
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A console that serves TLS, and who vouches for it.
+/// A console that serves TLS, and the CA that issued its certificate.
 struct TlsFixture {
     app: App,
     pki: Pki,
@@ -36,7 +36,7 @@ impl TlsFixture {
     }
 
     async fn with_certificate(pair: PemPair, pki: Pki) -> Self {
-        // The client's, which comes without one of its own.
+        // The HTTP client has no crypto provider of its own.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let cert_dir = tempfile::tempdir().expect("dir");
         write_pair(cert_dir.path(), &pair);
@@ -63,7 +63,7 @@ impl TlsFixture {
 
     async fn serving(&self) -> ServingInfo {
         let token = self.app.token(Role::Viewer, false).await;
-        // The certificate may be one that nobody vouches for just now.
+        // The current certificate may not be trusted by the fixture's CA.
         let client = Client::builder().tls_danger_accept_invalid_certs(true).build().expect("client");
         let response = client.get(self.url("/api/v1/serving")).bearer_auth(token).send().await.expect("serving");
         response.json().await.expect("json")

@@ -1,4 +1,4 @@
-//! What a token may, and when it dies.
+//! API tokens: permissions, expiry and revocation.
 
 use crate::{
     keys::ClusterFixture,
@@ -26,7 +26,7 @@ fn destructive_token(name: &str) -> CreateToken {
     CreateToken { destructive: true, ..CreateToken::new(name, Role::Admin) }
 }
 
-/// What the API answers to a token: the status and the title of the problem.
+/// Sends a request with `token`, and returns the status and the problem title.
 async fn status_and_title(app: &App, token: &str) -> (StatusCode, String) {
     let response = Client::new().get(app.url("/api/v1/hosts")).bearer_auth(token).send().await.expect("answer");
     let status = response.status();
@@ -78,7 +78,7 @@ async fn token_created_in_the_browser_cannot_manage_accounts() {
         .expect("read")
         .expect("actor");
     let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
-    // A token outlives the session: whoever finds an unlocked browser must not take one along.
+    // A token outlives the session, so an unattended browser must not be enough to create a powerful token.
     let viewer = CreateToken::new("reads", Role::Viewer);
     let never_expiring = CreateToken { expires: TokenExpiry::Never, ..viewer.clone() };
     for new_token in [destructive_token("ci"), never_expiring, CreateToken::new("ci", Role::Operator)] {
@@ -187,7 +187,7 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
     }
     assert_eq!(denied_token_uses(&app).await, [format!("token.use|denied|token:ci (viewer)|ci|{expired}")]);
 
-    // It stays in the list until somebody has seen that it ended.
+    // An expired token stays in the list until it is revoked.
     let permit = app.console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("permit");
     let listed = app.console.auth.tokens(&permit).await.expect("tokens").into_iter().find(|row| row.id == summary.id);
     let listed = listed.expect("listed");
@@ -233,7 +233,7 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
         (json!({"days": 0}), "expires"),
         (json!({"days": 4000}), "expires"),
         (json!({"at": now.0}), "expires"),
-        // The token that asks ends in 90 days itself.
+        // The calling token itself expires in 90 days.
         (json!("never"), "expires"),
         (json!({"days": 91}), "expires"),
     ] {
@@ -264,7 +264,7 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
     let call = async |method: Method, path: &str, body: Value| app.api(token, method, path, body).await;
     let get = async |path: &str| call(Method::GET, path, Value::Null).await;
 
-    // What it is for.
+    // The token works on its own cluster.
     assert_eq!(get(&format!("/clusters/{cluster_id}/keys/value?key=/a")).await.0, StatusCode::OK);
     let (_, visible) = get("/clusters").await;
     assert_eq!(visible.as_array().map(Vec::len), Some(1), "{visible}");
@@ -272,7 +272,7 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
     let (_, backups) = get("/backups").await;
     assert_eq!((backups.as_array().map(Vec::len), &backups[0]["cluster"]), (Some(1), &json!(cluster_id)), "{backups}");
 
-    // Another cluster, and one that is not there: the same words.
+    // Another cluster and an unknown cluster give the same error.
     for path in ["", "/status", "/keys/value?key=/a", "/events"] {
         for id in [other_id.as_str(), "c-none"] {
             let (status, response) = get(&format!("/clusters/{id}{path}")).await;
@@ -288,7 +288,7 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
     let plan = json!({"kind": "move_leader", "params": {"cluster": other_id, "member": "m0"}});
     assert_eq!(call(Method::POST, "/plans", plan).await.0, StatusCode::FORBIDDEN);
 
-    // The console itself: it looks, at most.
+    // Outside clusters, the token has at most read access.
     assert_eq!(get("/hosts").await.0, StatusCode::OK);
     for (method, path, body) in [
         (Method::GET, "/users", Value::Null),
@@ -306,7 +306,7 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
         );
     }
     let audit = app.audit_log().await;
-    // By its id: whoever does not see a cluster is told no name of it, in the trail neither.
+    // The audit record uses the cluster's ID, because a caller that cannot see a cluster must not learn its name.
     assert!(audit.iter().any(|row| row.contains(&format!("|denied|token:one (admin)|{other_id}|"))), "{audit:?}");
 }
 
@@ -337,7 +337,7 @@ async fn token_role_is_capped_by_the_owners_role_in_its_clusters() {
         fixture.http.put(path).bearer_auth(token).json(&body).send().await.expect("answer").status()
     };
     assert_eq!(put_with(token.expose_secret()).await, StatusCode::OK);
-    // What is taken from the owner is taken from the token.
+    // Lowering the owner's role also lowers the token's role.
     let lowered_roles = json!([{"cluster": fixture.cluster, "role": "viewer"}]);
     let set_roles =
         fixture.request(Role::Admin, Method::PUT, &format!("/users/{user}/cluster-roles")).json(&lowered_roles);
@@ -363,7 +363,7 @@ async fn stream_ends_when_its_token_is_revoked_or_expires() {
     assert!(read_until(&mut stream, "The token revoked was revoked; create a new token").await);
     let (_, mut stream) = open("over").await;
     app.clock.advance(DAY);
-    // What happens after the end is not told any more, however soon it happens.
+    // Events after the expiry are not delivered, however soon they happen.
     assert_eq!(put_key(&fixture, "/too-late").await, StatusCode::OK);
     let mut text = String::new();
     while let Ok(Some(chunk)) = stream.chunk().await {

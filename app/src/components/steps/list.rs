@@ -1,4 +1,4 @@
-//! The numbered list of steps: the same in a review and while it runs.
+//! The numbered step list, used both in a plan review and for a running operation.
 
 use super::{OperationSignals, latest_progress, step_label, step_times};
 use crate::{
@@ -13,7 +13,7 @@ use quorate_domain::{
     plan::{PlanStep, PlanView},
 };
 
-/// The list; with `run`, each step shows its state, time and output.
+/// With `run`, each step also shows its state, duration and output.
 pub(crate) fn step_list(plan: &PlanView, run: Option<&OperationSignals>) -> AnyView {
     let steps = plan
         .steps
@@ -56,7 +56,7 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&Operati
     .boxed()
 }
 
-/// Where a step does something, unless its title names all of them.
+/// Returns the step's targets, unless its title already names all of them.
 fn targets(title: &str, targets: &[String]) -> Option<String> {
     let words = title.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c));
     let named = |target: &String| words.clone().any(|word| word == target.as_str());
@@ -81,7 +81,7 @@ fn state_and_duration(run: &OperationSignals, index: usize) -> AnyView {
     view! { <span class="step-state">{move || state_badge()}</span> <span class="step-time">{move || duration()}</span> }.boxed()
 }
 
-/// A bar for a step that says how far it is.
+/// A progress bar for a running step that reports progress.
 fn progress_bar(lines: RwSignal<Vec<OutputLine>>, run: OperationSignals, index: usize) -> AnyView {
     let run = run.run;
     let report = memo(move || {
@@ -105,7 +105,7 @@ fn progress_bar(lines: RwSignal<Vec<OutputLine>>, run: OperationSignals, index: 
 
 fn output_box(lines: RwSignal<Vec<OutputLine>>, run: OperationSignals, index: usize) -> AnyView {
     let run = run.run;
-    // Open by itself where a person looks: at the step that runs or failed.
+    // Expand the output of the running or failed step automatically.
     let expanded = memo(move || {
         run.with(|r| {
             matches!(

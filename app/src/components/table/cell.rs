@@ -1,4 +1,4 @@
-//! What a cell holds. Invariant: one value decides how it is shown, sorted and searched.
+//! Table cells. A cell's value determines how it is displayed, sorted and searched.
 
 use crate::components::{
     badge::{Tone, badge},
@@ -14,64 +14,85 @@ use std::cmp::Ordering;
 /// A button in a row.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RowAction {
-    /// What `on_action` hears.
+    /// Passed to the table's `on_action` callback.
     pub(crate) id: &'static str,
-    /// Words on the button.
     pub(crate) label: &'static str,
 }
 
-/// One value of a row.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Cell {
-    /// Nothing known: a dash.
+    /// No value. Shown as a dash.
     Empty,
-    /// Words.
     Text(String),
-    /// Words that nobody needs first.
+    /// Secondary text.
     Muted(String),
-    /// An address, path or key.
+    /// Monospaced text, such as an address, path or key.
     Mono(String),
-    /// A place of this site.
-    Link { href: String, text: String },
-    /// A link with words below it.
-    LinkNote { href: String, text: String, note: String },
-    /// A place of this site with words below it and what people noted about it: a state, and labels.
-    AnnotatedLink { href: String, text: String, note: String, state: Option<String>, labels: Vec<String> },
-    /// An id, copied by a press.
+    /// A link within the console.
+    Link {
+        href: String,
+        text: String,
+    },
+    /// A link with a note below it.
+    LinkNote {
+        href: String,
+        text: String,
+        note: String,
+    },
+    /// A link with a note, a status badge and labels.
+    AnnotatedLink {
+        href: String,
+        text: String,
+        note: String,
+        state: Option<String>,
+        labels: Vec<String>,
+    },
+    /// An ID that is copied on click.
     Id(String),
-    /// A number as shown and as sorted.
-    Number { value: u64, text: String },
-    /// A state in words.
-    Badge { tone: Tone, text: String },
-    /// A moment, as an age.
+    /// Sorted by `value` and displayed as `text`.
+    Number {
+        value: u64,
+        text: String,
+    },
+    Badge {
+        tone: Tone,
+        text: String,
+    },
+    /// A past time, shown as "4 min".
     Age(Timestamp),
-    /// A moment, "… ago".
+    /// A past time, shown as "4 min ago".
     Ago(Timestamp),
-    /// The same with words below it.
-    AgoNote { at: Timestamp, note: String },
-    /// A moment to come, "in …".
+    /// Like `Ago`, with a note below it.
+    AgoNote {
+        at: Timestamp,
+        note: String,
+    },
+    /// A future time, shown as "in 4 min".
     Until(Timestamp),
-    /// How full something is.
-    Meter { value: u64, max: u64, text: String },
-    /// A member that leads.
+    /// A usage bar.
+    Meter {
+        value: u64,
+        max: u64,
+        text: String,
+    },
+    /// The name of the leader, with its icon.
     Leader(String),
-    /// Buttons.
     Actions(Vec<RowAction>),
 }
 
 impl Cell {
-    /// A number with its own digits as text.
+    /// A number displayed with digit grouping.
     pub(crate) fn count(value: u64) -> Self {
         Self::Number { value, text: crate::format::count(value) }
     }
 
-    /// Words, or a dash when there are none.
+    /// Returns a text cell, or `Empty` if the text is empty.
     pub(crate) fn text_or_dash(text: impl Into<String>) -> Self {
         let text = text.into();
         if text.is_empty() { Self::Empty } else { Self::Text(text) }
     }
 
-    /// What a filter looks at.
+    /// The text that the table's filter matches.
     pub(crate) fn search_text(&self) -> String {
         match self {
             Self::Empty | Self::Actions(_) => String::new(),
@@ -87,7 +108,7 @@ impl Cell {
         }
     }
 
-    /// Order of two cells of one column; a dash is least.
+    /// Compares two cells of the same column. `Empty` sorts first.
     pub(crate) fn compare(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Empty, Self::Empty) => Ordering::Equal,
@@ -110,12 +131,12 @@ impl Cell {
         }
     }
 
-    /// The cell without buttons.
+    /// Renders the cell without action buttons.
     pub(crate) fn view(self) -> AnyView {
         self.view_with(None)
     }
 
-    /// The cell; `press` is what its buttons do, with the row's key.
+    /// Renders the cell. `handler` is the callback for its buttons and the row's key.
     pub(crate) fn view_with(self, handler: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
         match self {
             Self::Empty => view! { <span class="muted" aria-label="none">"–"</span> }.boxed(),
@@ -175,7 +196,7 @@ fn action_button(action: RowAction, (on_action, key): (Callback<(String, &'stati
     .boxed()
 }
 
-/// `lab2` before `lab10`: runs of digits compare as numbers, letters without case.
+/// Compares in natural order, so `lab2` sorts before `lab10`. Letter case is ignored.
 fn natural_cmp(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.chars().peekable(), b.chars().peekable());
     loop {

@@ -1,5 +1,7 @@
-//! One request: what is asked for, why, and what can I do about it? Invariant: the plan on the page is the one that was reviewed; that
-//! it would be another one now is said before anybody presses.
+//! The detail page of an approval request.
+//!
+//! The page shows the plan that the requester reviewed. If planning again gives a different plan, the page warns before
+//! the user decides.
 
 use super::status;
 use crate::{
@@ -31,7 +33,7 @@ use quorate_domain::{
     live::LiveMessage,
 };
 
-/// Whether the plan is still the reviewed one.
+/// Whether the current plan still matches the reviewed plan.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PlanFreshness {
     Checking,
@@ -40,7 +42,6 @@ enum PlanFreshness {
     Unknown,
 }
 
-/// What the page holds.
 #[derive(Clone, Copy)]
 struct ApprovalPageState {
     request: RwSignal<ApprovalRequest>,
@@ -50,14 +51,14 @@ struct ApprovalPageState {
 }
 
 impl ApprovalPageState {
-    /// Reads it anew.
     fn reload(self) {
         spawn_local(async move {
             let Some(id) = self.id.try_get_value() else { return };
             let shown = || self.request.try_get_untracked().zip(self.decisions.try_get_untracked());
             let before = shown();
             let Ok(detail) = rpc::approvals::approval(id).await else { return };
-            // What the stream told meanwhile is at least as new, and buttons that are made anew lose the focus.
+            // Skip the update if the event stream changed the state during the request, because that data is at least
+            // as recent. Also skip it if nothing changed, because re-rendered buttons lose focus.
             if shown() == before
                 && before.is_some_and(|(request, decisions)| request != detail.request || decisions != detail.decisions)
             {
@@ -78,7 +79,7 @@ impl ApprovalPageState {
         }
     }
 
-    /// Asks what the plan would be now, in the browser: hosts are asked for it.
+    /// Checks whether the plan has changed. This runs only in the browser, because planning contacts the hosts.
     fn check_freshness(self) {
         Effect::new(move |_| {
             spawn_local(async move {
@@ -94,7 +95,6 @@ impl ApprovalPageState {
     }
 }
 
-/// The page.
 #[component]
 pub(crate) fn Approval() -> AnyView {
     let data = PageData::keyed(path_id(), |id| async move {
@@ -162,7 +162,7 @@ fn facts(request: &ApprovalRequest) -> Vec<(&'static str, Cell)> {
     facts
 }
 
-/// Whether it could be approved as things stand.
+/// Shows whether the plan has changed, which would prevent approval.
 fn freshness_note(page_state: ApprovalPageState) -> AnyView {
     let note = move || {
         let is_open = page_state.request.with(|request| request.state == ApprovalState::Open);
@@ -192,7 +192,7 @@ fn freshness_note(page_state: ApprovalPageState) -> AnyView {
     view! { <div class="above-notes" role="status">{move || note()}</div> }.boxed()
 }
 
-/// The buttons, with their dialogs.
+/// The decision buttons and their dialogs.
 fn decision_buttons(page_state: ApprovalPageState) -> AnyView {
     let (approving, rejecting, withdrawing) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let (task, toasts) = (Task::new(), Toasts::get());

@@ -1,5 +1,6 @@
-//! What somebody looks for in the audit trail, as the URL keeps it. Invariant: pure; what cannot be read is left out, so that an old
-//! link opens as far as it fits. Days are by UTC, as all moments of the console are.
+//! The audit log filter as stored in the URL.
+//!
+//! Invalid parameters are ignored, so that old links still open. Dates are in UTC, like all times in the console.
 
 use crate::routes;
 use quorate_domain::{
@@ -9,24 +10,24 @@ use quorate_domain::{
 
 const DAY_MILLIS: i64 = 86_400_000;
 
-/// A filter as it is typed, and the page of what it finds.
+/// The filter as entered, and the position in the results.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub(super) struct AuditUrlQuery {
     pub(super) actor: String,
     pub(super) action: String,
     pub(super) object: String,
     pub(super) outcome: String,
-    /// The first day, `2026-11-29`.
+    /// The first day to include, such as `2026-11-29`.
     pub(super) from: String,
-    /// The last day.
+    /// The last day to include.
     pub(super) until: String,
     pub(super) text: String,
-    /// Rows before this one.
+    /// Shows only events with a lower sequence number.
     pub(super) before: Option<i64>,
 }
 
 impl AuditUrlQuery {
-    /// What a query (with or without `?`) asks for.
+    /// Parses a query string, with or without the leading `?`.
     pub(super) fn parse(query: &str) -> Self {
         let mut params = Self::default();
         for (name, value) in query.trim_start_matches('?').split('&').filter_map(|part| part.split_once('=')) {
@@ -46,7 +47,7 @@ impl AuditUrlQuery {
         params
     }
 
-    /// What the console is asked for.
+    /// Converts the input to the filter that is sent to the server.
     pub(super) fn filter(&self) -> AuditFilter {
         let day = |text: &str, offset_millis| Timestamp::from_utc_date(text).map(|at| at.plus_millis(offset_millis));
         AuditFilter {
@@ -60,12 +61,12 @@ impl AuditUrlQuery {
         }
     }
 
-    /// Whether it asks for everything.
+    /// Whether the filter matches all events.
     pub(super) fn is_unfiltered(&self) -> bool {
         self.filter() == AuditFilter::default()
     }
 
-    /// The page that shows it.
+    /// The URL of the audit log page for this query.
     pub(super) fn page_url(&self) -> String {
         let before = self.before.map(|before| before.to_string()).unwrap_or_default();
         let parts = [
@@ -84,7 +85,7 @@ impl AuditUrlQuery {
         }
     }
 
-    /// All that it finds as a file.
+    /// The URL that exports all matching events.
     pub(super) fn export_url(&self, format: &str) -> String {
         let AuditFilter { actor, action, object, outcome, from, until, text } = self.filter();
         let millis = |at: Option<Timestamp>| at.map(|at| at.0.to_string()).unwrap_or_default();
@@ -102,7 +103,7 @@ impl AuditUrlQuery {
     }
 }
 
-/// Only what is said.
+/// Builds a query string, omitting empty values.
 fn query_string(parts: &[(&str, &str)]) -> String {
     let non_empty = parts.iter().filter(|(_, value)| !value.trim().is_empty());
     non_empty.map(|(name, value)| format!("{name}={}", routes::escape(value.trim()))).collect::<Vec<_>>().join("&")

@@ -1,5 +1,5 @@
-//! Whether the audit trail is whole, and the head to keep elsewhere. Invariant: the answer is the console's sentence; this page adds
-//! no judgement of its own.
+//! The audit log integrity panel: verifies the hash chain and shows the head, which users can store elsewhere. The
+//! server's verdict is shown unchanged.
 
 use super::filter::AuditUrlQuery;
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::audit::AuditVerdict;
 
-/// The panel; `head` is the newest row's, and empty for those who may not see it.
+/// `head` is the hash chain's current head. It is empty if the user is not allowed to see it.
 pub(super) fn panel(head: &str) -> AnyView {
     let (anchor, verdict) = (RwSignal::new(String::new()), RwSignal::new(None::<AuditVerdict>));
     let task = Task::new();
@@ -60,7 +60,7 @@ pub(super) fn panel(head: &str) -> AnyView {
     .boxed()
 }
 
-/// The console's sentence, and a way to the rows that it is about.
+/// Shows the verdict, with a link to the affected events.
 fn verdict_message(verdict: &AuditVerdict) -> AnyView {
     let tone = if verdict.is_intact() { Tone::Ok } else { Tone::Bad };
     let events_link = verdict.first.map(|first| {

@@ -1,5 +1,6 @@
-//! What can be done with a snapshot: a dialog with one line each, which says what it does, or why it is not possible. Invariant: what
-//! cannot be taken back is asked once more; who may not do a thing is not offered it.
+//! The actions dialog of a snapshot. Each line describes an action, or explains why it is unavailable.
+//!
+//! Irreversible actions need confirmation. Actions that the user is not permitted to run are hidden.
 
 use super::drill_host::DrillHostSelect;
 use crate::{
@@ -26,23 +27,22 @@ use quorate_domain::{
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
-/// What an offer does.
 #[derive(Clone, Debug, PartialEq)]
 enum SnapshotAction {
-    /// It leads to a page.
+    /// Navigates to this URL.
     Navigate(String),
-    /// It brings a file.
+    /// Downloads the file at this URL.
     Download(String),
     Drill,
-    /// It is read again.
+    /// Reads the file from backup storage and verifies it again.
     Verify,
     Protect(bool),
     Delete,
-    /// It is not possible; the words say why.
+    /// The action is unavailable. The item's description gives the reason.
     Unavailable,
 }
 
-/// One line.
+/// One line of the dialog.
 #[derive(Clone, Debug, PartialEq)]
 struct ActionItem {
     label: &'static str,
@@ -51,7 +51,7 @@ struct ActionItem {
     permission: Action,
 }
 
-/// Whether the console can read what is in it.
+/// Whether the console can read the snapshot: it is unencrypted, or its vault has the age identity.
 fn is_readable(snapshot: &Snapshot, vault: Option<&Vault>) -> bool {
     !snapshot.encrypted || vault.is_some_and(|vault| vault.has_identity)
 }
@@ -124,7 +124,7 @@ fn action_items(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<ActionItem> {
     items
 }
 
-/// Whether there is anything that this user may do with it.
+/// Whether the user is permitted to run any action on the snapshot.
 pub(super) fn has_actions(snapshot: &Snapshot) -> bool {
     let session = Session::get();
     action_items(snapshot, None).iter().any(|item| session.can_in(snapshot.cluster.as_ref(), item.permission))
@@ -166,33 +166,32 @@ pub(super) fn download(id: &SnapshotId) {
     link.unchecked_into::<HtmlElement>().click();
 }
 
-/// The state of the dialogs.
+/// The state of the snapshot action dialogs.
 #[derive(Clone, Copy)]
 pub(super) struct SnapshotDialogs {
     /// The snapshot whose dialog is open.
     pub(super) selected: RwSignal<Option<SnapshotId>>,
-    /// The one that is about to be deleted.
+    /// The snapshot whose deletion awaits confirmation.
     deleting: RwSignal<Option<Snapshot>>,
-    /// Its vault is gone for good.
+    /// Removes only the console's record, because the backup storage is permanently lost.
     record_only: RwSignal<bool>,
-    /// Where a drill is to be made.
     drill_host: DrillHostSelect,
     snapshots: RwSignal<Vec<Snapshot>>,
     vaults: RwSignal<Vec<Vault>>,
-    /// A request from the list of offers; deleting has one of its own.
+    /// The request started from the action list. Deletion has its own task.
     task: Task,
     toasts: Toasts,
 }
 
 impl SnapshotDialogs {
-    /// For the snapshots of a list; what a request changed is changed there.
+    /// Creates the dialogs for a snapshot list. The results of actions are written back to `snapshots`.
     pub(super) fn new(snapshots: RwSignal<Vec<Snapshot>>, vaults: RwSignal<Vec<Vault>>) -> Self {
         let (selected, deleting) = (RwSignal::new(None), RwSignal::new(None));
         let (record_only, drill_host, task) = (RwSignal::new(false), DrillHostSelect::new(None), Task::new());
         Self { selected, deleting, record_only, drill_host, snapshots, vaults, task, toasts: Toasts::get() }
     }
 
-    /// Ends one that is being taken, or brought.
+    /// Cancels a snapshot that is being taken or uploaded.
     pub(super) fn cancel(self, id: SnapshotId) {
         self.task.run(move || {
             let id = id.clone();
@@ -204,7 +203,7 @@ impl SnapshotDialogs {
         });
     }
 
-    /// The dialogs, and what went wrong outside of them.
+    /// Renders the dialogs, and any error that occurs while they are closed.
     pub(super) fn view(self) -> AnyView {
         let open = open_while_some(self.selected);
         let selected_snapshot = memo(move || {
@@ -229,7 +228,7 @@ impl SnapshotDialogs {
         .boxed()
     }
 
-    /// What can be done with one of them.
+    /// Renders the permitted actions for one snapshot.
     pub(super) fn action_list(self, snapshot: &Snapshot) -> AnyView {
         let session = Session::get();
         let items =
@@ -303,7 +302,7 @@ impl SnapshotDialogs {
         }
     }
 
-    /// Shows one as a request left it.
+    /// Replaces a snapshot in the list with the version that the server returned.
     fn replace(self, updated: Snapshot) {
         let _ = self.snapshots.try_update(|snapshots| {
             if let Some(existing) = snapshots.iter_mut().find(|existing| existing.id == updated.id) {

@@ -1,5 +1,6 @@
-//! The backups of one cluster: how they stand, the button that takes a snapshot, schedules, snapshots and drills. Invariant: a snapshot
-//! that is being taken is in sight with its progress, whoever began it, and can be cancelled.
+//! The backups of one cluster: status, the snapshot button, schedules, snapshots and drills.
+//!
+//! A snapshot in progress is always shown with its progress and can be cancelled, regardless of who started it.
 
 use super::{
     drills,
@@ -34,7 +35,7 @@ use quorate_domain::{
     snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault},
 };
 
-/// Everything below the cluster's head.
+/// Renders the content below the cluster header.
 pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_list: Vec<Drill>) -> AnyView {
     let live = Live::get();
     live.backups().seed(vec![(cluster.clone(), page.health)]);
@@ -62,7 +63,7 @@ pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_
     .boxed()
 }
 
-/// Reads drills, and when schedules ran and run next, again when a snapshot of the cluster changed.
+/// Reloads the drills and the schedules' run times whenever a snapshot of the cluster changes.
 fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>>, schedules: RwSignal<Vec<Schedule>>) {
     let cluster_id = cluster.clone();
     let reload = move || {
@@ -71,7 +72,7 @@ fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>
             if let Ok(loaded) = rpc::opened_snapshots::drills(Some(cluster.clone())).await {
                 let _ = drill_list.try_set(loaded);
             }
-            // What somebody saves or drops here meanwhile is newer than the answer.
+            // A schedule that is saved or deleted during the request is newer than the response.
             let before = schedules.try_get_untracked();
             if before.is_some()
                 && let Ok(page) = rpc::snapshots::backups(cluster).await
@@ -91,7 +92,7 @@ fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>
     });
 }
 
-/// How they stand, what is on its way, and the button.
+/// The backup status, the snapshots in progress and the snapshot button.
 fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let (live, clock) = (Live::get(), Clock::get());
     let id = StoredValue::new(cluster.clone());
@@ -121,7 +122,7 @@ fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Va
     .boxed()
 }
 
-/// How far a snapshot is: its bytes of all bytes.
+/// Formats the bytes received, the expected total and the source member.
 fn progress_text(snapshot: &Snapshot) -> String {
     let (received, total) = (snapshot.bytes.0, snapshot.expected.0);
     let source = if snapshot.member.is_empty() { String::new() } else { format!(" from {}", snapshot.member) };
@@ -168,7 +169,7 @@ fn cancel(task: Task, id: SnapshotId) {
     });
 }
 
-/// The button that takes a snapshot; it asks for the vault where there is more than one.
+/// The button that takes a snapshot. If there are several vaults, it asks which to use.
 fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let (dialog_open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
     let vault = RwSignal::new(String::new());

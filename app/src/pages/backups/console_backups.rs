@@ -1,6 +1,7 @@
-//! Copies of the console's own database: when they are made, how they stand, which there are. Invariant: what a person must keep
-//! elsewhere (the master key, an age identity) is said where copies are set up; what is overdue is reckoned by this tab's clock, so that
-//! it turns red without a reload.
+//! Backups of the console's own database: schedule, status and list.
+//!
+//! The page tells the user what to store separately (the master key and any age identity). The browser's clock decides
+//! whether a backup is overdue, so the alarm appears without a reload.
 
 mod presentation;
 
@@ -48,10 +49,10 @@ const COLUMNS: [Column; 6] = [
     Column::number("Size"),
     Column::text("Created by"),
 ];
-/// How many copies are kept unless somebody says otherwise.
+/// The default number of backups to keep.
 const DEFAULT_KEEP: &str = "14";
 
-/// What is known, kept right for as long as the page is there.
+/// The console backups, updated from the event stream while the page is open.
 #[derive(Clone, Copy)]
 struct LiveConsoleBackups(RwSignal<ConsoleBackups>);
 
@@ -82,7 +83,7 @@ impl LiveConsoleBackups {
     }
 }
 
-/// The panel of the page about all backups.
+/// The summary panel on the Backups page.
 pub(super) fn panel(page: ConsoleBackupsPage) -> AnyView {
     let state = LiveConsoleBackups::new(page.backups);
     view! {
@@ -97,7 +98,7 @@ pub(super) fn panel(page: ConsoleBackupsPage) -> AnyView {
     .boxed()
 }
 
-/// The page below the settings.
+/// The console backups tab of the Settings page.
 #[component]
 pub(crate) fn ConsoleBackupsPage() -> AnyView {
     let data = PageData::new(rpc::console::console_backups);
@@ -189,7 +190,6 @@ fn table(state: LiveConsoleBackups, vaults: StoredValue<Vec<Vault>>) -> AnyView 
     view! { {move || content()} }.into_any()
 }
 
-/// The schedule's form.
 #[derive(Clone, Copy)]
 struct ConsoleScheduleForm {
     vaults: StoredValue<Vec<Vault>>,
@@ -221,7 +221,7 @@ impl ConsoleScheduleForm {
             task: Task::new(),
             toasts: Toasts::get(),
         };
-        // Only the browser knows its own; the server's HTML comes before.
+        // Only the browser knows its time zone, so set it after hydration.
         Effect::new(move |_| {
             if spec.is_none() {
                 form.time_zone.set(browser_time_zone());

@@ -1,7 +1,6 @@
-//! Cron lines as people say them. Invariant: pure; what a line means is reckoned by the console alone, here are only names for those
-//! that people choose most.
+//! Human-readable descriptions of common cron expressions. Only the server evaluates the expressions.
 
-/// Lines to choose from for snapshots, and their words.
+/// Preset snapshot schedules and their labels.
 pub(super) const SNAPSHOT_PRESETS: [(&str, &str); 6] = [
     ("0 * * * *", "Every hour"),
     ("0 */6 * * *", "Every 6 hours"),
@@ -11,7 +10,7 @@ pub(super) const SNAPSHOT_PRESETS: [(&str, &str); 6] = [
     ("0 3 * * 0", "Every Sunday at 03:00"),
 ];
 
-/// Lines to choose from for drills; none at all is a choice, too.
+/// Preset drill schedules and their labels. An empty expression disables drills.
 pub(super) const DRILL_PRESETS: [(&str, &str); 4] = [
     ("", "Never"),
     ("0 4 * * *", "Every day at 04:00"),
@@ -21,7 +20,8 @@ pub(super) const DRILL_PRESETS: [(&str, &str); 4] = [
 
 const DAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 
-/// `Every day at 02:30`; the line itself where there are no short words for it.
+/// Describes a cron expression, such as `Every day at 02:30`. Returns the expression itself if it has no short
+/// description.
 pub(crate) fn describe(expression: &str) -> String {
     describe_simple(expression).unwrap_or_else(|| expression.trim().to_owned())
 }

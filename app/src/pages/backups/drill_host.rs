@@ -1,5 +1,7 @@
-//! Where a restore drill is made: on the console's own machine, or on a host. Invariant: only hosts are offered that may be connected to;
-//! what else a host has to be is asked by the console when the drill begins, and told at this field.
+//! The selector for where a restore drill runs: on the console machine or on a host.
+//!
+//! Only trusted hosts are offered. The server checks the other requirements when the drill starts, and its error
+//! appears at this field.
 
 use crate::{components::field::Select, data::Boxed, rpc};
 use leptos::{prelude::*, task::spawn_local};
@@ -8,10 +10,9 @@ use quorate_domain::{
     host::{HostSummary, Trust},
 };
 
-/// The choice.
 #[derive(Clone, Copy)]
 pub(super) struct DrillHostSelect {
-    /// The host's id; empty for the console's own machine.
+    /// The host ID, or empty for the console machine.
     value: RwSignal<String>,
     hosts: RwSignal<Vec<HostSummary>>,
 }
@@ -25,7 +26,7 @@ impl DrillHostSelect {
         self.value.with_untracked(|id| id.parse().ok())
     }
 
-    /// The field; which hosts there are is asked when it comes into sight.
+    /// Renders the field and loads the hosts when it is mounted.
     pub(super) fn view(self, name: &'static str, error: Signal<Option<String>>) -> AnyView {
         Effect::new(move |_| {
             spawn_local(async move {
@@ -52,7 +53,7 @@ impl DrillHostSelect {
     }
 }
 
-/// What can be chosen, with what is chosen already.
+/// The selectable hosts. The current selection is always included.
 fn options(hosts: &[HostSummary], selected: &str) -> Vec<(String, String)> {
     let mut choices = vec![(String::new(), "Console machine".to_owned())];
     let is_selectable =

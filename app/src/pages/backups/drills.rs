@@ -1,5 +1,6 @@
-//! Restores that were tried out: where, whether they came back right, and how long that takes. Invariant: read again whenever a snapshot of
-//! the cluster changed, because a drill ends with one.
+//! The table of restore drills, with host, result and recovery time.
+//!
+//! The drills are reloaded whenever a snapshot of the cluster changes, because every drill ends with a snapshot update.
 
 use crate::{
     components::{
@@ -26,7 +27,6 @@ const COLUMNS: [Column; 7] = [
     Column::actions(),
 ];
 
-/// What became of a drill.
 fn result_cell(drill: &Drill) -> Cell {
     let badge = |tone, text: String| Cell::Badge { tone, text };
     if drill.ended_at.is_none() {
@@ -42,7 +42,7 @@ fn result_cell(drill: &Drill) -> Cell {
     badge(Tone::Ok, format!("Passed, {}", format::plural_grouped(keys, "key")))
 }
 
-/// Where it is made, and whether something of it is still there.
+/// Shows where the drill runs, and whether temporary files remain there.
 fn host_cell(drill: &Drill) -> Cell {
     if drill.host_name.is_empty() {
         return Cell::Muted("console machine".into());
@@ -56,7 +56,6 @@ fn host_cell(drill: &Drill) -> Cell {
     Cell::Link { href, text }
 }
 
-/// `may`: whether this user may end it.
 fn row(drill: &Drill, can_cancel: bool) -> Row {
     let show_cancel = drill.ended_at.is_none() && can_cancel;
     let buttons = show_cancel.then(|| Cell::Actions(vec![RowAction { id: "cancel", label: "Cancel" }]));
@@ -75,7 +74,7 @@ fn row(drill: &Drill, can_cancel: bool) -> Row {
     }
 }
 
-/// The panel; nothing while there are none.
+/// Renders the panel, or nothing if there are no drills.
 pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
     let (session, task, toasts) = (Session::get(), Task::new(), Toasts::get());
     let can_cancel = move |drill: &Drill| session.can_in(drill.cluster.as_ref(), Action::TakeSnapshots);

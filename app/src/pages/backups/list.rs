@@ -1,5 +1,5 @@
-//! Lists of snapshots: of a cluster, or of all. Invariant: newest first, read in pages, and kept right by the stream; what a
-//! snapshot is worth stands in words.
+//! The snapshot table, for one cluster or for all clusters. It is sorted newest first, loaded in pages and updated from
+//! the event stream.
 
 use super::actions::{self, SnapshotDialogs};
 use crate::{
@@ -36,7 +36,7 @@ const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [
     Column::actions(),
 ];
 
-/// The same with the cluster and the vault.
+/// Adds the cluster and backup storage columns.
 const ALL_CLUSTERS_COLUMNS: [Column; 10] = [
     Column::text("Name"),
     Column::text("Cluster"),
@@ -50,7 +50,7 @@ const ALL_CLUSTERS_COLUMNS: [Column; 10] = [
     Column::actions(),
 ];
 
-/// What a snapshot is worth.
+/// The snapshot's progress or verification state.
 pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
     let badge = |tone, text: String| Cell::Badge { tone, text };
     match snapshot.state {
@@ -75,7 +75,7 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
     }
 }
 
-/// Why there is a snapshot, and by whom.
+/// Shows who or what created the snapshot.
 pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     match &snapshot.origin {
         SnapshotOrigin::Manual => Cell::Text(format!("manual, by {}", snapshot.actor)),
@@ -87,7 +87,6 @@ pub(crate) fn origin_cell(snapshot: &Snapshot) -> Cell {
     }
 }
 
-/// What can be pressed in a row.
 fn actions_cell(snapshot: &Snapshot, may_cancel: bool, has_actions: bool, mut shortcuts: Vec<RowAction>) -> Cell {
     let taking = snapshot.state == SnapshotState::Taking;
     let button = if taking && may_cancel {
@@ -132,7 +131,7 @@ fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
     Row { key: snapshot.id.to_string(), cells }
 }
 
-/// Which snapshots are wanted: words of ids and states; empty for all.
+/// A cluster ID and a state name to filter by. An empty string matches everything.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct SnapshotFilter {
     cluster: String,
@@ -147,13 +146,14 @@ impl SnapshotFilter {
     }
 }
 
-/// Puts a snapshot as it is now where it belongs. Unless the list is `whole`, what belongs behind its end is left to be read later.
+/// Inserts, updates or removes a snapshot in the sorted list. Unless the list is `fully_loaded`, a snapshot that sorts
+/// after its end is left for a later page.
 fn merge(snapshots: &mut Vec<Snapshot>, snapshot: Snapshot, filter: &SnapshotFilter, fully_loaded: bool) {
     let existing = snapshots.iter().position(|existing| existing.id == snapshot.id);
     let is_finished =
         |index: usize| snapshots.get(index).is_some_and(|existing| existing.state != SnapshotState::Taking);
     if snapshot.state == SnapshotState::Taking && existing.is_some_and(is_finished) {
-        // The answer to whoever began it, overtaken by the news of its end: a small one is taken in no time.
+        // The response to the start request arrived after the completion event. This happens with small snapshots.
         return;
     }
     match (existing, filter.matches(&snapshot)) {
@@ -171,19 +171,19 @@ fn merge(snapshots: &mut Vec<Snapshot>, snapshot: Snapshot, filter: &SnapshotFil
     }
 }
 
-/// A list, with its filters.
+/// The state of a snapshot table and its filters.
 #[derive(Clone, Copy)]
 pub(super) struct SnapshotList {
     pub(super) snapshots: RwSignal<Vec<Snapshot>>,
     pub(super) cluster: RwSignal<String>,
     pub(super) state: RwSignal<String>,
-    /// There may be older ones.
+    /// Whether older snapshots may exist.
     has_more: RwSignal<bool>,
     task: Task,
 }
 
 impl SnapshotList {
-    /// A list that begins with its first page: of one cluster, or of all.
+    /// Creates a list from its first page. If `cluster` is `None`, it covers all clusters.
     pub(super) fn new(first_page: Vec<Snapshot>, cluster: Option<&ClusterId>) -> Self {
         let list = Self {
             has_more: RwSignal::new(is_full_page(&first_page)),
@@ -215,13 +215,12 @@ impl SnapshotList {
         SnapshotFilter { cluster: value_of(self.cluster), state: value_of(self.state) }
     }
 
-    /// Shows a snapshot as it is now.
     pub(super) fn upsert(self, snapshot: Snapshot) {
         let (filter, has_more) = (self.filter(), self.has_more.try_get_untracked() == Some(true));
         let _ = self.snapshots.try_update(|snapshots| merge(snapshots, snapshot, &filter, !has_more));
     }
 
-    /// Reads the newest ones anew.
+    /// Reloads the first page.
     fn reload(self) {
         self.load_page(None);
     }
@@ -236,13 +235,13 @@ impl SnapshotList {
                     let before = self.snapshots.try_get_untracked().unwrap_or_default();
                     let mut page = rpc::snapshots::list_snapshots(cluster, state, after.clone()).await?;
                     if filter != self.filter() {
-                        // Something else was chosen meanwhile.
+                        // The filter changed during the request.
                         after = None;
                         continue;
                     }
                     let _ = self.has_more.try_set(is_full_page(&page));
                     let _ = self.snapshots.try_update(|snapshots| {
-                        // What the stream told while the answer was on its way, news or that one is gone, is not taken back by it.
+                        // Do not overwrite updates or deletions that arrived on the event stream during the request.
                         page.retain(|loaded| {
                             before.iter().find(|s| s.id == loaded.id) == snapshots.iter().find(|s| s.id == loaded.id)
                         });
@@ -257,7 +256,7 @@ impl SnapshotList {
         });
     }
 
-    /// The table; with `everywhere`, of all clusters.
+    /// Renders the table. `all_clusters` adds the cluster and backup storage columns.
     pub(super) fn view(self, vaults: RwSignal<Vec<Vault>>, all_clusters: bool) -> AnyView {
         let actions = SnapshotDialogs::new(self.snapshots, vaults);
         let (session, navigator) = (Session::get(), Navigator::get());

@@ -1,5 +1,7 @@
-//! The dialog that makes a schedule or changes one. Invariant: the next runs that it shows are reckoned by the console, so that what
-//! is shown is what will be; numbers that nobody touched are saved as they were.
+//! The dialog that creates or edits a snapshot schedule.
+//!
+//! The server calculates the upcoming runs, so the preview matches the scheduler. Numbers that the user does not edit
+//! are saved unchanged.
 
 use super::{cron, drill_host::DrillHostSelect};
 use crate::{
@@ -24,16 +26,16 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// What the dialog is about: a schedule, or none for a new one.
+/// The schedule being edited, or `None` for a new schedule.
 #[derive(Clone, PartialEq)]
 pub(super) struct EditedSchedule(pub(super) Option<Schedule>);
 
-/// How long somebody may go on typing before the next runs are asked for.
+/// How long to wait after the last keystroke before requesting the next runs.
 const DEBOUNCE: Duration = Duration::from_millis(300);
-/// The choice of a line of one's own.
+/// The select value for a custom cron expression.
 const CUSTOM: &str = "own";
 
-/// The dialog; `saved` hears what the console keeps.
+/// Renders the dialog. `on_saved` receives the schedule as the server stored it.
 pub(super) fn dialog(
     cluster: StoredValue<ClusterId>,
     vaults: RwSignal<Vec<Vault>>,
@@ -53,7 +55,7 @@ pub(super) fn dialog(
     .boxed()
 }
 
-/// What was typed where a number is wanted, field by field as the API names them.
+/// The API name and label of each numeric field.
 const NUMBER_FIELDS: [(&str, &str); 7] = [
     ("last", "Newest"),
     ("hourly", "Hourly"),
@@ -64,7 +66,7 @@ const NUMBER_FIELDS: [(&str, &str); 7] = [
     ("jitter_seconds", "Maximum jitter (seconds)"),
 ];
 
-/// The numbers of a schedule as text, in the order of `NUMBERS`.
+/// Formats a schedule's numbers in the order of `NUMBER_FIELDS`.
 fn format_numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
     let Retention { last, hourly, daily, weekly, monthly, max_age_days } = retention;
     let age = max_age_days.map_or_else(String::new, |days| days.to_string());
@@ -72,7 +74,7 @@ fn format_numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
     [last, hourly, daily, weekly, monthly, age, jitter_seconds.to_string()]
 }
 
-/// Retention and jitter, or all that is wrong with what was typed.
+/// Parses retention and jitter, or returns an error for each invalid field.
 fn parse_numbers(inputs: &[String; 7]) -> Result<(Retention, u32), Vec<FieldError>> {
     let mut errors = Vec::new();
     let mut number = |index: usize| {
@@ -89,14 +91,12 @@ fn parse_numbers(inputs: &[String; 7]) -> Result<(Retention, u32), Vec<FieldErro
     if errors.is_empty() { Ok((retention, jitter)) } else { Err(errors) }
 }
 
-/// The browser's time zone.
 pub(super) fn browser_time_zone() -> String {
     let options = js_sys::Intl::DateTimeFormat::default().resolved_options();
     let zone = js_sys::Reflect::get(&options, &"timeZone".into()).ok().and_then(|zone| zone.as_string());
     zone.unwrap_or_else(|| "UTC".to_owned())
 }
 
-/// The dialog's state.
 #[derive(Clone, Copy)]
 struct ScheduleForm {
     cluster: StoredValue<ClusterId>,
@@ -221,7 +221,7 @@ impl ScheduleForm {
     }
 }
 
-/// Says that no drill begins where the chosen vault is one of those that the console cannot decrypt.
+/// Warns that drills will not run if the console cannot decrypt the selected vault.
 fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, undecryptable: Vec<String>) -> AnyView {
     let drills_blocked = memo(move || {
         vault.with(|vault| undecryptable.contains(vault)) && drill_cron.with(|expression| !expression.trim().is_empty())
@@ -241,7 +241,7 @@ fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, 
     view! { <div role="status">{move || note()}</div> }.boxed()
 }
 
-/// When the line comes true next, a moment after somebody stopped typing.
+/// Shows the next run times of the cron expression, shortly after the user stops typing.
 pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> AnyView {
     let (run_times, latest_request) = (RwSignal::new(None::<Vec<String>>), StoredValue::new(0_u32));
     Effect::new(move |_| {
@@ -249,7 +249,7 @@ pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> 
         latest_request.update_value(|n| *n += 1);
         let request_id = latest_request.get_value();
         let fetch = move || {
-            // Typed on meanwhile, or the dialog is closed.
+            // The input has changed again, or the dialog was closed.
             if latest_request.try_get_value() != Some(request_id) {
                 return;
             }
@@ -265,7 +265,7 @@ pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> 
     });
     let text = memo(move || {
         run_times.with(|run_times| match run_times.as_deref() {
-            // Nobody was asked yet.
+            // No response has arrived yet.
             None => String::new(),
             Some([]) => "No upcoming runs: the cron expression or the time zone is invalid.".to_owned(),
             Some(run_times) => format!("Next: {}", run_times.join(" · ")),
@@ -274,7 +274,7 @@ pub(super) fn next_runs(cron: RwSignal<String>, time_zone: RwSignal<String>) -> 
     view! { <p class="backup-next" role="status">{move || text.get()}</p> }.boxed()
 }
 
-/// A choice of lines, and the line itself where it is one's own.
+/// A selector of cron presets, with a text field for a custom expression.
 pub(super) fn cron_field(
     label: &'static str,
     name: &'static str,

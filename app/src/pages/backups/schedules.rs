@@ -1,5 +1,5 @@
-//! The schedules of a cluster. Invariant: what a schedule does stands in words, with when it does it next; who may not manage
-//! snapshots sees them all the same. Making and changing one is in `schedule_form`.
+//! The table of a cluster's snapshot schedules. Users who cannot manage snapshots see it read-only. The editor is in
+//! `schedule_form`.
 
 use super::{
     cron,
@@ -37,7 +37,7 @@ const COLUMNS: [Column; 8] = [
     Column::actions(),
 ];
 
-/// `the newest 5, 24 hourly, 7 daily`.
+/// Describes a retention policy, such as `the newest 5, 24 hourly, 7 daily`.
 pub(super) fn describe_retention(retention: &Retention) -> String {
     let Retention { last, hourly, daily, weekly, monthly, max_age_days } = *retention;
     let mut parts: Vec<String> = [(hourly, "hourly"), (daily, "daily"), (weekly, "weekly"), (monthly, "monthly")]
@@ -89,7 +89,6 @@ fn row(schedule: &Schedule, vaults: &[Vault], can_manage: bool) -> Row {
     }
 }
 
-/// The panel.
 pub(crate) fn panel(
     cluster: &ClusterId,
     schedules: RwSignal<Vec<Schedule>>,

@@ -1,5 +1,5 @@
-//! One snapshot: what it is, how that is proven, what lies beside it, and every way back from it. Invariant: what is known is said with how
-//! it is known; the page follows the stream, and leaves when the snapshot is gone.
+//! The page of one snapshot: details, verification, accompanying files and actions. It follows the event stream and
+//! navigates away when the snapshot is deleted.
 
 mod bundle_files;
 mod facts;
@@ -29,7 +29,6 @@ use quorate_domain::{
     snapshots::{Drill, Snapshot, SnapshotState, Vault},
 };
 
-/// The page.
 #[component]
 pub(crate) fn SnapshotPage() -> AnyView {
     let data = PageData::keyed(path_id(), |id| async move {
@@ -41,7 +40,8 @@ pub(crate) fn SnapshotPage() -> AnyView {
     load(data, |(snapshot, vaults, drills)| page(&snapshot, vaults, drills))
 }
 
-/// The page's state: a list of one snapshot, so that what can be done with those of lists can be done here.
+/// The page's state. The snapshot is held in a one-element list, so that the action dialogs of the snapshot table can
+/// be reused.
 #[derive(Clone, Copy)]
 struct SnapshotPageState {
     id: StoredValue<SnapshotId>,
@@ -54,7 +54,7 @@ impl SnapshotPageState {
         self.snapshots.with(|snapshots| snapshots.first().map(f))
     }
 
-    /// Takes in the newest of it, and its drills: a drill ends with news of its snapshot.
+    /// Stores the updated snapshot and reloads its drills, because a finished drill is published as a snapshot update.
     fn update(self, snapshot: Snapshot) {
         let (id, cluster) = (snapshot.id.clone(), snapshot.cluster.clone());
         let Some(before) = self.snapshots.try_get_untracked() else { return };
@@ -82,7 +82,7 @@ impl SnapshotPageState {
     fn reload(self) {
         let (id, before) = (self.id.get_value(), self.snapshots.try_get_untracked());
         spawn_local(async move {
-            // What the stream told meanwhile is at least as new.
+            // An update that arrived on the event stream during the request is at least as recent.
             if let Ok(snapshot) = rpc::snapshots::snapshot(id).await
                 && self.snapshots.try_get_untracked() == before
             {
@@ -92,7 +92,6 @@ impl SnapshotPageState {
     }
 }
 
-/// Those of one snapshot.
 fn drills_of_snapshot(drills: Vec<Drill>, id: &SnapshotId) -> Vec<Drill> {
     drills.into_iter().filter(|drill| drill.snapshot == *id).collect()
 }
@@ -148,7 +147,7 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
     .boxed()
 }
 
-/// All that this user can do with it, each with its words.
+/// The actions that the user is permitted to run, with their descriptions.
 fn actions_panel(page_state: SnapshotPageState, actions: SnapshotDialogs) -> AnyView {
     let panel = move || {
         let snapshot =
@@ -166,7 +165,7 @@ fn actions_panel(page_state: SnapshotPageState, actions: SnapshotDialogs) -> Any
     view! { {move || panel()} }.into_any()
 }
 
-/// How far one that is being taken is.
+/// The progress bar of a snapshot that is being taken.
 fn progress(page_state: SnapshotPageState, actions: SnapshotDialogs) -> AnyView {
     let text = move || page_state.with(facts::progress_text);
     let received = move || page_state.with(|s| s.bytes.0.min(s.expected.0)).unwrap_or_default().to_string();

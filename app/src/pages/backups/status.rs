@@ -1,5 +1,5 @@
-//! How the backups of a cluster stand, in words: the same ones in the fleet, in a cluster's head and on the pages of backups.
-//! Invariant: pure; the domain says what is an alarm, here is only how it is told.
+//! Backup status messages, shared by the fleet page, the cluster header and the backup pages. The domain crate decides
+//! which conditions are alarms.
 
 use crate::{
     components::{badge::Tone, table::Cell},
@@ -7,7 +7,7 @@ use crate::{
 };
 use quorate_domain::{Timestamp, snapshots::BackupHealth};
 
-/// What a person has to look at, worst first; empty when all is as it should be.
+/// Returns the alarms, most severe first. Empty if the backups are healthy.
 pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
     let mut messages = Vec::new();
     if let Some(due) = health.overdue_since {
@@ -29,7 +29,7 @@ pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String
     messages
 }
 
-/// All that is worth saying: alarms first.
+/// Returns all status messages, alarms first.
 pub(crate) fn status_messages(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
     let mut messages = alarms(health, now);
     messages.push(match health.last_good {
@@ -55,12 +55,12 @@ pub(crate) fn status_messages(health: &BackupHealth, now: Timestamp) -> Vec<(Ton
     messages
 }
 
-/// `backup 2 h ago`, for a cluster's head.
+/// A short summary for the cluster header, such as `backup 2 h ago`.
 pub(crate) fn summary(health: &BackupHealth, now: Timestamp) -> String {
     health.last_good.map_or_else(|| "no backup yet".to_owned(), |at| format!("backup {}", format::ago(now.since(at))))
 }
 
-/// The same for a column; an alarm says what it is.
+/// The age of the last good snapshot as a table cell, with the alarm if there is one.
 pub(crate) fn cell(health: Option<&BackupHealth>, now: Timestamp) -> Cell {
     let Some(health) = health else { return Cell::Empty };
     let age = health.last_good.map_or_else(|| "none".to_owned(), |at| format::ago(now.since(at)));

@@ -1,5 +1,7 @@
-//! The dialog that takes in a database that somebody brings. Invariant: it is good only when all of it came and it is a whole database;
-//! one that broke off, or was cancelled, leaves nothing.
+//! The dialog for uploading a snapshot.
+//!
+//! The snapshot becomes good only if the upload completes and the database is intact. An interrupted or cancelled
+//! upload leaves nothing behind.
 
 use crate::{
     components::{
@@ -20,16 +22,16 @@ use quorate_domain::{
     snapshots::{Snapshot, Vault},
 };
 
-/// Whose database it may be.
+/// The clusters that the uploaded snapshot can be assigned to.
 #[derive(Clone)]
 pub(crate) enum UploadTarget {
-    /// Of this cluster.
+    /// The cluster is fixed.
     Fixed(ClusterId),
-    /// Of one of these, by their names, or of none of them.
+    /// The user selects one of these clusters (ID and name), or none.
     Selectable(Vec<(ClusterId, String)>),
 }
 
-/// The dialog; `kept` hears what was taken in.
+/// Renders the dialog. `on_uploaded` receives the stored snapshot.
 pub(crate) fn upload_dialog(
     open: RwSignal<bool>,
     target: UploadTarget,
@@ -43,7 +45,6 @@ pub(crate) fn upload_dialog(
     .boxed()
 }
 
-/// Vaults to choose from.
 pub(super) fn vault_options(vaults: &[Vault]) -> Vec<(String, String)> {
     vaults.iter().map(|vault| (vault.id.to_string(), vault.name.clone())).collect()
 }
@@ -112,7 +113,7 @@ fn content(
     .into_any()
 }
 
-/// A file's name without what comes after its first point.
+/// Returns the file name up to its first dot.
 fn stem(file: &str) -> &str {
     file.split('.').next().filter(|stem| !stem.is_empty()).unwrap_or(file)
 }

@@ -1,5 +1,7 @@
-//! The dialog that makes a vault or changes one. Invariant: a secret goes in and never comes out; one whose field is left empty stays
-//! as it is. Whether the place can be used the console tries before it keeps anything.
+//! The dialog that creates or edits a vault.
+//!
+//! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
+//! the vault.
 
 use crate::{
     components::{
@@ -27,11 +29,11 @@ const GIB: u64 = 1 << 30;
 const ACCESS_KEY: &str = "access_key";
 const AWS_CHAIN: &str = "aws_chain";
 
-/// What the dialog is about: a vault, or none for a new one.
+/// The vault being edited, or `None` for a new vault.
 #[derive(Clone, PartialEq)]
 pub(super) struct EditedVault(pub(super) Option<Vault>);
 
-/// The dialog; `again` reads the list anew.
+/// Renders the dialog. `on_saved` runs after a successful save.
 pub(super) fn dialog(editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) -> AnyView {
     let open = open_while_some(editing);
     let title = Signal::derive(move || {
@@ -48,7 +50,7 @@ pub(super) fn dialog(editing: RwSignal<Option<EditedVault>>, on_saved: Callback<
     .boxed()
 }
 
-/// What was typed.
+/// The form's values before validation.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct VaultInput {
     name: String,
@@ -86,7 +88,7 @@ impl VaultInput {
         input
     }
 
-    /// The vault, or all that is wrong with it.
+    /// Validates the input and reports all invalid fields at once.
     fn to_request(&self) -> Result<NewVault, Problem> {
         let text = |input: &str| input.trim().to_owned();
         let place = if self.s3 {
@@ -116,7 +118,7 @@ impl VaultInput {
     }
 }
 
-/// Bytes of so many GiB, with at most one digit behind the point.
+/// Parses a size in GiB, with at most one decimal place, into bytes. Empty input means no limit.
 fn parse_budget(input: &str) -> Result<Option<JsonU64>, FieldError> {
     let input = input.trim();
     if input.is_empty() {
@@ -133,7 +135,7 @@ fn parse_budget(input: &str) -> Result<Option<JsonU64>, FieldError> {
         .ok_or_else(|| FieldError { field: "budget".into(), message: message.into() })
 }
 
-/// The same the other way round; what is no tenth is rounded up, so that saving never makes a budget smaller.
+/// Formats bytes as GiB. Rounds up to the next tenth, so that saving the form never reduces the budget.
 fn gib_text(bytes: u64) -> String {
     let tenths = bytes / GIB * 10 + (bytes % GIB * 10).div_ceil(GIB);
     match tenths % 10 {
@@ -142,7 +144,6 @@ fn gib_text(bytes: u64) -> String {
     }
 }
 
-/// The dialog's state.
 #[derive(Clone, Copy)]
 struct VaultForm {
     id: StoredValue<Option<VaultId>>,
@@ -216,7 +217,7 @@ impl VaultForm {
         }
     }
 
-    /// What the console is told of a secret: none if it stays.
+    /// Returns the secret to send: `None` keeps the stored value, and an empty secret removes it.
     fn secret(signal: RwSignal<String>, remove: bool) -> Option<SecretInput> {
         let input = signal.get_untracked();
         let input = input.trim();

@@ -1,5 +1,6 @@
-//! Vaults: where snapshots are kept, how full they are, and whether they can be used. Making and changing one is in `vault_form`.
-//! Invariant: what a vault holds is said beside it: every secret of the clusters it keeps snapshots of.
+//! The table of vaults, with location, usage and availability. The editor is in `vault_form`.
+//!
+//! The panel warns that a vault holds all secrets of the clusters whose snapshots it stores.
 
 use super::vault_form::{self, EditedVault};
 use crate::{
@@ -37,7 +38,7 @@ const COLUMNS: [Column; 7] = [
     Column::actions(),
 ];
 
-/// Where a vault is, as a person would say it.
+/// Formats a vault's location as a directory, or as a bucket and endpoint.
 pub(crate) fn location_text(place: &VaultLocation) -> String {
     match place {
         VaultLocation::Local { directory } => directory.clone(),
@@ -97,7 +98,6 @@ fn row(vault: &Vault, can_manage: bool) -> Row {
     }
 }
 
-/// Reads all vaults anew.
 fn reload(vaults: RwSignal<Vec<Vault>>) {
     spawn_local(async move {
         if let Ok(loaded) = rpc::vaults::vaults().await {
@@ -106,7 +106,7 @@ fn reload(vaults: RwSignal<Vec<Vault>>) {
     });
 }
 
-/// Keeps what vaults hold right while snapshots come and go.
+/// Reloads the vaults when a snapshot finishes or is deleted, to keep their usage current.
 pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
     let apply = move |message| match message {
         LiveMessage::Snapshot { snapshot } if snapshot.state != SnapshotState::Taking => reload(vaults),
@@ -116,7 +116,6 @@ pub(super) fn reload_on_snapshot_change(vaults: RwSignal<Vec<Vault>>) {
     Live::get().keep_current(move || reload(vaults), apply);
 }
 
-/// The panel.
 pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let can_manage = Session::get().can(Action::ManageSnapshots);
     let (editing, deleting) = (RwSignal::new(None::<EditedVault>), RwSignal::new(None::<Vault>));

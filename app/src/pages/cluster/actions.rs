@@ -76,7 +76,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
         .boxed()
 }
 
-/// Why members cannot be changed or restarted now, if they cannot.
+/// Returns the reason why members cannot be changed or restarted now, if there is one.
 pub(super) fn blocked_reason(view: &ClusterView) -> Option<&'static str> {
     match view.health_reason() {
         HealthReason::NoQuorum => Some("Adding, removing and restarting members requires quorum."),

@@ -1,4 +1,4 @@
-//! The tab of a cluster's backups, below its head. What is shown there is in `pages::backups`.
+//! The Backups tab of a cluster. Its content is in `pages::backups`.
 
 use super::{cluster_header, cluster_not_found, seed_cluster};
 use crate::{
@@ -10,7 +10,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 
-/// The page.
 #[component]
 pub(crate) fn Backups() -> AnyView {
     let data = PageData::keyed(path_id(), |id| async move {

@@ -40,12 +40,12 @@ impl Capabilities {
         );
     }
 
-    /// Those of the current page.
+    /// Returns the capabilities from the current page's context.
     pub(crate) fn get() -> Self {
         expect_context()
     }
 
-    /// Loads them again, after a change that affects them.
+    /// Reloads the capabilities after a change that affects them.
     pub(crate) fn reload(self) {
         let Some(id) = self.cluster.try_get_value() else { return };
         spawn_local(async move {
@@ -55,7 +55,7 @@ impl Capabilities {
         });
     }
 
-    /// Why `kind` cannot run, and what would enable it.
+    /// Returns the reason why `kind` cannot run, with the remedy.
     pub(crate) fn refusal(self, kind: OperationKind) -> Option<String> {
         self.list.with(|list| {
             let Capability { reason, remedy, .. } = list.iter().find(|c| c.kind == kind.name() && !c.possible)?;
@@ -68,7 +68,7 @@ impl Capabilities {
 pub(super) fn panel(view: ClusterSignal) -> AnyView {
     let list = Capabilities::get().list;
     let restrictions = memo(move || {
-        // The findings say when a snapshot could not be restored.
+        // Omit the in-place restore, because the findings panel already reports when it is not possible.
         let mut list = list.get();
         list.retain(|capability| capability.kind != OperationKind::RestoreInPlace.name());
         let mut checks = capability_checks(&list, view.with(|v| v.scheme));

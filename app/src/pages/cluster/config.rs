@@ -1,5 +1,7 @@
-//! The configuration of a cluster as it lies on its hosts: what each member has, and where it drifted. Invariant: read by the
-//! browser's request and never while the page is rendered, because it goes to every host.
+//! The Config tab: each member's configuration files and their drift.
+//!
+//! Reading the files contacts every host, so the browser requests them after the page has loaded, never during
+//! server-side rendering.
 
 use super::{capabilities::Capabilities, tab_page};
 use crate::{
@@ -23,7 +25,6 @@ use quorate_domain::{
     operation::OperationKind,
 };
 
-/// The page.
 #[component]
 pub(crate) fn Config() -> AnyView {
     tab_page(configurations)
@@ -85,7 +86,7 @@ fn repairable(config: &MemberConfig) -> bool {
     config.drift.iter().any(|d| d.repairable)
 }
 
-/// `as expected`, `2 differences`, or why nothing is known.
+/// Returns `no drift`, the number of differences, or the error that prevented reading the configuration.
 fn verdict(config: &MemberConfig) -> (Tone, String) {
     match (config.problem.is_empty(), config.drift.len() + config.ignored_settings.len()) {
         (false, _) => (Tone::Bad, config.problem.clone()),

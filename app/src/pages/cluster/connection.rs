@@ -23,7 +23,6 @@ use quorate_domain::{
     host::HostSummary,
 };
 
-/// The dialog.
 pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let capabilities = Capabilities::get();
     let content = move || {

@@ -32,13 +32,13 @@ use quorate_domain::{
 pub(super) struct Findings(RwSignal<Vec<FindingStatus>>);
 
 impl Findings {
-    /// Makes `first` available to the page, and keeps it current.
+    /// Provides the findings as page context, starting with `initial`, and keeps them current.
     pub(super) fn provide(id: &ClusterId, initial: Vec<FindingStatus>) {
         let id = id.clone();
         provide_context(Self(reload_on_findings(initial, move || rpc::findings::cluster_findings(id.clone()))));
     }
 
-    /// Those of the current page.
+    /// Returns the findings from the current page's context.
     pub(super) fn get() -> Self {
         expect_context()
     }
@@ -49,7 +49,7 @@ impl Findings {
     }
 }
 
-/// Changes with everything that is shown of a finding, so that only changed findings are rendered again.
+/// A list key that includes every displayed field, so that only changed findings are rendered again.
 fn key(status: &FindingStatus) -> String {
     format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, status_label(status).1, status.finding.fix)
 }
@@ -83,7 +83,7 @@ pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
     view! { <div role="status">{keyed(shown, key, notice)}</div> }.boxed()
 }
 
-/// What the buttons of a finding need.
+/// The context that a finding's buttons need.
 #[derive(Clone, Copy)]
 struct FindingActions {
     id: StoredValue<ClusterId>,
@@ -159,7 +159,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     .boxed()
 }
 
-/// What to try before the operation, or where there is none.
+/// Advice to try before the fixing operation, or instead of it if there is none.
 fn hint(code: FindingCode) -> Option<&'static str> {
     use FindingCode as C;
     Some(match code {

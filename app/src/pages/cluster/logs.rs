@@ -1,5 +1,7 @@
-//! What the members of a cluster log, as it is written. Invariant: lines come over the tab's one stream and are kept by their
-//! time, newest first; a line is text from a host, shown as text; nothing is read while the page is rendered.
+//! The Logs tab: the members' journals, followed live.
+//!
+//! Lines arrive on the browser tab's event stream and are sorted newest first. They come from the hosts and are
+//! rendered as plain text only. No journal is read during server-side rendering.
 
 use super::tab_page;
 use crate::{
@@ -29,36 +31,35 @@ use std::{
     sync::Arc,
 };
 
-/// Lines kept; older ones are in the file that can be downloaded.
+/// The maximum number of lines in memory. Older lines are available in the download.
 const MAX_BUFFERED_LINES: usize = 2000;
-/// Lines on the screen at once.
 const MAX_VISIBLE_LINES: usize = 300;
 
-/// A line with who wrote it.
+/// A journal line and the member that logged it.
 #[derive(Clone, Debug, PartialEq)]
 struct LogEntry {
     member: Arc<str>,
     host: Option<HostId>,
     line: JournalLine,
-    /// Tells equal lines apart.
+    /// A unique sequence number that distinguishes identical lines.
     number: u64,
 }
 
-/// All that was heard.
+/// The lines and errors received so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct LogBuffer {
     /// Newest first.
     lines: Vec<LogEntry>,
     /// Members whose journal cannot be read, with the reason.
     problems: BTreeMap<String, String>,
-    /// How many lines came since the page was opened.
+    /// The number of lines received since the page was opened.
     count: u64,
-    /// The stream was opened anew, and these have not been heard since: lines may be missing.
+    /// Members that have sent no lines since the stream reconnected. Their logs may have a gap.
     reconnected: BTreeSet<Arc<str>>,
 }
 
 impl LogBuffer {
-    /// Puts lines in their place; after a break some come again and are left out.
+    /// Inserts lines in time order. Skips duplicates, which are sent again after a reconnect.
     fn merge(&mut self, journal: MemberJournal) {
         match journal.problem {
             Some(problem) => _ = self.problems.insert(journal.member.clone(), problem),
@@ -67,7 +68,8 @@ impl LogBuffer {
         let member: Arc<str> = journal.member.into();
         if !journal.lines.is_empty() && self.reconnected.remove(&member) {
             let overlaps = |entry: &LogEntry| entry.member == member && journal.lines.contains(&entry.line);
-            // What came since does not reach back to what is known: a hole that nobody would see is worse than less.
+            // The new lines do not overlap the buffered ones. Drop the buffered lines, because an invisible gap would
+            // mislead the reader.
             if !self.lines.iter().any(overlaps) {
                 self.lines.retain(|entry| entry.member != member);
             }
@@ -87,13 +89,11 @@ impl LogBuffer {
         self.lines.truncate(MAX_BUFFERED_LINES);
     }
 
-    /// The stream was opened anew.
     fn mark_reconnected(&mut self) {
         self.reconnected = self.lines.iter().map(|w| w.member.clone()).collect();
     }
 }
 
-/// What is to be seen.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct LogFilter {
     member: String,
@@ -111,7 +111,6 @@ impl LogFilter {
     }
 }
 
-/// The page.
 #[component]
 pub(crate) fn Logs() -> AnyView {
     tab_page(logs)
@@ -202,7 +201,7 @@ fn filters(
     .boxed()
 }
 
-/// How many lines there are, how many are seen, and whether they come by themselves.
+/// Formats the total and visible line counts, and the state of the live stream.
 fn status_text(link: StreamState, total: usize, matching: usize, received_while_paused: Option<u64>) -> String {
     let lines = format::plural(total, "line");
     let lines = match matching {
@@ -254,7 +253,7 @@ fn line_view(entry: &LogEntry, view: &ClusterSignal) -> AnyView {
     .boxed()
 }
 
-/// What a known line means, and the way to the button that helps.
+/// Explains a recognized log line, with a link to the remedy.
 fn explanation_view(explanation: &Explanation, entry: &LogEntry, view: &ClusterSignal) -> AnyView {
     let (href, label) = view.with_untracked(|v| remedy_link(explanation.remedy, entry, v));
     view! {

@@ -17,7 +17,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Action, ClusterId, Problem, cluster::ClusterView, operation::OperationKind};
 
-/// The page.
 #[component]
 pub(crate) fn Maintenance() -> AnyView {
     tab_page(panels)
@@ -51,12 +50,12 @@ fn start_button(id: &ClusterId, kind: OperationKind, look: ButtonVariant, label:
     view! { {move || button()} }.into_any()
 }
 
-/// Includes alarms of removed members, and CORRUPT alarms that name no member.
+/// Whether the cluster has the named alarm. Includes alarms of removed members, and CORRUPT alarms that name no member.
 fn has_alarm(view: &ClusterView, name: &str) -> bool {
     view.alarms.iter().any(|alarm| alarm.starts_with(name))
 }
 
-/// The whole number in a form field, or an error at `field`.
+/// Parses the integer in a form field, or returns an error at `field`.
 fn parse_number(value: RwSignal<String>, field: &'static str) -> Result<u32, AppError> {
     let parsed = value.with_untracked(|text| text.trim().parse());
     parsed.map_err(|_| AppError(Problem::field(field, "Enter a whole number")))

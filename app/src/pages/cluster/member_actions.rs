@@ -1,5 +1,7 @@
-//! What can be done with a member, and what each would leave, said before anything is chosen. Invariant: the verdicts are
-//! `domain::quorum`'s on the view as it is shown; the plan and the step ask again.
+//! The dialog of actions for one member, with each action's effect on quorum.
+//!
+//! The verdicts come from `domain::quorum`, applied to the displayed view. The plan and the executing step check quorum
+//! again.
 
 use super::capabilities::Capabilities;
 use crate::{
@@ -17,18 +19,17 @@ use quorate_domain::{
     quorum::MembershipChange,
 };
 
-/// One thing that can be done.
 #[derive(Clone, Debug, PartialEq)]
 struct MemberAction {
     kind: OperationKind,
     label: &'static str,
-    /// What it leaves, or why it is not possible.
+    /// The effect on quorum, or the reason why the action is not possible.
     description: String,
     possible: bool,
     permission: Action,
 }
 
-/// What is offered for `member`, the likeliest first.
+/// Returns the actions for `member`, the most likely choice first.
 fn available_actions(view: &ClusterView, member: &MemberView) -> Vec<MemberAction> {
     let roster = view.roster();
     let action = |kind, label, change: MembershipChange, permission| {
@@ -63,7 +64,7 @@ fn available_actions(view: &ClusterView, member: &MemberView) -> Vec<MemberActio
     for (kind, label) in
         [(OperationKind::RollingRestart, "Restart"), (OperationKind::UpdateMemberUrls, "Change member URLs")]
     {
-        // Addresses are read at the start only.
+        // etcd reads its URLs only at startup, so changing them needs a restart.
         let mut restart = action(kind, label, MembershipChange::Restart(member.id), dangerous);
         if !restart.possible && roster.tolerance().voters <= 2 && roster.tolerance().has_quorum() {
             restart.possible = true;
@@ -76,10 +77,9 @@ fn available_actions(view: &ClusterView, member: &MemberView) -> Vec<MemberActio
     actions
 }
 
-/// The member whose choices are open, by its id; none while the dialog is closed.
+/// The ID of the member whose dialog is open, or `None` if the dialog is closed.
 pub(super) type SelectedMember = RwSignal<Option<String>>;
 
-/// The dialog of one member.
 pub(super) fn dialog(view: ClusterSignal, selected: SelectedMember) -> AnyView {
     let open = RwSignal::new(false);
     Effect::new(move |_| {
@@ -154,7 +154,7 @@ mod tests {
                 .map(|kind| (kind, others_possible));
             [role_specific, &common].concat()
         };
-        // With one of three down, the two that are left must stay.
+        // With one of three members down, quorum needs both remaining members.
         assert_eq!(kinds(&view, 0), expected(&[], false));
         assert_eq!(kinds(&view, 1), expected(&[(OperationKind::MoveLeader, true)], false));
         assert_eq!(kinds(&view, 2), expected(&[(OperationKind::ReplaceMember, true)], true));

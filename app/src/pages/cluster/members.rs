@@ -1,4 +1,5 @@
-//! The members table: every column of `etcdctl member list` and `endpoint status`, and what the console adds.
+//! The members table: all columns of `etcdctl member list` and `etcdctl endpoint status`, plus lag, latency and service
+//! state.
 
 use super::actions::blocked_reason;
 use crate::{
@@ -26,7 +27,7 @@ pub(super) const COLUMNS: [Column; 13] = [
     Column::number("Last seen"),
 ];
 
-/// The same with a button for what can be done with a member.
+/// `COLUMNS` plus a column of action buttons.
 pub(super) const COLUMNS_WITH_ACTIONS: [Column; 14] = {
     let mut columns = [Column::actions(); 14];
     let mut i = 0;
@@ -59,9 +60,9 @@ pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Ve
 fn row(view: &ClusterView, member: &MemberView) -> Row {
     let status = member.status.as_ref();
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
-    // Two numbers of one kind share a column, sorted by the first, so that the table fits a laptop's width.
+    // Two related numbers share a column, sorted by the first, so that the table fits on a laptop screen.
     let pair = |first: u64, text: String| Cell::Number { value: first, text };
-    // A size stays in one line with its unit.
+    // A non-breaking space keeps a size on the same line as its unit.
     let size = |bytes: u64| format::bytes(bytes).replace(' ', "\u{a0}");
     let urls: Vec<&str> = member.peer_urls.iter().chain(&member.client_urls).map(String::as_str).collect();
     Row {
@@ -116,7 +117,7 @@ fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
     match &member.reachability {
         Reachability::Unreachable { since, reason, .. } => {
             let (since, now) = (since.to_utc_text(), view.taken_at.to_utc_text());
-            // The day only where it is another one.
+            // Show the date only if it is not today.
             let shown = if since[..10] == now[..10] { &since[11..] } else { &since };
             badge(Tone::Bad, format!("Unreachable since {shown}: {reason}"))
         }
@@ -130,7 +131,7 @@ fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
 
 fn unit_cell(member: &MemberView) -> Cell {
     let Some(unit) = &member.unit else { return Cell::Empty };
-    // What systemd said before the member went silent is no news of it: never green.
+    // A unit state that was read before the member became unreachable is stale, so never show it as healthy.
     if matches!(&member.reachability, Reachability::Unreachable { since, .. } if unit.taken_at <= *since) {
         return Cell::Muted(format!("was {}", unit.active));
     }

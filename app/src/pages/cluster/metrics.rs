@@ -29,7 +29,6 @@ const RANGES: [(MetricRange, &str, &str); 5] = [
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The page.
 #[component]
 pub(crate) fn Metrics() -> AnyView {
     let (id, query) = (path_id(), use_query_map());

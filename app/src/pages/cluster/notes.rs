@@ -1,5 +1,6 @@
-//! What people note about a cluster: its labels, and that somebody works on it. Invariant: whoever is kept off reads by whom, why and
-//! until when; what is silenced is said to be.
+//! A cluster's labels and maintenance window.
+//!
+//! The banner tells blocked users who set the window, why and until when, and that alerts are silenced.
 
 use crate::{
     clock::Clock,
@@ -27,10 +28,11 @@ use quorate_domain::{
 };
 use std::sync::Arc;
 
-/// Minutes that are offered.
+/// The choices for a window's start delay and duration, in minutes.
 const MINUTE_OPTIONS: [u32; 7] = [30, 60, 120, 240, 480, 1440, 4320];
 
-/// `Maintenance window by anna until 14:00 UTC (2 h left): disks`; none when it is over.
+/// Describes the window, such as `Maintenance window by anna until 14:00 UTC (2 h left): disks`. Returns `None` after
+/// it has ended.
 fn describe_window(maintenance: &Maintenance, now: Timestamp) -> Option<String> {
     let Maintenance { from, until, reason, actor, .. } = maintenance;
     let remaining = format::age(until.since(now));
@@ -49,12 +51,12 @@ fn describe_window(maintenance: &Maintenance, now: Timestamp) -> Option<String> 
     })
 }
 
-/// `2026-11-23 18:17 UTC`.
+/// Formats a time to the minute, such as `2026-11-23 18:17 UTC`.
 fn format_to_minute(at: Timestamp) -> String {
     at.to_utc_text().chars().take(16).collect::<String>() + " UTC"
 }
 
-/// The banner of a maintenance, with the button that ends it.
+/// The maintenance window banner, with the button that ends the window.
 pub(super) fn banner(view: ClusterSignal) -> AnyView {
     let clock = Clock::get();
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
@@ -99,7 +101,7 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-/// A cluster's labels in its head.
+/// The label list in the cluster header.
 pub(super) fn labels(view: ClusterSignal) -> AnyView {
     label_list(memo(move || view.with(|v| v.notes.labels.clone())))
 }

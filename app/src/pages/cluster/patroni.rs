@@ -1,5 +1,6 @@
-//! Patroni in sight: which PostgreSQL clusters keep their state here. Invariant: asked by the browser once the page stands, so
-//! that the page itself never waits for etcd; nothing is shown where nothing is known.
+//! The Patroni panel: the PostgreSQL clusters that store their state in this etcd cluster.
+//!
+//! The browser requests the data after the page has loaded, so that rendering never waits for etcd.
 
 use crate::{
     components::table::{Cell, Column, DataTable, Row},
@@ -18,7 +19,7 @@ const COLUMNS: [Column; 6] = [
     Column::text("Namespace"),
 ];
 
-/// The panel, where there are scopes.
+/// Renders the panel, or nothing if no scopes were found.
 pub(super) fn panel(id: ClusterId) -> AnyView {
     let patroni_scopes = RwSignal::new(Vec::<PatroniScope>::new());
     Effect::new(move |_| {

@@ -1,4 +1,5 @@
-//! The Security tab. The browser requests each panel's data separately, so an unreachable member delays only the panels that need it.
+//! The Security tab. The browser requests each panel's data separately, so an unreachable member delays only the panels
+//! that need it.
 
 mod authority;
 mod certificates;
@@ -18,7 +19,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Action, ClusterId};
 
-/// The page.
 #[component]
 pub(crate) fn Security() -> AnyView {
     tab_page(panels)
@@ -38,7 +38,7 @@ fn panels(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-/// Data of a cluster that is requested once the page is live.
+/// Cluster data that the browser requests after hydration.
 pub(super) struct Fetched<T: 'static> {
     pub(super) cluster: StoredValue<ClusterId>,
     pub(super) value: RwSignal<Option<T>>,
@@ -76,7 +76,7 @@ impl<T: Send + Sync + 'static> Fetched<T> {
     }
 }
 
-/// Asks before the object named in `target` is deleted. `what` is its kind, such as "user".
+/// Asks for confirmation before deleting the object named in `target`. `kind` is its type, such as "user".
 fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
     target: RwSignal<Option<String>>,
     kind: &'static str,

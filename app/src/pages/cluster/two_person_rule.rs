@@ -1,5 +1,5 @@
-//! The two-person rule of a cluster: that requests wait, whether it is on, and the dialog that switches it. Invariant: what it covers,
-//! and what it does not, is said where it is switched on.
+//! A cluster's two-person rule: the notice about pending requests, and the dialog that enables or disables the rule.
+//! The dialog explains what the rule does and does not cover.
 
 use crate::{
     components::{
@@ -19,7 +19,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 
-/// `2 requests are awaiting approval`, as a link to them.
+/// Shows the number of pending requests, as a link to them.
 pub(super) fn note(view: ClusterSignal) -> AnyView {
     let href = view.with_untracked(|v| routes::cluster_operations(&v.id));
     let pending = memo(move || view.with(|v| v.notes.requests));

@@ -1,5 +1,6 @@
-//! The filter over all clusters, and the filters that a user keeps. Invariant: what is looked for is in the URL, so that a link shows
-//! the same; without wasm the form asks for it.
+//! The cluster filter and the user's saved filters.
+//!
+//! The filter is stored in the URL, so that links can be shared. The form also works without WebAssembly.
 
 use crate::{
     components::{
@@ -30,7 +31,7 @@ pub(super) fn page_url(query: &str, page: usize) -> String {
     }
 }
 
-/// The field, the kept filters, and the dialog that keeps them.
+/// Renders the search field, the saved filters and the dialog that manages them.
 pub(super) fn bar(filter_text: RwSignal<String>, filters: Vec<SavedFilter>) -> AnyView {
     let navigator = Navigator::get();
     let (filters, open) = (RwSignal::new(filters), RwSignal::new(false));
@@ -72,7 +73,7 @@ fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, o
             async move {
                 let remaining = rpc::fleet::delete_filter(filter.name.clone()).await?;
                 let _ = filters.try_set(remaining);
-                // Whoever did not mean it has it back with Save.
+                // Fill the form with the deleted filter, so that Save undoes an accidental deletion.
                 let _ = (name.try_set(filter.name), query.try_set(filter.query));
                 toasts.show("Filter deleted. Select Save to restore it.");
                 Ok(())

@@ -9,7 +9,8 @@ use quorate_domain::{
 };
 use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
-/// The number and the clusters of the wanted page, or of the nearest page that exists. `views` is sorted by name.
+/// Returns the page number and clusters of the requested page, or of the nearest page that exists. `views` must be
+/// sorted by name.
 pub(crate) fn select_page(
     mut views: Vec<Arc<ClusterView>>,
     backups: &HashMap<ClusterId, BackupHealth>,

@@ -1,4 +1,4 @@
-//! A cluster as a row among all. Invariant: stale views claim nothing, and a silenced alarm keeps its words.
+//! The rows of the cluster list. A stale view is never shown as healthy, and a silenced alarm keeps its message.
 
 use crate::{
     components::{
@@ -25,13 +25,14 @@ pub(super) const COLUMNS: [Column; 9] = [
     Column::number("Updated"),
 ];
 
-/// How loud a cluster's health is: a host that is not fenced is as bad as no quorum, because clients may read old data there.
+/// The tone of a cluster's health badge. An unfenced host is as severe as lost quorum, because clients may read stale
+/// data from it.
 pub(super) fn health_tone(view: &ClusterView) -> Tone {
     let reason = view.health_reason();
     if view.unfenced.is_empty() && reason != HealthReason::Unreachable { reason.level().into() } else { Tone::Bad }
 }
 
-/// A cluster's health as shown: stale views say so instead of claiming anything, and what is silenced says that.
+/// The health badge. Stale views and silenced alarms are labelled as such and use a neutral tone.
 pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp) -> Cell {
     let health = view.health();
     if let Some(since) = stale {
@@ -44,7 +45,7 @@ pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Tim
     Cell::Badge { tone: health_tone(view), text: health.text }
 }
 
-/// The versions that members run, newest first; more than one during an upgrade.
+/// The members' etcd versions, newest first. There are several during an upgrade.
 pub(crate) fn versions(view: &ClusterView) -> String {
     let mut versions: Vec<&str> =
         view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.version.as_str()).collect();
@@ -54,7 +55,7 @@ pub(crate) fn versions(view: &ClusterView) -> String {
     versions.join(", ")
 }
 
-/// The greatest revision that a member answered.
+/// The highest revision that any member reported.
 pub(crate) fn revision(view: &ClusterView) -> Option<u64> {
     view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.revision.0).max()
 }
@@ -71,7 +72,7 @@ fn db_cell(view: &ClusterView) -> Cell {
     }
 }
 
-/// The name with what people noted.
+/// The cluster's name with its labels and maintenance window.
 fn name_cell(view: &ClusterView, now: Timestamp) -> Cell {
     let state = view.notes.maintenance.as_ref().and_then(|m| match m.phase(now) {
         MaintenancePhase::Active => Some(format!("maintenance window, {} left", format::age(m.until.since(now)))),

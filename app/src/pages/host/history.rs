@@ -1,5 +1,6 @@
-//! What happened to a host, newest first, with the operations that worked on it. Invariant: an event is shown once however often the page
-//! is read again, and an operation as it stands now.
+//! A host's event history, newest first, including the operations that used the host.
+//!
+//! Reloading never duplicates an event, and an operation is shown in its current state.
 
 use crate::{
     components::{
@@ -18,7 +19,6 @@ use quorate_domain::{
     host_history::{HistoryCursor, HostEvent, HostEventKind},
 };
 
-/// How much an event weighs.
 fn tone(event: &HostEvent) -> Tone {
     use HostEventKind as K;
     match event.kind {
@@ -30,27 +30,25 @@ fn tone(event: &HostEvent) -> Tone {
     }
 }
 
-/// Whether an answer of so many events may not have been the last.
+/// Whether a response with `count` events is a full page, so that older events may exist.
 fn is_full_page(count: usize) -> bool {
     count >= rpc::bulk_hosts::EVENT_PAGE_SIZE as usize
 }
 
-/// The place of an event; what has none comes last.
+/// The event's position in the history. Events without a valid position sort last.
 fn position(event: &HostEvent) -> Option<HistoryCursor> {
     event.mark.parse().ok()
 }
 
-/// Puts `new` among `events`, newest first, in place of those that are there already.
+/// Merges `incoming` into `events`, newest first, replacing duplicates.
 pub(super) fn merge(events: &mut Vec<HostEvent>, incoming: Vec<HostEvent>) {
     events.retain(|existing| incoming.iter().all(|event| event.mark != existing.mark));
     events.extend(incoming);
     crate::sorting::sort_by_key(events, |event| std::cmp::Reverse(position(event)));
 }
 
-/// The panel.
 pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {
     let task = Task::new();
-    // Whether the last answer was a whole one: then there may be more.
     let has_more = RwSignal::new(is_full_page(events.with_untracked(Vec::len)));
     let older = Callback::new(move |()| {
         let id = id.clone();

@@ -1,5 +1,7 @@
-//! What is done with the hosts on screen together: looked at, and labelled. Invariant: a button says how many hosts it is about, and
-//! those are the ones that the filter lets through; how far a look is comes from the console, to every tab alike.
+//! Bulk actions on the listed hosts: checking and labelling.
+//!
+//! The actions apply to the hosts that match the filter, and the buttons show how many these are. The server publishes
+//! a check's progress to all browser tabs.
 
 use super::{filter::HostListParams, rows::EvaluatedHost};
 use crate::{
@@ -26,18 +28,18 @@ use quorate_domain::{
     live::LiveMessage,
 };
 
-/// `34 of 100 hosts looked at, 2 in vain`.
+/// Formats the progress, such as `34 of 100 hosts checked, 2 failed`.
 fn progress_text(sweep: BulkCheckProgress) -> String {
     let failed = if sweep.failed == 0 { String::new() } else { format!(", {} failed", sweep.failed) };
     format!("{} of {} checked{failed}", sweep.done, format::plural(sweep.total as usize, "host"))
 }
 
-/// What is said once it has ended.
+/// The toast message for a finished or cancelled check.
 fn result_text(sweep: BulkCheckProgress) -> String {
     if sweep.done < sweep.total { format!("Cancelled: {}", progress_text(sweep)) } else { progress_text(sweep) }
 }
 
-/// How far the look at many hosts is, as the console tells it.
+/// Returns a signal that follows the bulk check's progress.
 pub(super) fn live_sweep(initial: BulkCheckProgress) -> RwSignal<BulkCheckProgress> {
     let (sweep, toasts) = (RwSignal::new(initial), Toasts::get());
     let update = move |updated: BulkCheckProgress| {
@@ -66,7 +68,7 @@ pub(super) fn live_sweep(initial: BulkCheckProgress) -> RwSignal<BulkCheckProgre
     sweep
 }
 
-/// The buttons, while nothing goes on, and else how far it is. `shown` are the hosts that the filter lets through.
+/// Renders the buttons, or the progress while a check is running. `visible` are the hosts that match the filter.
 pub(super) fn actions(
     params: HostListParams,
     visible: Memo<Vec<EvaluatedHost>>,
@@ -139,7 +141,7 @@ fn progress(sweep: RwSignal<BulkCheckProgress>, can_cancel: bool) -> AnyView {
     .boxed()
 }
 
-/// Labels for those hosts that were on screen when it was opened.
+/// The form that labels the hosts that were listed when the dialog opened.
 fn label_form(hosts: Vec<HostId>, open: RwSignal<bool>) -> AnyView {
     let (to_set, to_remove) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());

@@ -1,5 +1,7 @@
-//! Finding hosts among many: a filter, what is wrong by check, and groups by a label. Invariant: all of it is in the URL and made of
-//! links, so that it works without wasm; what is pressed narrows what was looked for and keeps the rest of it.
+//! Filtering the host list by text and failed check, and grouping it by a label.
+//!
+//! All state is in the URL and all controls are links, so they work without WebAssembly. Each link refines the current
+//! filter instead of replacing it.
 
 use super::rows::EvaluatedHost;
 use crate::{
@@ -18,16 +20,14 @@ use quorate_domain::{
     host::HostSummary,
 };
 
-/// What the page is asked for.
+/// The filter and grouping of the host list.
 #[derive(Clone, Copy)]
 pub(super) struct HostListParams {
-    /// The filter.
     pub(super) query: RwSignal<String>,
-    /// The key of the label by which hosts are grouped; empty for none.
+    /// The label key to group by. Empty for no grouping.
     group_by: RwSignal<String>,
 }
 
-/// The page that shows it.
 fn page_url(query: &str, group_by: &str) -> String {
     let parts = [("q", query.trim()), ("by", group_by)];
     let parts: Vec<String> = parts
@@ -38,12 +38,12 @@ fn page_url(query: &str, group_by: &str) -> String {
     if parts.is_empty() { routes::HOSTS.into() } else { format!("{}?{}", routes::HOSTS, parts.join("&")) }
 }
 
-/// The filter without the checks that it names.
+/// Removes the `check=` terms from a filter.
 fn without_checks(query: &str) -> String {
     query.split_whitespace().filter(|word| !word.starts_with("check=")).collect::<Vec<_>>().join(" ")
 }
 
-/// What is wrong with how many of these hosts, most first.
+/// Counts the hosts that fail each check, most frequent first.
 fn count_failed_checks<'a>(hosts: impl Iterator<Item = &'a EvaluatedHost>) -> Vec<(String, usize)> {
     let mut counts: Vec<(String, usize)> = Vec::new();
     for name in hosts.flat_map(|evaluated| &evaluated.failed_checks) {
@@ -56,7 +56,7 @@ fn count_failed_checks<'a>(hosts: impl Iterator<Item = &'a EvaluatedHost>) -> Ve
     counts
 }
 
-/// A check as its link says it: `port_2379` → `port 2379 in use`.
+/// The link text for a failed check, such as `port 2379 in use` for `port_2379`.
 fn failed_check_label(name: &str) -> String {
     match name {
         "no_way_in" => "SSH connection failed".to_owned(),
@@ -67,7 +67,7 @@ fn failed_check_label(name: &str) -> String {
     }
 }
 
-/// The keys of all labels, each once.
+/// The distinct label keys of `hosts`.
 fn label_keys(hosts: &[HostSummary]) -> Vec<String> {
     let mut keys: Vec<String> =
         hosts.iter().flat_map(|host| &host.labels).filter_map(|label| label_key(label)).map(str::to_owned).collect();
@@ -76,7 +76,7 @@ fn label_keys(hosts: &[HostSummary]) -> Vec<String> {
     keys
 }
 
-/// The groups of hosts by the value of the label `by`, each with the rows in it; those without such a label come last.
+/// Groups hosts by the value of the label `group_by`. Hosts without the label come last.
 fn groups(hosts: &[EvaluatedHost], group_by: &str) -> Groups {
     let mut groups: Vec<(Option<&str>, Vec<&EvaluatedHost>)> = Vec::new();
     for evaluated in hosts {
@@ -86,7 +86,7 @@ fn groups(hosts: &[EvaluatedHost], group_by: &str) -> Groups {
             None => groups.push((label, vec![evaluated])),
         }
     }
-    // As a column of the table is sorted: rack=2 before rack=10.
+    // Use the table's natural sort order: rack=2 before rack=10.
     let cell = |label: Option<&str>| Cell::text_or_dash(label.unwrap_or_default());
     crate::sorting::sort_by(&mut groups, |(a, _), (b, _)| {
         a.is_none().cmp(&b.is_none()).then_with(|| cell(*a).compare(&cell(*b)))
@@ -102,17 +102,17 @@ fn groups(hosts: &[EvaluatedHost], group_by: &str) -> Groups {
 }
 
 impl HostListParams {
-    /// What the URL says.
+    /// Reads the parameters from the URL.
     pub(super) fn new() -> Self {
         Self { query: query_param_signal("q"), group_by: query_param_signal("by") }
     }
 
-    /// The groups of `hosts`; none unless they are asked for.
+    /// Groups `hosts`, or returns `None` if no grouping is selected.
     pub(super) fn groups(self, hosts: &[EvaluatedHost]) -> Option<Groups> {
         self.group_by.with(|group_by| (!group_by.is_empty()).then(|| groups(hosts, group_by)))
     }
 
-    /// Those that the filter lets through.
+    /// Returns the hosts that match the filter.
     pub(super) fn matching(self, hosts: &[EvaluatedHost]) -> Vec<EvaluatedHost> {
         let filter = self.query.with(|query| Filter::parse(query));
         hosts
@@ -122,7 +122,7 @@ impl HostListParams {
             .collect()
     }
 
-    /// The field, the keys to group by, and what is wrong with how many.
+    /// Renders the search field, the grouping links and the counts of failed checks.
     pub(super) fn bar(self, all_hosts: RwSignal<Vec<HostSummary>>, evaluated: Memo<Vec<EvaluatedHost>>) -> AnyView {
         let navigator = Navigator::get();
         let update_url = Callback::new(move |()| {

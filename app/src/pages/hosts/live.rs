@@ -1,5 +1,5 @@
-//! The list of hosts, kept right by the stream. Invariant: what changes is read once for all that changed in the same moment, however
-//! many hosts the console looks at meanwhile.
+//! The host list, updated from the event stream. Changes are batched, so that checking many hosts at once causes a
+//! single reload.
 
 use crate::{live::Live, rpc, session::Session};
 use leptos::{prelude::*, task::spawn_local};
@@ -10,17 +10,17 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// For so long changes are gathered before they are read.
+/// How long changes are collected before they are loaded.
 const BATCH_DELAY: Duration = Duration::from_millis(300);
 
-/// What has to be read again.
+/// The hosts that must be reloaded.
 #[derive(Default, PartialEq)]
 struct StaleHosts {
     all: bool,
     hosts: Vec<HostId>,
 }
 
-/// The list: a changed host is read again, and all of them when some changes may have been missed.
+/// Returns a live host list. It reloads changed hosts, and all hosts if events may have been missed.
 pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> {
     let (host_list, stale, live) = (RwSignal::new(hosts), StoredValue::new(None), Live::get());
     let apply = move |message| {
@@ -32,7 +32,7 @@ pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> 
     host_list
 }
 
-/// The hosts that are `wanted` and answer over SSH. They are tested again after each change of a host.
+/// The hosts that match `include` and respond over SSH. They are tested again after each host change.
 pub(crate) fn reachable_hosts(include: fn(&HostSummary) -> bool) -> Signal<Vec<HostSummary>> {
     if !Session::get().can(Action::CheckHosts) {
         return Signal::stored(Vec::new());
@@ -61,7 +61,8 @@ pub(crate) fn reachable_hosts(include: fn(&HostSummary) -> bool) -> Signal<Vec<H
     })
 }
 
-/// Notes that one host has to be read again, or all. `stale` is none while no reading is due or under way.
+/// Marks one host as stale, or all hosts if `host` is `None`. `stale` is `None` while no reload is scheduled or
+/// running.
 fn mark_stale(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<StaleHosts>>, host: Option<HostId>) {
     stale.try_update_value(|pending| {
         if pending.is_none() {
@@ -76,7 +77,8 @@ fn mark_stale(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<S
     });
 }
 
-/// Reads what is stale, and only then what became so meanwhile: no slow answer takes the place of a newer one.
+/// Reloads the stale hosts after a delay. Reloads run one at a time, so that a slow response cannot overwrite a newer
+/// one.
 fn schedule_reload(host_list: RwSignal<Vec<HostSummary>>, stale: StoredValue<Option<StaleHosts>>) {
     let reload = async move {
         let Some(due) = stale.try_update_value(|pending| pending.replace(StaleHosts::default())).flatten() else {
@@ -110,19 +112,19 @@ async fn load_by_id(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
     }
 }
 
-/// Reads some hosts again at once; those that are gone leave the list.
+/// Reloads these hosts immediately. Hosts that no longer exist are removed from the list.
 pub(crate) fn reload_hosts(host_list: RwSignal<Vec<HostSummary>>, ids: Vec<HostId>) {
     spawn_local(load_by_id(host_list, ids));
 }
 
-/// Puts what was `found` of `ids` into the list, which stays in the order of names.
+/// Replaces the hosts in `ids` with `loaded`, and keeps the list sorted by name.
 fn replace(host_list: &mut Vec<HostSummary>, ids: &[HostId], loaded: Vec<HostSummary>) {
     host_list.retain(|host| !ids.contains(&host.id));
     host_list.extend(loaded);
     crate::sorting::sort_by_key(host_list, |host| host.name.to_lowercase());
 }
 
-/// Whatever a card or a line says of a host: it is made anew when this changes.
+/// A list key that includes every displayed field, so that a card or row is rendered again when any of them changes.
 pub(crate) fn render_key(host: &HostSummary) -> String {
     use quorate_domain::host::Contact;
     let (trust, keys) = match &host.trust {

@@ -1,5 +1,5 @@
-//! A host as a row among all. Invariant: it is judged once for all that the page says of it: its state, its place in the order, what is
-//! wrong with it, and whether a filter finds it.
+//! The rows of the host list. Each host is evaluated once, and the result determines its state, sort position, failed
+//! checks and filter matches.
 
 use crate::{
     components::{
@@ -25,7 +25,7 @@ pub(super) const COLUMNS: [Column; 7] = [
     Column::text("Last checked"),
 ];
 
-/// A host's state in words, worst weight first.
+/// Returns the tone and text of a host's most severe condition.
 pub(crate) fn host_state(host: &HostSummary) -> (Tone, String) {
     state(host, &host.checks())
 }
@@ -38,7 +38,7 @@ fn state(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
         }
         (Trust::Waiting { offered }, _) if offered.is_empty() => (Tone::Busy, "Fetching host key".into()),
         (Trust::Waiting { .. }, Contact::Failed { reason, .. }) => {
-            // Its card says all of it.
+            // Show only the first sentence. The host key card has the full message.
             (Tone::Bad, reason.split(". ").next().unwrap_or_default().to_owned())
         }
         (Trust::Waiting { .. }, _) => (Tone::Risk, "Host key not trusted".into()),
@@ -50,7 +50,7 @@ fn state(host: &HostSummary, checks: &[Check]) -> (Tone, String) {
 }
 
 fn worst_check_status(checks: &[Check]) -> (Tone, String) {
-    // Of several as bad the first: what runs on a host explains its ports.
+    // Prefer the first of equally severe checks: a running etcd explains why its ports are in use.
     let worst = checks.iter().rev().max_by_key(|check| check.verdict);
     match worst {
         Some(check) if check.verdict != Verdict::Pass => {
@@ -60,17 +60,17 @@ fn worst_check_status(checks: &[Check]) -> (Tone, String) {
     }
 }
 
-/// A host with the verdict on it.
+/// A host with its evaluated state.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct EvaluatedHost {
     pub(super) host: HostSummary,
     pub(super) tone: Tone,
     pub(super) text: String,
-    /// What is wrong, by the names that a filter knows.
+    /// The failed checks, by the names that the `check=` filter accepts.
     pub(super) failed_checks: Vec<String>,
 }
 
-/// All hosts, worst first, then by name as given.
+/// Evaluates all hosts and sorts them by severity, keeping the input order for ties.
 pub(super) fn evaluate(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
     let evaluate_host = |host: &HostSummary| {
         let checks = host.checks();
@@ -82,7 +82,7 @@ pub(super) fn evaluate(hosts: &[HostSummary]) -> Vec<EvaluatedHost> {
     evaluated
 }
 
-/// Where ssh goes, and through which other host.
+/// The SSH target, with the jump host if there is one.
 fn target_of(host: &HostSummary, all_hosts: &[HostSummary]) -> String {
     match host.jump.as_ref().and_then(|jump| all_hosts.iter().find(|other| other.id == *jump)) {
         None => host.target(),
@@ -90,7 +90,7 @@ fn target_of(host: &HostSummary, all_hosts: &[HostSummary]) -> String {
     }
 }
 
-/// `clusters`: the names of those that the tab knows.
+/// `clusters` maps the cluster IDs in the live store to their names.
 pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters: &[(ClusterId, String)]) -> Row {
     let EvaluatedHost { host, tone, text, .. } = evaluated;
     let facts = host.facts.as_ref();

@@ -1,5 +1,5 @@
-//! "On every member?": one key as each member has it. Invariant: members are asked when the tab is opened or the button pressed,
-//! and it is said when that was.
+//! The "All members" tab: the key as each member stores it. Members are queried when the tab opens and on Refresh, and
+//! the query time is shown.
 
 use super::detail::SelectedKey;
 use crate::{
@@ -25,7 +25,6 @@ static COLUMNS: [Column; 5] = [
     Column::text("SHA-256"),
 ];
 
-/// The tab.
 pub(super) fn tab(selected: SelectedKey) -> AnyView {
     let response = RwSignal::new(None::<ReplicationCheck>);
     let task = Task::new();

@@ -1,5 +1,7 @@
-//! What the key browser knows and asks. Invariant: one state for the whole page, copied as a handle; answers to questions that
-//! nobody has any more (another separator, a page that is gone) are dropped.
+//! The key browser's state and requests.
+//!
+//! The whole page shares one state through a `Copy` handle. Obsolete responses, such as those for another separator or
+//! a closed page, are discarded.
 
 use super::{
     location::{self, BrowserLocation, ancestor_folders, folder_of},
@@ -16,31 +18,32 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// Entries that one question asks for.
+/// The number of entries per request.
 const PAGE_SIZE: u32 = 500;
-/// Entries that are read again around a key that was changed, where more was read than one answer has.
+/// The number of entries to reload around a changed key, if more than one page has been loaded.
 const RELOAD_WINDOW: u32 = 20;
-/// How often the state of a finished index is asked for, in seconds: it also tells the console that somebody looks.
+/// The poll interval for an index that is up to date, in seconds. Polling also tells the server that the index is in
+/// use.
 const INDEX_POLL_SECONDS: u32 = 10;
 
-/// The question for a page.
+/// Builds the request for one page of keys.
 pub(super) fn query(prefix: Key, location: &BrowserLocation, after: Option<(Key, Option<JsonU64>)>) -> KeyQuery {
     let (after, revision) = after.map_or((None, None), |(after, revision)| (Some(after), revision));
     let separator = location.effective_separator();
     KeyQuery { prefix, separator, after, revision, limit: PAGE_SIZE, descending: location.descending }
 }
 
-/// Which part of a level is read.
+/// The part of a tree level to load.
 enum LoadRange {
-    /// Its beginning, in place of all that is there.
+    /// The first page, which replaces all loaded entries.
     First,
-    /// What follows what is there, and the revision that it belongs to.
+    /// The next page after this key, at this revision.
     More((Key, Option<JsonU64>)),
-    /// Some entries behind this one, or the first ones, in place of those that are there.
+    /// A few entries after this key, or from the start, which replace the matching loaded entries.
     After(Option<Key>),
 }
 
-/// Something that was done and can be taken back.
+/// The most recent edit, with its undo record if it can be undone.
 #[derive(Clone)]
 pub(super) struct LastChange {
     pub(super) message: String,
@@ -48,22 +51,21 @@ pub(super) struct LastChange {
     pub(super) key: Key,
 }
 
-/// Where somebody wants to go.
+/// The destination of a navigation that awaits confirmation.
 #[derive(Clone)]
 pub(super) enum NavigationTarget {
-    /// To another key, or to none.
+    /// Another key, or no selection.
     Key(Option<Key>),
-    /// To the page at this path.
+    /// The page at this path.
     Page(String),
 }
 
-/// The state of the page.
 #[derive(Clone, Copy)]
 pub(super) struct KeyBrowser {
     cluster: StoredValue<ClusterId>,
-    /// The snapshot that is open here like a cluster; none where it is a cluster.
+    /// The opened snapshot that is being browsed, or `None` for a live cluster.
     snapshot: StoredValue<Option<OpenedSnapshot>>,
-    /// Keys of it that are to be brought to a cluster, and whether only the one that is called so.
+    /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.
     pub(super) restoring: RwSignal<Option<(Key, bool)>>,
     pub(super) tree: RwSignal<Tree>,
     pub(super) location: RwSignal<BrowserLocation>,
@@ -71,29 +73,28 @@ pub(super) struct KeyBrowser {
     pub(super) index: RwSignal<IndexState>,
     pub(super) source: RwSignal<Option<Source>>,
     pub(super) note: RwSignal<String>,
-    /// Why the outermost level could not be read.
+    /// The error from loading the root level.
     pub(super) problem: RwSignal<Option<Problem>>,
-    /// The row that the keyboard is at.
+    /// The index of the row that has keyboard focus.
     pub(super) active_row: RwSignal<usize>,
-    /// Something was typed that is not saved.
+    /// Whether the editor has unsaved changes.
     pub(super) unsaved: RwSignal<bool>,
-    /// Where somebody wants to go although something is not saved.
+    /// The navigation that awaits confirmation because of unsaved changes.
     pub(super) pending_navigation: RwSignal<Option<NavigationTarget>>,
-    /// The last change.
     pub(super) last_change: RwSignal<Option<LastChange>>,
-    /// Counts changes made here, so that what shows the chosen key reads it again.
+    /// Counts the edits made on this page. Views of the selected key reload when it changes.
     pub(super) edit_count: RwSignal<u32>,
     pub(super) permissions: KeyPermissions,
 }
 
 impl KeyBrowser {
-    /// Keys of a cluster, beginning with what the page was rendered with.
+    /// Creates a browser for a live cluster, starting with the server-rendered page.
     pub(super) fn new(cluster: ClusterId, location: BrowserLocation, first_page: Result<KeyPage, Problem>) -> Self {
         let permissions = KeyPermissions::for_cluster(&cluster);
         Self::build((cluster, None), permissions, location, first_page)
     }
 
-    /// Keys of an opened snapshot, which nobody can change.
+    /// Creates a read-only browser for an opened snapshot.
     pub(super) fn for_snapshot(
         opened: OpenedSnapshot,
         location: BrowserLocation,
@@ -138,17 +139,16 @@ impl KeyBrowser {
         browser
     }
 
-    /// The cluster; what an opened snapshot is known by, too.
+    /// The cluster ID. An opened snapshot is also addressed by a cluster ID.
     pub(super) fn cluster(self) -> ClusterId {
         self.cluster.get_value()
     }
 
-    /// The snapshot that is open here, if it is one.
+    /// The opened snapshot, or `None` for a live cluster.
     pub(super) fn snapshot(self) -> Option<OpenedSnapshot> {
         self.snapshot.get_value()
     }
 
-    /// The page's path.
     fn path(self) -> String {
         self.snapshot.with_value(|snapshot| match snapshot {
             Some(opened) => routes::snapshot_keys(&opened.snapshot),
@@ -156,12 +156,12 @@ impl KeyBrowser {
         })
     }
 
-    /// The page's address, with the place where it is.
+    /// The page's URL, including the current location.
     pub(super) fn url(self) -> String {
         self.location.with_untracked(|location| location::url(&self.path(), location))
     }
 
-    /// In the browser: goes where the link or the tab's memory says, and follows the index.
+    /// Restores the location from the URL or session storage, and starts polling the index. Runs only in the browser.
     fn start(self) {
         Effect::new(move |previous_run: Option<()>| {
             if previous_run.is_some() {
@@ -212,7 +212,7 @@ impl KeyBrowser {
         let ready = before.phase == IndexPhase::Building && state.phase == IndexPhase::Live;
         self.index.set(state);
         if ready {
-            // Counts of folders are known from now on.
+            // Folder counts are available only after the index is built.
             self.reload();
         }
     }
@@ -223,7 +223,7 @@ impl KeyBrowser {
         self.note.set(page.note.clone());
     }
 
-    /// Reads all anew: the order or the separator changed, or something was missed.
+    /// Reloads the whole tree, after the order or separator changed or events were missed.
     pub(super) fn reload(self) {
         self.tree.update(Tree::reset);
         self.problem.set(None);
@@ -233,17 +233,17 @@ impl KeyBrowser {
         folders.iter().for_each(|folder| self.open(folder));
     }
 
-    /// Changes how keys are listed.
+    /// Changes the listing options and reloads the tree.
     pub(super) fn change_listing(self, change: impl FnOnce(&mut BrowserLocation)) {
         self.location.update(|location| {
             change(location);
-            // Folders of another separator are none.
+            // The open folders may not exist with the new options.
             location.open.clear();
         });
         self.reload();
     }
 
-    /// Opens a folder and reads it, the first time.
+    /// Opens a folder, and loads it if it has not been loaded yet.
     pub(super) fn open(self, prefix: &Key) {
         let needs_load = self.tree.try_update(|tree| tree.open(prefix)) == Some(true);
         self.record_open_folders();
@@ -252,7 +252,6 @@ impl KeyBrowser {
         }
     }
 
-    /// Closes a folder.
     pub(super) fn close(self, prefix: &Key) {
         self.tree.update(|tree| tree.close(prefix));
         self.record_open_folders();
@@ -265,22 +264,22 @@ impl KeyBrowser {
         }
     }
 
-    /// Reads on in a level.
+    /// Loads the next page of a level.
     pub(super) fn load_more(self, prefix: &Key) {
         if let Some(Some(after)) = self.tree.try_update(|tree| tree.start_next_page(prefix)) {
             self.load(prefix.clone(), LoadRange::More(after));
         }
     }
 
-    /// Reads again what shows a key that was changed here.
+    /// Reloads the rows and views that show a key that was edited on this page.
     pub(super) fn on_key_changed(self, key: &Key) {
         self.reload_around(key);
         self.edit_count.update(|n| *n += 1);
     }
 
-    /// Reads again what lies around a key. A list that was read far stays as long as it is, and where it is.
+    /// Reloads the entries around a key. A long list keeps its length and scroll position.
     pub(super) fn reload_around(self, key: &Key) {
-        // The answer to a change may come once the page is gone; so it may in `choose` and `go`.
+        // An edit's response may arrive after the page has closed. The same applies to `select` and `force_select`.
         let Some(descending) = self.location.try_with_untracked(|location| location.descending) else { return };
         let range = |tree: &Tree, prefix: &Key| match tree.loaded_count(prefix) > PAGE_SIZE as usize {
             true => LoadRange::After(tree.entry_before(prefix, key, descending)),
@@ -292,7 +291,7 @@ impl KeyBrowser {
         ranges.into_iter().for_each(|(range, prefix)| self.load(prefix, range));
     }
 
-    /// Reads a level again that failed.
+    /// Retries loading a level after a failure.
     pub(super) fn retry(self, prefix: &Key) {
         let more = self.tree.try_update(|tree| tree.start_next_page(prefix)).flatten();
         self.load(prefix.clone(), more.map_or(LoadRange::First, LoadRange::More));
@@ -323,7 +322,7 @@ impl KeyBrowser {
                     });
                     self.problem.set(None);
                 }
-                // An order that only the index has: what can be listed now is read from its beginning.
+                // Only the index supports this order. Fall back to loading the level from its start.
                 (Err(_), LoadRange::After(_)) => self.load(prefix, LoadRange::First),
                 (Err(error), range) => {
                     self.tree.update(|tree| tree.fail(&prefix, &error.0));
@@ -335,12 +334,12 @@ impl KeyBrowser {
         });
     }
 
-    /// Whether it is the key that is shown; false once the page is gone.
+    /// Whether `key` is selected. False after the page has closed.
     pub(super) fn is_selected(self, key: &Key) -> bool {
         self.location.try_with_untracked(|location| location.key.as_ref() == Some(key)) == Some(true)
     }
 
-    /// Shows a key, or none; asks first when something is not saved.
+    /// Selects a key or clears the selection. Asks for confirmation if there are unsaved changes.
     pub(super) fn select(self, key: Option<Key>) {
         if self.location.try_with_untracked(|location| location.key == key) != Some(false) {
             return;
@@ -352,18 +351,18 @@ impl KeyBrowser {
         }
     }
 
-    /// Shows a key, or none, whatever is not saved.
+    /// Selects a key or clears the selection, discarding unsaved changes.
     pub(super) fn force_select(self, key: Option<Key>) {
         let Some(separator) = self.location.try_with_untracked(BrowserLocation::effective_separator) else { return };
         self.unsaved.set(false);
         self.pending_navigation.set(None);
         let ancestors = key.iter().flat_map(|key| ancestor_folders(key, &separator)).collect::<Vec<_>>();
         self.location.update(|location| location.key = key);
-        // It may come from a search or a link: the list shows where it is.
+        // The key may come from a search or a link, so open its folders to reveal it.
         ancestors.iter().for_each(|folder| self.open(folder));
     }
 
-    /// The folder at hand, in which a new key would lie: that of the chosen one, or the one that the keyboard is at.
+    /// The folder of the selected key, or else of the focused row. New keys are created there by default.
     pub(super) fn current_folder(self) -> Key {
         let separator = self.location.with(|location| location.separator.clone());
         match (self.selected_key.get(), self.focused_row()) {
@@ -374,7 +373,7 @@ impl KeyBrowser {
         }
     }
 
-    /// How many keys lie in the folder that the keyboard is at, where that is known.
+    /// The number of keys in the focused folder, if known.
     pub(super) fn focused_key_count(self) -> Option<u64> {
         self.focused_row()?.keys
     }

@@ -1,6 +1,7 @@
-//! What is done with many keys: a menu above the list, and the same beside it for the folder at hand. Invariant: what is meant
-//! is said before anything is pressed; what somebody may not do with all of the folder at hand is not there. The work itself is an
-//! operation or a page of its own, which get the folder in their path.
+//! Bulk key actions: the menu above the list, and the card for the current folder.
+//!
+//! Both name the affected prefix, and hide actions that the user may not run on the whole folder. The work itself is
+//! done by an operation or a separate page, which receives the prefix in its URL.
 
 use super::{browser::KeyBrowser, permissions::KeyPermissions, sizes::SizeScan};
 use crate::{
@@ -15,39 +16,35 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Action, keys::Key};
 
-/// What can be opened here.
+/// The state of the bulk actions and their dialogs.
 #[derive(Clone, Copy)]
 pub(super) struct BulkMenu {
     browser: KeyBrowser,
-    /// The dialog that exports.
     pub(super) export_open: RwSignal<bool>,
-    /// The dialog with the files that the console keeps.
     pub(super) saved_files_open: RwSignal<bool>,
-    /// The folder whose changes are shown as they come; empty for all keys.
+    /// The folder that is being watched. An empty key means all keys.
     pub(super) watching: RwSignal<Option<Key>>,
-    /// Measures values.
     pub(super) scan: SizeScan,
 }
 
 impl BulkMenu {
-    /// Nothing is open.
     pub(super) fn new(browser: KeyBrowser) -> Self {
         let (export_open, saved_files_open) = (RwSignal::new(false), RwSignal::new(false));
         Self { browser, export_open, saved_files_open, watching: RwSignal::new(None), scan: SizeScan::new(browser) }
     }
 
-    /// Whether changes of a folder can be shown: a snapshot has none.
+    /// Whether the user can watch `folder`. A snapshot cannot be watched.
     fn may_watch(self, folder: &Key) -> bool {
         self.browser.snapshot().is_none() && self.browser.permissions.may(Action::ReadValues, folder)
     }
 
-    /// Shows the changes of a folder in place of the chosen key.
+    /// Shows a folder's live changes instead of the selected key.
     fn watch(self, folder: Key) {
         self.watching.set(Some(folder));
         self.browser.select(None);
     }
 
-    /// The menu; nothing for whoever may do none of it.
+    /// Renders the menu, or nothing if the user may run none of its actions.
     pub(super) fn menu(self) -> AnyView {
         let current_folder = memo(move || self.browser.current_folder());
         let allowed = memo(move || {
@@ -97,12 +94,12 @@ impl BulkMenu {
         menu("Import / export", ("button", content), caption, entries)
     }
 
-    /// Asks where the keys below a prefix of the snapshot go.
+    /// Opens the dialog that restores the snapshot's keys under `prefix` to a cluster.
     fn restore_prefix(self, prefix: Key) {
         self.browser.restoring.set(Some((prefix, false)));
     }
 
-    /// The folder at hand, and what can be done with all of it; nothing at the very top.
+    /// Renders the current folder with its bulk actions, or nothing at the root.
     pub(super) fn folder_card(self) -> AnyView {
         let folder_info = memo(move || (self.browser.current_folder(), self.browser.focused_key_count()));
         let card = move || {
@@ -146,14 +143,14 @@ impl BulkMenu {
     }
 }
 
-/// What somebody may do with all keys of a folder.
+/// The bulk actions that the user may run on all keys of a folder.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct BulkPermissions {
     read: bool,
     import: bool,
     copy: bool,
     delete: bool,
-    /// See what was kept before keys were changed.
+    /// View the saved key files.
     saved_files: bool,
 }
 
@@ -166,7 +163,7 @@ impl BulkPermissions {
     }
 }
 
-/// What the entries of the menu are about.
+/// Names the keys that the menu's actions apply to.
 fn scope_caption(current_folder: &Key) -> String {
     if current_folder.is_empty() { "All keys".to_owned() } else { format!("Keys with prefix {current_folder}") }
 }

@@ -1,5 +1,7 @@
-//! Two clusters side by side, or two revisions of one. Invariant: both sides stay at the revisions of the first answer until all
-//! was compared; what is counted is whole even where the list is cut; values are read one key at a time.
+//! Compares the keys of two clusters, or of two revisions of one cluster.
+//!
+//! Both sides stay at the revisions of the first response. The counts are complete even if the list is truncated.
+//! Values are loaded one key at a time.
 
 mod results;
 
@@ -33,15 +35,14 @@ use quorate_domain::{
 };
 use results::{CompareResults, note, query};
 
-/// Differences that are in the page at first, and more of them with each press.
+/// The number of differences shown at first, and added by each "Show more".
 const PAGE_SIZE: usize = 100;
 
-/// Whose keys are compared with others.
+/// The source side of a comparison.
 #[derive(Clone)]
 pub(super) enum CompareSource {
-    /// A cluster: its id and name.
+    /// A cluster's ID and name.
     Cluster(ClusterId, String),
-    /// A snapshot that is open.
     Snapshot(OpenedSnapshot),
 }
 
@@ -68,7 +69,6 @@ impl CompareSource {
     }
 }
 
-/// The page.
 #[component]
 pub(crate) fn CompareKeys() -> AnyView {
     let prefix = prefix_from_query();
@@ -92,11 +92,10 @@ pub(crate) fn CompareKeys() -> AnyView {
     .boxed()
 }
 
-/// The page's state.
 #[derive(Clone, Copy)]
 pub(super) struct CompareState {
     source: StoredValue<CompareSource>,
-    /// What can be chosen: a cluster or a snapshot by its id, and its words.
+    /// The selectable targets, as (cluster or snapshot ID, label).
     targets: StoredValue<Vec<(String, String)>>,
     target: RwSignal<String>,
     prefix: RwSignal<String>,
@@ -107,15 +106,15 @@ pub(super) struct CompareState {
     visible_count: RwSignal<usize>,
     can_write: bool,
     task: Task,
-    /// Another snapshot is opened first.
+    /// Opens the target first, if it is a snapshot.
     opening: Task,
     opening_status: RwSignal<Option<OpenedSnapshot>>,
-    /// Keys of the snapshot that are to be brought to a cluster.
+    /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.
     restoring: RwSignal<Option<(Key, bool)>>,
 }
 
 impl CompareState {
-    /// Nothing is asked yet; `there` is chosen of `others` at first.
+    /// Creates an idle comparison with `target` preselected from `targets`.
     pub(super) fn new(
         source: CompareSource,
         prefix: RwSignal<String>,
@@ -170,11 +169,11 @@ impl CompareState {
         }
     }
 
-    /// Compares on from where it is, until all is done or somebody stops it.
+    /// Continues the comparison until it completes or the user stops it.
     fn resume(self) {
         self.stopped.set(false);
         self.task.run(move || async move {
-            // The page may be gone at any answer.
+            // The page may close during any request.
             while let Some(Some(query)) =
                 self.results.try_with_untracked(|results| results.as_ref().map(|f| f.query.clone()))
             {
@@ -193,7 +192,7 @@ impl CompareState {
         });
     }
 
-    /// The form, and what was found.
+    /// Renders the form and the results.
     pub(super) fn view(self) -> AnyView {
         let task = self.task;
         let options = self.targets.get_value();
@@ -346,7 +345,7 @@ impl CompareState {
         key_difference_item(&key, (tone, label), note(key_difference), Some(self.value_loader(query)))
     }
 
-    /// The values of one key, as they were at the revisions that were compared.
+    /// Returns a loader for both values of a key at the compared revisions.
     fn value_loader(self, query: CompareQuery) -> DiffLoader {
         let CompareQuery { revision, other, other_revision, .. } = query;
         diff_loader(move |key| {
@@ -355,7 +354,7 @@ impl CompareState {
         })
     }
 
-    /// Where keys can be copied or restored once it is known how they differ.
+    /// Renders the links that copy or restore keys after differences were found.
     fn copy_links(self) -> AnyView {
         let results = self.results.get_untracked().filter(|results| results.differences() > 0);
         let other = results.and_then(|results| Some((results.query.other?, results.query.prefix)));
@@ -367,7 +366,7 @@ impl CompareState {
                 targets.iter().find(|(target_id, _)| target_id == id.as_str()).map(|(_, name)| name.clone())
             })
         };
-        // Another snapshot is none of the others by this id, and takes nothing in.
+        // An opened snapshot's cluster ID is not among the targets, and keys cannot be copied into a snapshot.
         let Some(target) = name_of(&other) else { return ().into_any() };
         let (source, name) = match self.source.get_value() {
             CompareSource::Cluster(id, name) => (id, name),

@@ -1,4 +1,5 @@
-//! A snapshot side by side with a cluster or with another snapshot: it is opened first, and then compared like a cluster.
+//! Compares a snapshot with a cluster or another snapshot. The snapshot is opened first and then compared like a
+//! cluster.
 
 use super::compare::{CompareSource, CompareState};
 use crate::{
@@ -14,7 +15,6 @@ use quorate_domain::{
     snapshots::{OpenedSnapshot, Snapshot, SnapshotState},
 };
 
-/// The page.
 #[component]
 pub(crate) fn CompareSnapshot() -> AnyView {
     let prefix = prefix_from_query();
@@ -32,7 +32,7 @@ pub(crate) fn CompareSnapshot() -> AnyView {
     .boxed()
 }
 
-/// The live cluster it is of, then other clusters, then other snapshots, newest first.
+/// The comparison targets: the snapshot's own cluster, then other clusters, then other snapshots, newest first.
 fn choices(source: &Snapshot, clusters: Vec<(ClusterId, String)>, snapshots: &[Snapshot]) -> Vec<(String, String)> {
     let (own, rest): (Vec<_>, Vec<_>) = clusters.into_iter().partition(|(id, _)| Some(id) == source.cluster.as_ref());
     let own = own.into_iter().map(|(id, name)| (id.to_string(), format!("{name} (live)")));

@@ -1,5 +1,7 @@
-//! The question before a key is deleted. Invariant: it goes only if it is still as it was seen; what was in it is kept, and the page offers to
-//! put it back.
+//! The confirmation dialog for deleting a key.
+//!
+//! The key is deleted only if it is unchanged since it was displayed. Its value is stored, so that the deletion can be
+//! undone.
 
 use super::detail::{SelectedKey, conflict_error};
 use crate::{
@@ -9,7 +11,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::{DeleteKey, EditOutcome};
 
-/// The dialog.
 pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) -> AnyView {
     let delete = Callback::new(move |()| {
         let delete = DeleteKey { key: selected.name(), expected_revision: selected.expected_revision() };

@@ -1,5 +1,7 @@
-//! The chosen key is not there (any more). Invariant: it is said whatever of the key is looked at, and what was seen of it last is one
-//! press away as long as etcd keeps it; it is put back only if nobody made the key anew.
+//! The banner for a selected key that does not exist.
+//!
+//! It is shown on every tab, and offers to restore the last viewed version while etcd still has it. The restore fails
+//! if the key has been recreated.
 
 use super::{
     detail::{KeyTab, SelectedKey, conflict_error},
@@ -18,7 +20,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Action, json_u64::JsonU64, keys::EditOutcome};
 
-/// What stands above the rest of a key that is gone.
 pub(super) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     let last_viewed = selected.view.with_untracked(|view| view.as_ref().map(|view| view.meta.mod_revision));
     let can_write = selected.may(Action::WriteKeys);

@@ -1,5 +1,7 @@
-//! The chosen key: four ways to look at it, and what can be done with it. Invariant: whoever may not read this key's value sees name and
-//! numbers, and who may instead, and the console is not asked for it; a tab asks when it is opened and not before.
+//! The detail pane of the selected key: its four tabs and its actions.
+//!
+//! A user who may not read the value sees only the metadata and a permission note, and the value is not requested. Each
+//! tab loads its data when it is opened.
 
 use super::{
     all_members,
@@ -29,7 +31,6 @@ use quorate_domain::{
     keys::{EditResult, Key, KeyMeta, KeyPage, KeyQuery, ValueFormat, ValueQuery, ValueView},
 };
 
-/// What is shown of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyTab {
     Value,
@@ -46,61 +47,61 @@ impl KeyTab {
         (KeyTab::AllMembers, "All members"),
     ];
 
-    /// Whether it says anything of a snapshot, which never changes and has no members.
+    /// Whether the tab applies to a snapshot, which never changes and has no members.
     fn applies_to_snapshots(self) -> bool {
         matches!(self, Self::Value | Self::History)
     }
 }
 
-/// A key that is open.
+/// The state of the selected key.
 #[derive(Clone, Copy)]
 pub(super) struct SelectedKey {
     pub(super) browser: KeyBrowser,
     pub(super) key: StoredValue<Key>,
     pub(super) tab: RwSignal<KeyTab>,
-    /// Its value as it was read last.
+    /// The most recently loaded value.
     pub(super) view: RwSignal<Option<ValueView>>,
-    /// What the list said of it last, for whoever may not read its value.
+    /// The metadata from a key listing, for users who may not read the value.
     listed_meta: RwSignal<Option<KeyMeta>>,
-    /// It was not there when it was read last.
+    /// Whether the last read found no such key.
     pub(super) is_missing: RwSignal<bool>,
-    /// When that was.
+    /// When the value was last read.
     read_at: RwSignal<Timestamp>,
     pub(super) form: RwSignal<Option<ValueFormat>>,
     pub(super) load_all: RwSignal<bool>,
     pub(super) reveal: RwSignal<bool>,
     pub(super) task: Task,
-    /// What is typed over it.
+    /// The edit in progress.
     pub(super) draft: RwSignal<Option<ValueDraft>>,
     clock: Clock,
 }
 
 impl SelectedKey {
-    /// The key.
     pub(super) fn name(self) -> Key {
         self.key.get_value()
     }
 
-    /// Whether somebody asked to see what is masked; false once the page is gone.
+    /// Whether the user chose to reveal a masked value. False after the page has closed.
     pub(super) fn revealed(self) -> bool {
         self.reveal.try_get_untracked().unwrap_or_default()
     }
 
-    /// Whether the page still shows it. An answer may come once another key or page is open: nothing of this one can be read then, and
-    /// the other one must stay open.
+    /// Whether this key is still selected. A response may arrive after another key or page was opened. This key's
+    /// signals are disposed by then, and the new selection must not be changed.
     pub(super) fn is_shown(self) -> bool {
         self.key.try_with_value(|key| self.browser.is_selected(key)) == Some(true)
     }
 
-    /// Whether `action` may be done with it.
+    /// Whether the user may perform `action` on this key.
     pub(super) fn may(self, action: Action) -> bool {
         self.key.with_value(|key| self.browser.permissions.may(action, key))
     }
 
-    /// Reads the value as it is to be shown now, where it may be read: asking for another one would be a denial in the audit trail.
+    /// Loads the value with the current display options. Skips the request without read permission, because it would be
+    /// recorded as a denial in the audit log.
     pub(super) fn reload(self) {
         if !self.may(Action::ReadValues) {
-            // Whoever deletes it must have seen it.
+            // Deleting the key requires its current revision.
             if self.may(Action::DeleteKeys) {
                 self.load_metadata();
             }
@@ -109,7 +110,8 @@ impl SelectedKey {
         let query = ValueQuery {
             key: self.name(),
             revision: None,
-            // Decodes Kubernetes objects. A value that has no YAML form gets the detected one.
+            // Default to YAML, which decodes Kubernetes objects. A value without a YAML form is returned in its
+            // detected form.
             form: self.form.get_untracked().or(Some(ValueFormat::Yaml)),
             all: self.load_all.get_untracked(),
             reveal: self.reveal.get_untracked(),
@@ -118,7 +120,7 @@ impl SelectedKey {
             let query = query.clone();
             async move {
                 let response = rpc::keys::value(self.browser.cluster(), query).await;
-                // The page may show another key by now.
+                // Another key may have been selected during the request.
                 let missing = matches!(&response, Err(AppError(problem)) if is_missing(problem));
                 if self.is_missing.try_set(missing).is_some() || missing {
                     return Ok(());
@@ -131,7 +133,8 @@ impl SelectedKey {
         });
     }
 
-    /// Asks the list for it: a search or a link may have led to a key that no row shows.
+    /// Loads the key's metadata from a listing, because a search or link may have selected a key that is in no loaded
+    /// row.
     fn load_metadata(self) {
         let key = self.name();
         self.task.run(move || {
@@ -140,7 +143,7 @@ impl SelectedKey {
                 let page = rpc::keys::keys_page(self.browser.cluster(), single_key_query(key.clone())).await?;
                 let meta = entry_of(page, &key);
                 let missing = meta.is_none();
-                // The page may show another key by now.
+                // Another key may have been selected during the request.
                 if self.listed_meta.try_set(meta).is_none() && missing {
                     return Err(AppError(Problem::new(ProblemKind::NotFound, "Key not found")));
                 }
@@ -149,21 +152,22 @@ impl SelectedKey {
         });
     }
 
-    /// What is known of it: from its value, or from the list.
+    /// The key's metadata, from the loaded value or else from the listing.
     pub(super) fn meta(self) -> Option<KeyMeta> {
         let from_value = self.view.with(|view| view.as_ref().map(|view| view.meta.clone()));
         let row = || self.browser.tree.with(|tree| self.key.with_value(|key| tree.entry(key)?.meta.clone()));
         from_value.or_else(|| row().into_iter().chain(self.listed_meta.get()).max_by_key(|meta| meta.mod_revision))
     }
 
-    /// The revision that a change must still find; 0 for a key that is gone.
+    /// The mod revision that an edit must match, or 0 if the key does not exist.
     pub(super) fn expected_revision(self) -> JsonU64 {
         let exists = !self.is_missing.get_untracked();
         let current_meta = untrack(move || self.meta()).filter(|_| exists);
         current_meta.map_or(JsonU64(0), |meta| meta.mod_revision)
     }
 
-    /// After a change of `key` that was done: reads it again, everywhere. What is typed over it stays: its save finds the change.
+    /// Reports a successful edit of `key` and reloads its views. An open draft is kept, and saving it detects the
+    /// change.
     pub(super) fn on_edited(self, key: &Key, message: String, response: &EditResult) {
         let message = if response.note.is_empty() { message } else { format!("{message} {}", response.note) };
         let browser = self.browser;
@@ -171,35 +175,34 @@ impl SelectedKey {
         browser.on_key_changed(key);
     }
 
-    /// Seconds until the lease ends, now.
+    /// The seconds until the key's lease expires.
     pub(super) fn ttl(self) -> Option<i64> {
         let ttl = self.view.with(|view| view.as_ref()?.ttl)?;
         Some(remaining_ttl(ttl, self.read_at.get(), self.clock.now()))
     }
 }
 
-/// The seconds that are left at `now` of those that a lease had when it was read; never less than none.
+/// The seconds that remain at `now` of a TTL that was read at `read_at`. Never negative.
 fn remaining_ttl(ttl: i64, read_at: Timestamp, now: Timestamp) -> i64 {
     let elapsed = i64::try_from(now.since(read_at) / 1000).unwrap_or(i64::MAX);
     ttl.saturating_sub(elapsed).max(0)
 }
 
-/// Whether it is the key that is not there. Of a cluster that nobody knows and a snapshot that was closed nothing is said at the key.
+/// Whether the error is about a missing key. Errors for an unknown cluster or a closed snapshot have no `key` field.
 pub(super) fn is_missing(problem: &Problem) -> bool {
     problem.kind == ProblemKind::NotFound && problem.message_for("key").is_some()
 }
 
-/// The question for a list that begins with `key`, if it is there.
+/// Builds a listing query whose only entry is `key`, if the key exists.
 fn single_key_query(key: Key) -> KeyQuery {
     KeyQuery { prefix: key, separator: Key::default(), after: None, revision: None, limit: 1, descending: false }
 }
 
-/// What a list says of `key`; none where it does not have it.
+/// The metadata of `key` in a listing, if it is there.
 fn entry_of(page: KeyPage, key: &Key) -> Option<KeyMeta> {
     page.entries.into_iter().find(|entry| entry.name == *key)?.meta
 }
 
-/// The chosen key.
 pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
     let selected = SelectedKey {
         browser,
@@ -219,7 +222,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
     let readable = selected.may(Action::ReadValues);
     Effect::new(move |_| {
         browser.edit_count.track();
-        // What was deleted or renamed here is shown no more, and not asked for.
+        // Do not request a key that was just deleted or renamed on this page.
         if browser
             .selected_key
             .with_untracked(|selected_key| selected.key.with_value(|key| selected_key.as_ref() == Some(key)))
@@ -227,7 +230,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
             selected.reload();
         }
     });
-    // Somebody else deleted it or made it anew: the list beside it shows that, too.
+    // If another client deleted or recreated the key, update the list too.
     Effect::new(move |was_missing: Option<bool>| {
         let missing = selected.is_missing.get();
         if was_missing.is_some_and(|was_missing| was_missing != missing) {
@@ -246,7 +249,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
         KeyTab::Watch => key_watch::tab(selected),
         KeyTab::AllMembers => all_members::tab(selected),
     };
-    // What is typed over a key that is gone says so itself, once it is saved.
+    // While a draft is open, saving it reports the deletion instead.
     let missing = memo(move || selected.is_missing.get() && selected.draft.with(Option::is_none));
     let back = Callback::new(move |()| browser.select(None));
     view! {
@@ -286,7 +289,7 @@ fn no_read_permission(selected: SelectedKey) -> AnyView {
 fn tabs(tab: RwSignal<KeyTab>, browser: KeyBrowser) -> AnyView {
     let button = move |(target, label): (KeyTab, &'static str)| {
         let is_active = move || tab.get() == target;
-        // Leaving the value does not lose what was typed there: the draft belongs to the key.
+        // The draft belongs to the key, so switching tabs keeps it.
         view! {
             <button
                 type="button"
@@ -316,7 +319,7 @@ fn value_tab(selected: SelectedKey) -> AnyView {
     let missing = memo(move || selected.is_missing.get());
     let content = move || match (is_loaded.get(), editing.get()) {
         (true, true) => editor::editor(selected),
-        // What there is to say and to do is said above.
+        // The deleted-key banner above has the message and the actions.
         _ if missing.get() => ().into_any(),
         (true, false) => view! { {value::value(selected)} {actions(selected)} }.into_any(),
         (false, _) if selected.task.problem.with(Option::is_some) => ().into_any(),
@@ -329,7 +332,7 @@ fn value_tab(selected: SelectedKey) -> AnyView {
     .boxed()
 }
 
-/// Edit, rename or copy, delete, as far as each may be done with this key.
+/// Renders the edit, rename, copy and delete buttons that are permitted for this key.
 fn actions(selected: SelectedKey) -> AnyView {
     let readable = selected.may(Action::ReadValues);
     let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
@@ -341,7 +344,7 @@ fn actions(selected: SelectedKey) -> AnyView {
     let edit_button = (readable && selected.may(Action::WriteKeys)).then(
         || view! { <Button label="Edit" variant=ButtonVariant::Primary busy=task.busy disabled=masked on_press=edit/> },
     );
-    // The copy may have a name that may be written where this one may not.
+    // The user may have write access to the new name even without write access to this key.
     let copy = (readable && selected.browser.permissions.can_write)
         .then(|| view! { <Button label="Rename or copy" on_press=Callback::new(move |()| moving.set(true))/> });
     let refresh =
@@ -370,7 +373,7 @@ fn actions(selected: SelectedKey) -> AnyView {
     .boxed()
 }
 
-/// Somebody else was faster.
+/// The error for an edit that conflicted with a concurrent change.
 pub(super) fn conflict_error(consequence: &str, advice: &str) -> AppError {
     let title = format!("The key was modified concurrently: {consequence}");
     AppError(Problem::new(ProblemKind::Conflict, title).with_detail(advice))

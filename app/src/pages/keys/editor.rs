@@ -1,5 +1,7 @@
-//! Changing a value. Invariant: what is saved is what was typed, and only if the key is still as it was when the typing began; what is
-//! edited are the bytes as they are stored: as text only where all of them are text, and else as base64, so that no byte is lost.
+//! The value editor.
+//!
+//! A save writes exactly the entered text, and only if the key is unchanged since editing began. The editor works on
+//! the stored bytes: as text if they are valid text, and otherwise as base64, so that no byte is lost.
 
 use super::{
     detail::{SelectedKey, is_missing},
@@ -26,37 +28,37 @@ use quorate_domain::{
     },
 };
 
-/// A value that is being changed.
+/// An edit in progress.
 #[derive(Clone, Copy)]
 pub(super) struct ValueDraft {
-    /// The value as it was when the typing began.
+    /// The value when editing began.
     pub(super) base: StoredValue<String>,
-    /// The revision of the base: what a save must still find.
+    /// The mod revision of `base`, which a save must match.
     pub(super) expected_revision: RwSignal<JsonU64>,
     pub(super) text: RwSignal<String>,
     pub(super) encoding: Encoding,
     /// `base` and `text` always use LF; this ending is restored on save.
     line_ending: RwSignal<LineEnding>,
-    /// What is edited is packed.
+    /// Whether the stored bytes are gzip-compressed.
     gzip: bool,
     syntax: RwSignal<String>,
     lease: RwSignal<String>,
     lease_id: RwSignal<String>,
-    /// What somebody else wrote meanwhile.
+    /// Set if a save conflicted with a concurrent change.
     pub(super) conflict: RwSignal<Option<WriteConflict>>,
 }
 
-/// The value as it was typed, and what was chosen of its lease.
+/// The editor's text, lease choice and lease ID.
 type DraftInput = (String, [String; 2]);
 
-/// A race that was lost.
+/// The concurrent change that made a save fail.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct WriteConflict {
-    /// What is there now; none when the key is gone.
+    /// The current value, or `None` if the key was deleted.
     pub(super) theirs: Option<String>,
-    /// How that is written: bytes cannot be merged with text.
+    /// The encoding of `theirs`. Binary data cannot be merged with text.
     pub(super) encoding: Encoding,
-    /// The revision that the next try must find; 0 when the key is gone.
+    /// The mod revision that the next save must match, or 0 if the key was deleted.
     pub(super) revision: JsonU64,
 }
 
@@ -77,7 +79,7 @@ impl ValueDraft {
         }
     }
 
-    /// Whether something was typed.
+    /// Whether the text or the lease has been changed.
     pub(super) fn is_modified(&self) -> bool {
         self.base.with_value(|base| self.text.with(|text| text != base)) || self.lease.with(|lease| lease != "keep")
     }
@@ -91,7 +93,8 @@ impl ValueDraft {
         (self.text.get_untracked(), [self.lease, self.lease_id].map(|field| field.get_untracked()))
     }
 
-    /// Once `sent` is there, at `revision`: whether anything was typed since, which is a change of that now.
+    /// Makes the saved input the new base at `revision`. Returns whether the user has made further changes since the
+    /// save was sent.
     fn rebase(self, (text, lease): DraftInput, revision: JsonU64) -> bool {
         if self.input().1 == lease {
             self.lease.set("keep".to_owned());
@@ -102,7 +105,7 @@ impl ValueDraft {
         untrack(|| self.is_modified())
     }
 
-    /// What the text is checked for before it is saved.
+    /// The syntax that the text is validated against before it is saved.
     pub(super) fn selected_syntax(self) -> Syntax {
         parse_syntax(&self.syntax.read_untracked())
     }
@@ -126,7 +129,7 @@ impl ValueDraft {
     }
 }
 
-/// What a new value is checked for at first: what the old one was.
+/// The default validation syntax, which is the detected format of the current value.
 fn default_syntax(view: &ValueView, encoding: Encoding) -> &'static str {
     match (encoding, view.detected) {
         (Encoding::Text, ValueFormat::Json | ValueFormat::Tree) => "json",
@@ -151,13 +154,13 @@ fn lease_choice(name: &str) -> LeaseChoice {
     }
 }
 
-/// A lease's id as it was typed.
+/// Parses a lease ID. Rejects 0.
 pub(super) fn parse_lease(text: &str) -> Result<LeaseId, Problem> {
     let invalid = || Problem::field("lease_id", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f");
     text.trim().parse::<LeaseId>().ok().filter(|lease| lease.0 != 0).ok_or_else(invalid)
 }
 
-/// A value as it is sent: base64 is often copied with its lines broken, which says nothing.
+/// Prepares a value for sending. Removes whitespace from base64, which is often pasted with line breaks.
 pub(super) fn normalize_value(value: String, encoding: Encoding) -> String {
     match encoding {
         Encoding::Text => value,
@@ -165,7 +168,7 @@ pub(super) fn normalize_value(value: String, encoding: Encoding) -> String {
     }
 }
 
-/// Bytes that a text will be.
+/// The decoded size of `text` in bytes.
 fn decoded_size(text: &str, encoding: Encoding) -> usize {
     match encoding {
         Encoding::Text => text.len(),
@@ -176,7 +179,8 @@ fn decoded_size(text: &str, encoding: Encoding) -> usize {
     }
 }
 
-/// The size of a value, and whether it exceeds etcd's default limit. The cluster may allow more, so that is only a warning.
+/// Formats a value's size, and returns whether it exceeds etcd's default limit. The cluster may allow more, so this is
+/// only a warning.
 pub(super) fn size_text(text: &str, encoding: Encoding) -> (String, bool) {
     let size = decoded_size(text, encoding);
     let large = size > DEFAULT_MAX_VALUE_BYTES;
@@ -184,7 +188,7 @@ pub(super) fn size_text(text: &str, encoding: Encoding) -> (String, bool) {
     (format!("Size: {}{warning}", format::bytes(size as u64)), large)
 }
 
-/// Reads the whole value and opens the editor.
+/// Loads the full value and opens the editor.
 pub(super) fn start_editing(selected: SelectedKey, task: Task) {
     task.run(move || async move {
         let is_text = selected.view.with_untracked(|view| view.as_ref().is_some_and(|view| view.is_text));
@@ -201,9 +205,9 @@ pub(super) fn start_editing(selected: SelectedKey, task: Task) {
     });
 }
 
-/// The whole value as it is now, as it is edited: as `wanted`, unless it is no text (any more).
+/// Loads the full current value for editing, in the `preferred` encoding, or as base64 if it is not text.
 async fn load_full_value(selected: SelectedKey, preferred: Encoding) -> Result<(ValueView, Encoding), AppError> {
-    // Another key, or another page, may be open before the second question.
+    // Copy these first, because another key or page may be open before the second request.
     let (cluster, key, reveal) = (selected.browser.cluster(), selected.name(), selected.revealed());
     let fetch = async |form| {
         let query = ValueQuery { key: key.clone(), revision: None, form: Some(form), all: true, reveal };
@@ -224,7 +228,7 @@ async fn load_full_value(selected: SelectedKey, preferred: Encoding) -> Result<(
     Ok((view, encoding))
 }
 
-/// How what is shown can be edited; none for a form that is made for the eye, and for what is masked.
+/// The encoding in which this view can be edited. `None` for display-only forms and masked values.
 fn editable_encoding(view: &ValueView) -> Option<Encoding> {
     match view.form {
         _ if view.masked => None,
@@ -234,7 +238,7 @@ fn editable_encoding(view: &ValueView) -> Option<Encoding> {
     }
 }
 
-/// Sends the draft; a race that is lost leads to the merge.
+/// Saves the draft. A conflict opens the merge view.
 pub(super) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax: Syntax) {
     if task.busy.get_untracked() {
         return;
@@ -256,7 +260,7 @@ pub(super) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax:
                     selected.on_edited(&key, message, &response);
                 }
                 EditOutcome::Conflict if selected.is_shown() => on_conflict(selected, draft, &response).await?,
-                // Whoever opened another key gave up what was typed.
+                // The user discarded the draft by selecting another key.
                 EditOutcome::Conflict => {}
             }
             Ok(())
@@ -264,8 +268,8 @@ pub(super) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax:
     });
 }
 
-/// Closes the draft that was saved, unless more was typed while that was on its way. One that was opened since, of this key or another, is
-/// as unsaved as before.
+/// Closes the saved draft, unless the user changed it during the request. A draft that was opened later, for any key,
+/// stays unsaved.
 fn on_saved(selected: SelectedKey, draft: ValueDraft, sent_input: DraftInput, revision: JsonU64) {
     if selected.draft.try_with_untracked(|current| current.is_some_and(|current| current.text == draft.text))
         == Some(true)
@@ -281,7 +285,7 @@ async fn on_conflict(selected: SelectedKey, draft: ValueDraft, response: &EditRe
         None => None,
         Some(_) => match load_full_value(selected, draft.encoding).await {
             Ok(theirs) => Some(theirs),
-            // Deleted since the answer.
+            // The key was deleted after the save's response.
             Err(AppError(problem)) if is_missing(&problem) => None,
             Err(error) => return Err(error),
         },
@@ -304,7 +308,6 @@ async fn on_conflict(selected: SelectedKey, draft: ValueDraft, response: &EditRe
     Ok(())
 }
 
-/// The editor.
 pub(super) fn editor(selected: SelectedKey) -> AnyView {
     let Some(draft) = selected.draft.get_untracked() else { return ().into_any() };
     let task = Task::new();
@@ -318,7 +321,7 @@ pub(super) fn editor(selected: SelectedKey) -> AnyView {
     .into_any()
 }
 
-/// The way to save what is not what it is checked for, once the console refused it for that.
+/// The button that saves without validation, shown after the server has rejected the value's syntax.
 pub(super) fn save_anyway_button(
     draft: ValueDraft,
     value_error: Signal<Option<String>>,

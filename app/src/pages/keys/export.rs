@@ -1,5 +1,7 @@
-//! The dialog that exports keys. Invariant: what cannot be exported has no link; what is left out is said before anything is loaded. The
-//! file itself comes from `/transfers`, streamed, and never goes through this page.
+//! The dialog that exports keys.
+//!
+//! The download link appears only for valid input, and the dialog states beforehand which keys are excluded. The file
+//! is streamed from `/transfers` and never passes through this page.
 
 use super::{
     browser::KeyBrowser,
@@ -20,7 +22,7 @@ use quorate_domain::{
     keys::{Key, MAX_FILE_BYTES},
 };
 
-/// The formats: as in requests, as offered, and what each is for.
+/// The export formats, as (request value, label, description).
 const FORMATS: [(&str, &str, &str); 4] = [
     (
         "ndjson",
@@ -36,17 +38,15 @@ const FORMATS: [(&str, &str, &str); 4] = [
     ),
 ];
 
-/// The dialog.
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Export keys">{move || form(browser, open)}</Dialog> }.boxed()
 }
 
-/// What a format is for.
 fn format_description(format: &str) -> &'static str {
     FORMATS.iter().find(|(name, ..)| *name == format).map_or("", |(_, _, description)| description)
 }
 
-/// A revision, or none where nothing was typed.
+/// Parses a revision. Empty input is `None`, which means the latest revision.
 pub(super) fn parse_revision(text: &str) -> Result<Option<u64>, String> {
     let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     if digits.is_empty() {
@@ -115,7 +115,7 @@ fn error_of<T>(result: &Result<T, String>) -> Option<String> {
     result.as_ref().err().cloned()
 }
 
-/// What becomes of masked keys.
+/// Explains whether masked keys are exported.
 fn masked_keys_note(reveal: bool) -> &'static str {
     if reveal {
         "Masked keys are exported with their values. This is recorded in the audit log."

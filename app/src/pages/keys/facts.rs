@@ -1,5 +1,4 @@
-//! What is known of the chosen key besides its value: its name, its numbers, what is packed in it. Invariant: a line of words, whoever
-//! reads it.
+//! The selected key's name, metadata line and format badges.
 
 use super::detail::SelectedKey;
 use crate::{
@@ -15,7 +14,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 
-/// The key's name, to be copied.
+/// The key's name with a copy button.
 pub(super) fn title(key: Key) -> AnyView {
     let toasts = Toasts::get();
     let name = key.to_string();
@@ -33,7 +32,7 @@ pub(super) fn title(key: Key) -> AnyView {
     .boxed()
 }
 
-/// `mod rev 19 201 · create 12 · version 88 · 1.2 KiB · lease 694d… 27 s`.
+/// Renders the metadata line and the gzip and Kubernetes badges.
 pub(super) fn facts(selected: SelectedKey) -> AnyView {
     let text = memo(move || selected.meta().map(|meta| meta_text(&meta, selected.ttl())));
     let badges = memo(move || {
@@ -53,7 +52,7 @@ pub(super) fn facts(selected: SelectedKey) -> AnyView {
     .boxed()
 }
 
-/// What is known of a key, in one line.
+/// Formats a key's metadata, such as `mod rev 19 201 · create rev 12 · version 88 · 1.2 KiB`.
 fn meta_text(meta: &KeyMeta, ttl: Option<i64>) -> String {
     let mut parts = vec![
         format!("mod rev {}", format::count(meta.mod_revision.0)),
@@ -71,7 +70,7 @@ fn meta_text(meta: &KeyMeta, ttl: Option<i64>) -> String {
     parts.join(" · ")
 }
 
-/// `27 s`, `4 min 10 s`, `2 h 3 min`.
+/// Formats a TTL, such as `27 s`, `4 min 10 s` or `2 h 3 min`.
 pub(super) fn format_ttl(seconds: i64) -> String {
     match u64::try_from(seconds).unwrap_or_default() {
         seconds @ 0..=59 => format!("{seconds} s"),
@@ -79,7 +78,7 @@ pub(super) fn format_ttl(seconds: i64) -> String {
     }
 }
 
-/// The editor always shows the stored bytes, whatever the form of the view.
+/// The editor always shows the stored bytes, regardless of the selected display form.
 fn gzip_label(view: &ValueView, editing: bool) -> Option<&'static str> {
     let label = if editing || view.form == ValueFormat::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
     view.gzip.then_some(label)

@@ -1,5 +1,7 @@
-//! What a key was. Invariant: it is said where history ends, because etcd forgets what is older than its last compaction; putting
-//! a version back is a change like any other, only if the key is still as the newest line shows it, also where that says it was deleted.
+//! The History tab of a key.
+//!
+//! It shows where the history ends, because etcd discards revisions before the last compaction. Restoring a version is
+//! a conditional write: the key must still match the newest row, even if that row is a deletion.
 
 use super::{
     detail::{SelectedKey, conflict_error},
@@ -27,7 +29,7 @@ use quorate_domain::{
     keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, KeyChange, RestoreKey, ValueDiff},
 };
 
-/// Changes that one question asks for.
+/// The number of changes per request.
 const PAGE_SIZE: u32 = 50;
 
 static COLUMNS: [Column; 5] = [
@@ -38,10 +40,9 @@ static COLUMNS: [Column; 5] = [
     Column::actions(),
 ];
 
-/// The tab.
 pub(super) fn tab(selected: SelectedKey) -> AnyView {
     let history = RwSignal::new(None::<HistoryPage>);
-    // What takes a minute keeps nothing else waiting.
+    // The slow request has its own task, so that it does not block the others.
     let (task, slow_task) = (Task::new(), Task::new());
     let load = move |before: Option<JsonU64>, long_timeout: bool| {
         let task = if long_timeout { slow_task } else { task };
@@ -108,12 +109,12 @@ pub(super) fn tab(selected: SelectedKey) -> AnyView {
     .into_any()
 }
 
-/// Whether the newest change took the key away; none where no change is known, which says nothing of the key.
+/// Whether the newest change is a deletion. `None` if the history is empty, which does not show whether the key exists.
 fn ends_with_deletion(page: &HistoryPage) -> Option<bool> {
     page.changes.first().map(|newest| newest.deleted)
 }
 
-/// The page may show what was there before somebody deleted it, or nothing of a key that was made since.
+/// Updates the pane from the history, because the key may have been deleted or recreated since its value was loaded.
 fn sync_existence(selected: SelectedKey, deleted: bool) {
     let was_missing = selected.is_missing.try_get_untracked();
     let _ = selected.is_missing.try_set(deleted);
@@ -122,7 +123,7 @@ fn sync_existence(selected: SelectedKey, deleted: bool) {
     }
 }
 
-/// Adds what was before a revision, unless the page begins anew and ends elsewhere by now.
+/// Appends older changes, unless the history was reloaded and no longer ends at `before`.
 fn append_older(loaded: &mut HistoryPage, before: Option<JsonU64>, older: HistoryPage) {
     if before != loaded.next && before != loaded.timed_out_before {
         return;
@@ -133,7 +134,7 @@ fn append_older(loaded: &mut HistoryPage, before: Option<JsonU64>, older: Histor
     loaded.compacted = older.compacted;
 }
 
-/// Where history ends, for now or for good.
+/// Explains why the history ends: a timeout or compaction.
 fn end_message(page: &HistoryPage) -> Option<String> {
     if let Some(revision) = page.timed_out_before {
         let revision = format::count(revision.0);
@@ -167,7 +168,7 @@ fn row(change: &KeyChange, can_write: bool) -> Row {
     }
 }
 
-/// Some of a value, on one line.
+/// The first 60 characters of a value, on one line.
 pub(super) fn preview(text: &str) -> String {
     let line: String = text.chars().take(60).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(60).is_some() { format!("{line}…") } else { line }
@@ -206,12 +207,12 @@ fn compare(selected: SelectedKey, revision: JsonU64, open: RwSignal<Option<JsonU
     .boxed()
 }
 
-/// The revision that a change must still find; 0 where the last change took the key away.
+/// The mod revision that a restore must match, or 0 if the newest change is a deletion.
 fn latest_revision(page: &HistoryPage) -> JsonU64 {
     page.changes.first().filter(|change| !change.deleted).map_or(JsonU64(0), |change| change.revision)
 }
 
-/// Makes the key what it was at `revision`, if it is still as it was at `seen`.
+/// Restores the key to its value at `revision`, if its mod revision is still `expected_revision`.
 pub(super) async fn restore(
     selected: SelectedKey,
     revision: JsonU64,

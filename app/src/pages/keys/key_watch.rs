@@ -1,4 +1,5 @@
-//! Changes as they come. Invariant: they come over the tab's one stream; what was missed is said and never filled in.
+//! Watches a key or prefix and lists its changes live. Changes arrive on the browser tab's event stream. Missed changes
+//! are shown as a gap and are never backfilled.
 
 use super::{browser::KeyBrowser, detail::SelectedKey, history::preview, location::folder_of};
 use crate::{
@@ -21,23 +22,21 @@ use quorate_domain::{
     live::LiveMessage,
 };
 
-/// Changes kept; older ones are in the history of their key.
+/// The maximum number of entries in memory. Older changes are in the key's history.
 const MAX_BUFFERED_ENTRIES: usize = 1000;
-/// Changes on the screen at once.
 const MAX_VISIBLE_ENTRIES: usize = 200;
 
-/// One entry of the list.
 #[derive(Clone, Debug, PartialEq)]
 enum WatchEntry {
     Change(KeyChange),
-    /// Changes that nobody will tell.
+    /// A gap in the changes, with its explanation.
     Missed(String),
 }
 
-/// All that was heard.
+/// The changes received so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct WatchLog {
-    /// Newest first, each with its number.
+    /// Newest first, each with a sequence number.
     entries: Vec<(u64, WatchEntry)>,
     count: u64,
     revision: JsonU64,
@@ -50,7 +49,7 @@ impl WatchLog {
         self.entries.insert(0, (self.count, entry));
     }
 
-    /// Takes news in; what comes again after a break is left out.
+    /// Adds a batch of changes. Skips duplicates, which are sent again after a reconnect.
     fn append(&mut self, batch: KeyWatchEvents) {
         if !batch.missed.is_empty() {
             self.push(WatchEntry::Missed(batch.missed));
@@ -65,17 +64,19 @@ impl WatchLog {
         self.problem = batch.problem;
     }
 
-    /// Whether this was heard. A revision alone says little: what one transaction or deletion changes can come in many parts.
+    /// Whether this change is already in the log. The revision alone is not enough, because one transaction or range
+    /// deletion can arrive in several batches.
     fn contains(&self, change: &KeyChange) -> bool {
         let same = |other: &KeyChange| (other.revision, &other.key) == (change.revision, &change.key);
         self.entries.iter().any(|(_, entry)| matches!(entry, WatchEntry::Change(other) if same(other)))
     }
 
-    /// The stream was opened anew.
+    /// Records a gap after the event stream has reconnected.
     fn mark_reconnected(&mut self) {
         let message = format!("Watch interrupted after rev {}: changes may be missing", format::count(self.revision.0));
         let gap = WatchEntry::Missed(message);
-        // It may have been opened for something else meanwhile, and then for this again: that is one gap.
+        // The stream may reconnect several times without new changes, for example for another watch. Record only one
+        // gap.
         let already_recorded = self.entries.first().is_some_and(|(_, newest)| *newest == gap);
         if self.revision != JsonU64(0) && !already_recorded {
             self.push(gap);
@@ -83,7 +84,7 @@ impl WatchLog {
     }
 }
 
-/// Whether a filter lets an entry through.
+/// Whether an entry matches the filter text. Gaps always match.
 fn matches_filter(entry: &WatchEntry, text: &str) -> bool {
     let text = text.trim().to_lowercase();
     match entry {
@@ -95,7 +96,6 @@ fn matches_filter(entry: &WatchEntry, text: &str) -> bool {
     }
 }
 
-/// The tab.
 pub(super) fn tab(selected: SelectedKey) -> AnyView {
     let watch_folder = RwSignal::new(false);
     let (browser, key) = (selected.browser, selected.name());
@@ -120,7 +120,8 @@ pub(super) fn tab(selected: SelectedKey) -> AnyView {
     .into_any()
 }
 
-/// Changes of a folder as they come, in place of a chosen key. While one is shown they are still heard of, unless its own changes are.
+/// Shows a folder's live changes in the detail pane. The watch continues while a key is selected, unless that key's
+/// Watch tab replaces it.
 pub(super) fn folder_watch(browser: KeyBrowser, watching: RwSignal<Option<Key>>, folder: Key) -> AnyView {
     let stop = Callback::new(move |()| watching.set(None));
     let is_visible = Signal::derive(move || browser.selected_key.with(Option::is_none));
@@ -139,7 +140,8 @@ pub(super) fn folder_watch(browser: KeyBrowser, watching: RwSignal<Option<Key>>,
     .boxed()
 }
 
-/// What happens below `prefix`, as long as somebody is `here`; only to that key itself unless `all`.
+/// Lists the changes under `prefix`, and starts the watch whenever `is_visible` becomes true. Unless `recursive` is
+/// set, only the exact key is listed.
 fn watch_list(browser: KeyBrowser, prefix: Key, is_visible: Signal<bool>, recursive: bool) -> AnyView {
     let (live, cluster) = (Live::get(), browser.cluster());
     let log = RwSignal::new(WatchLog::default());
@@ -211,7 +213,7 @@ fn status_text(link: StreamState, log: &WatchLog, received_while_paused: Option<
     }
 }
 
-/// With the name of its key where there are several, which leads to it.
+/// If `link_browser` is set, the entry shows its key as a button that selects the key.
 fn entry_view(entry: &WatchEntry, link_browser: Option<KeyBrowser>) -> AnyView {
     match entry {
         WatchEntry::Missed(message) => {

@@ -1,5 +1,7 @@
-//! Leases of a cluster, a page at a time: how long each has, and which keys go with it. Invariant: what is not known of a lease is said to
-//! be so; the ids are those of one moment, and each lease is as it was when its page was read.
+//! The Leases tab: a paged list of leases with their remaining TTL and attached keys.
+//!
+//! Unknown values are shown as unknown. The lease IDs are listed at one point in time, and each lease is shown as it
+//! was when its page was loaded.
 
 mod pager;
 mod revoke;
@@ -33,10 +35,10 @@ use quorate_domain::{
     keys::{GrantLease, Key, Lease, LeasePage},
 };
 
-/// Seconds that etcd takes at most for a lease.
+/// etcd's maximum lease TTL, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;
 
-/// A lease, and when it was asked for.
+/// A lease and the time at which it was read.
 #[derive(Clone, PartialEq)]
 struct TimedLease {
     lease: Lease,
@@ -97,7 +99,6 @@ impl LeasesPageState {
     }
 }
 
-/// The page.
 #[component]
 pub(crate) fn Leases() -> AnyView {
     let data = PageData::keyed(path_id(), |id| async move {
@@ -168,7 +169,7 @@ fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView 
     .boxed()
 }
 
-/// Where one is, and the ways on and back.
+/// The current range, with the Previous and Next buttons.
 fn pagination(state: LeasesPageState) -> AnyView {
     let range_text = move || state.pager.with(LeasePager::range_text);
     let is_first = Signal::derive(move || state.pager.with(LeasePager::is_first));
@@ -214,7 +215,7 @@ fn grant_form(state: LeasesPageState) -> AnyView {
     .into_any()
 }
 
-/// Among many, the one that somebody has the id of.
+/// The form that finds a lease by ID.
 fn find_form(state: LeasesPageState) -> AnyView {
     let id = RwSignal::new(String::new());
     let task = Task::new();
@@ -241,20 +242,19 @@ fn find_form(state: LeasesPageState) -> AnyView {
     .into_any()
 }
 
-/// An id as it was typed.
 pub(super) fn parse_lease_id(text: &str) -> Result<LeaseId, Problem> {
     text.trim()
         .parse::<LeaseId>()
         .map_err(|_| Problem::field("lease", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f"))
 }
 
-/// Seconds as they were typed.
+/// Parses a TTL in seconds.
 fn parse_ttl(text: &str) -> Result<i64, Problem> {
     let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=MAX_TTL).contains(seconds));
     seconds.ok_or_else(|| Problem::field("ttl", "Enter a TTL from 1 to 9000000000 seconds"))
 }
 
-/// `27 s left of 30 s`.
+/// Formats the remaining TTL, such as `27 s left of 30 s`.
 fn remaining_text(timed_lease: &TimedLease, now: Timestamp) -> String {
     let elapsed = i64::try_from(now.since(timed_lease.read_at) / 1000).unwrap_or(i64::MAX);
     match timed_lease.lease.ttl.saturating_sub(elapsed) {
@@ -275,7 +275,7 @@ fn lease_view(state: LeasesPageState, timed_lease: &TimedLease, can_write: bool,
     let renew = Callback::new(move |()| {
         task.run(move || async move {
             let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
-            // Its keys are in the list already, and the answer may have none.
+            // The list already has the lease's keys, and the response may omit them.
             state.upsert(lease);
             Ok(())
         });
@@ -323,7 +323,7 @@ fn key_links(state: LeasesPageState, keys: &[Key]) -> AnyView {
     keys.iter().map(link).collect_view().into_any()
 }
 
-/// Asks for a lease with more of its keys; to show them, or before it is revoked.
+/// Loads a lease with more of its keys, either to list them or to confirm its revocation.
 fn load_lease_details(state: LeasesPageState, id: LeaseId, task: Task, revoke: bool) {
     task.run(move || async move {
         let lease = rpc::keys::lease(state.cluster.get_value(), id).await?;

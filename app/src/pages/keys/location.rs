@@ -1,27 +1,26 @@
-//! Where somebody is in the keys of a cluster or an opened snapshot, as the URL and the tab's storage keep it. Invariant: names of keys only, never
-//! a value; what cannot be read is left out, so that an old link opens as far as it fits.
+//! The key browser's location, as stored in the URL and in session storage.
+//!
+//! It contains key names only, never values. Invalid parameters are ignored, so that old links still open.
 
 use crate::routes;
 use leptos::prelude::window;
 use quorate_domain::keys::Key;
 
-/// Folders that a URL remembers as open; more make links that nobody can send.
+/// The maximum number of open folders in a URL. More would make links too long to share.
 const MAX_OPEN_FOLDERS: usize = 20;
-/// Bytes of a query that browsers and proxies surely take.
+/// A query length, in bytes, that all browsers and proxies accept.
 const MAX_QUERY_BYTES: usize = 6000;
 
-/// A place among keys.
+/// The selection, open folders and listing options of the key browser.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BrowserLocation {
-    /// The chosen key.
+    /// The selected key.
     pub(super) key: Option<Key>,
-    /// Open folders.
     pub(super) open: Vec<Key>,
-    /// What separates folders; never empty.
+    /// The folder separator. Never empty.
     pub(super) separator: Key,
-    /// All keys in one list.
+    /// Lists all keys without folders.
     pub(super) flat: bool,
-    /// From the last name to the first.
     pub(super) descending: bool,
 }
 
@@ -32,7 +31,7 @@ impl Default for BrowserLocation {
 }
 
 impl BrowserLocation {
-    /// The place that a query (without `?`) names.
+    /// Parses a query string without the leading `?`.
     pub(super) fn parse(query: &str) -> Self {
         let mut location = Self::default();
         for (name, value) in query.split('&').filter_map(|part| part.split_once('=')) {
@@ -50,7 +49,7 @@ impl BrowserLocation {
         location
     }
 
-    /// The query that names this place; empty for where everybody begins.
+    /// Formats the location as a query string. Empty for the default location.
     pub(super) fn query(&self) -> String {
         let param = |name: &str, key: &Key| format!("{name}={}", routes::escape(&key.to_string()));
         let mut parts: Vec<String> = self.key.iter().map(|key| param("key", key)).collect();
@@ -71,13 +70,13 @@ impl BrowserLocation {
         parts.join("&")
     }
 
-    /// The separator of a question: none for a flat list.
+    /// The separator to send in requests. Empty for a flat list.
     pub(super) fn effective_separator(&self) -> Key {
         if self.flat { Key::default() } else { self.separator.clone() }
     }
 }
 
-/// The folders that a key lies in, outermost first; none in a flat list. A separator at the very beginning ends no name.
+/// The folders that contain `key`, outermost first. Empty for a flat list. A leading separator does not form a folder.
 pub(super) fn ancestor_folders(key: &Key, separator: &Key) -> Vec<Key> {
     let (bytes, separator) = (key.as_bytes(), separator.as_bytes());
     let ends_with_separator = |end: &usize| bytes.get(..*end).is_some_and(|prefix| prefix.ends_with(separator));
@@ -85,7 +84,7 @@ pub(super) fn ancestor_folders(key: &Key, separator: &Key) -> Vec<Key> {
     if separator.is_empty() { Vec::new() } else { prefixes.map(|prefix| Key(prefix.to_vec())).collect() }
 }
 
-/// What a key starts with up to its last separator; the whole space when it has none.
+/// The prefix of `key` up to its last separator, or the empty prefix if it has none.
 pub(super) fn folder_of(key: &Key, separator: &Key) -> Key {
     let (bytes, separator) = (key.as_bytes(), separator.as_bytes());
     let last_end =
@@ -93,13 +92,14 @@ pub(super) fn folder_of(key: &Key, separator: &Key) -> Key {
     Key(last_end.filter(|_| !separator.is_empty()).and_then(|end| bytes.get(..end)).unwrap_or_default().to_vec())
 }
 
-/// The address of `place` on the page at `path`.
+/// The URL of `location` on the page at `path`.
 pub(super) fn url(path: &str, location: &BrowserLocation) -> String {
     let query = location.query();
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
-/// Puts `place` on the page at `path` into the address bar and the tab's storage. A movement is no page to go back to.
+/// Stores `location` in the address bar and in session storage. Replaces the history entry, so that Back leaves the
+/// page.
 pub(super) fn store(path: &str, location: &BrowserLocation) {
     if let Ok(history) = window().history() {
         let state = history.state().unwrap_or_default();
@@ -110,7 +110,7 @@ pub(super) fn store(path: &str, location: &BrowserLocation) {
     }
 }
 
-/// Where this tab was among the keys of the page at `path`.
+/// The location that this browser tab last stored for the page at `path`.
 pub(super) fn load_stored(path: &str) -> Option<BrowserLocation> {
     let query = storage()?.get_item(&storage_key(path)).ok()??;
     (!query.is_empty()).then(|| BrowserLocation::parse(&query))

@@ -1,6 +1,7 @@
-//! After a lost race: mine, theirs, and what both began with. Invariant: nobody's change is lost by itself: what is written over
-//! the other one is a text that a person has looked at, in which no conflict is left, and only if nobody was faster again. The merging
-//! itself is done by the console (`quorate_keys::merge`), not in the browser.
+//! The three-way merge view, shown after a save conflicts with a concurrent change.
+//!
+//! No change is lost silently: the user reviews the merged text, it must contain no conflict markers, and the write is
+//! conditional again. The server does the merging (`quorate_keys::merge`).
 
 use super::{
     detail::SelectedKey,
@@ -21,7 +22,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 
-/// The three texts and the one that is to be.
+/// Renders the user's, the other writer's and the original version, and the editor for the merged text.
 pub(super) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: Task) -> AnyView {
     let base = draft.base.get_value();
     let mine = draft.text.get_untracked();
@@ -42,16 +43,16 @@ pub(super) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
         });
     }
     let theirs = conflict.theirs.unwrap_or_default();
-    // Bytes have no lines that could be merged, and with what is gone there is nothing to merge.
+    // Binary values have no lines to merge, and a deleted key has no value to merge.
     let same_encoding = conflict.encoding == draft.encoding;
     let merge_controls = (!deleted && same_encoding && draft.encoding == Encoding::Text).then(|| {
         auto_merge(selected, draft, MergeQuery { base: base.clone(), mine: mine.clone(), theirs: theirs.clone() })
     });
-    // Text does not begin with bytes in base64; what both began with before still holds then.
+    // Base64 cannot be the base of a text draft, so keep the old base if the encodings differ.
     let next_base = StoredValue::new(same_encoding.then(|| theirs.clone()));
     let overwrite = move |syntax: Syntax| {
         draft.expected_revision.set(revision);
-        // Whoever is faster now began with theirs.
+        // A further concurrent change would be based on their version.
         if let Some(theirs) = next_base.get_value() {
             draft.base.set_value(theirs);
         }
@@ -104,7 +105,7 @@ pub(super) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     .into_any()
 }
 
-/// Asks for both changes in one text, fills it in where nothing was typed meanwhile, and says what is left to do.
+/// Requests the merged text, fills it in unless the user has typed meanwhile, and reports the remaining conflicts.
 fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> AnyView {
     let mine = StoredValue::new(query.mine.clone());
     let merged = RwSignal::new(None::<MergeResult>);
@@ -116,7 +117,7 @@ fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> An
             let response = rpc::keys::merge_values(selected.browser.cluster(), query).await?;
             let text = response.text.clone();
             if merged.try_set(Some(response)).is_some() {
-                // The race was lost once more meanwhile: another merge is on the page.
+                // Another conflict occurred meanwhile, and a new merge view has replaced this one.
                 return Ok(());
             }
             let untouched = draft.text.try_with_untracked(|text| mine.with_value(|mine| text == mine));
@@ -163,7 +164,7 @@ fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> An
     .into_any()
 }
 
-/// Places of a text where it still says both, by the markers that are left in it.
+/// Counts the unresolved conflicts by their remaining markers.
 fn count_conflicts(text: &str) -> usize {
     let (begins, ends) = text.lines().fold((0, 0), |(begins, ends), line| {
         (
@@ -174,7 +175,8 @@ fn count_conflicts(text: &str) -> usize {
     begins.max(ends)
 }
 
-/// What was filled in: both changes, with the conflicts that there were and those that are left, or mine only.
+/// Describes the text in the editor. `conflicts` is the (original, remaining) count for a merged text, or `None` for
+/// the user's own version.
 fn merge_status(conflicts: Option<(u32, usize)>) -> String {
     match conflicts {
         None => "The text below is your version, without their changes.".to_owned(),

@@ -1,4 +1,4 @@
-//! The dialog that renames or copies a key. Invariant: the new name must not be there yet, and a rename is one transaction.
+//! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
 use super::{
     detail::SelectedKey,
@@ -21,7 +21,6 @@ use quorate_domain::{
     keys::{EditOutcome, MoveKey},
 };
 
-/// The dialog.
 pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Rename or copy">{move || form(selected, open)}</Dialog> }.boxed()
 }
@@ -30,7 +29,7 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     let from = selected.name();
     let source_name = from.to_string();
     let name = RwSignal::new(source_name.clone());
-    // Whoever may not delete can copy only.
+    // Without delete permission, the user can only copy.
     let can_delete = selected.may(Action::DeleteKeys);
     let keep = RwSignal::new(!can_delete);
     let task = Task::new();

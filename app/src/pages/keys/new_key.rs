@@ -1,4 +1,4 @@
-//! The dialog that makes a key. Invariant: a key that is there already is never written over; bytes that are no text are given as base64.
+//! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
 use super::{
     browser::{KeyBrowser, LastChange},
@@ -22,17 +22,17 @@ use quorate_domain::{
     keys::{EditOutcome, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, PutKey, Syntax},
 };
 
-/// What a person has to know to type a key.
+/// Explains the escape syntax for entering keys.
 pub(crate) const KEY_HINT: &str =
     "Plain text. Escape a backslash as \\\\, a newline as \\n and any other byte as \\xHH.";
 
-/// A key as it was typed, or what is wrong with it.
+/// Parses a non-empty key. Errors are reported at `field`.
 pub(super) fn parse_key(field: &'static str, text: &str) -> Result<Key, Problem> {
     let key = parse_prefix(field, text)?;
     if key.is_empty() { Err(Problem::field(field, "Enter a key")) } else { Ok(key) }
 }
 
-/// What keys start with, as it was typed; may be empty.
+/// Parses a key prefix, which may be empty. Errors are reported at `field`.
 pub(crate) fn parse_prefix(field: &'static str, text: &str) -> Result<Key, Problem> {
     let key: Key = text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))?;
     match key.as_bytes().len() {
@@ -43,7 +43,6 @@ pub(crate) fn parse_prefix(field: &'static str, text: &str) -> Result<Key, Probl
     }
 }
 
-/// The dialog.
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="New key">{move || form(browser, open)}</Dialog> }.boxed()
 }

@@ -1,5 +1,7 @@
-//! What somebody may do with which keys, as the page knows it. Invariant: the rule is `Rights`' own, the one that the server asks, so that
-//! nothing is offered that would be refused; the server asks all the same.
+//! The user's key permissions, as the page sees them.
+//!
+//! The page evaluates the same `Rights` as the server, so it offers nothing that would be denied. The server still
+//! checks every request.
 
 use crate::session::Session;
 use leptos::prelude::*;
@@ -8,32 +10,33 @@ use quorate_domain::{
     keys::{Key, is_key_action},
 };
 
-/// The most prefixes that are named.
+/// The maximum number of prefixes listed in a denial message.
 const MAX_LISTED_PREFIXES: usize = 5;
 
-/// What somebody may do with keys of one cluster, or of an opened snapshot.
+/// The user's permissions on the keys of one cluster or opened snapshot.
 #[derive(Clone, Copy)]
 pub(super) struct KeyPermissions {
-    /// Whether some values may be read. Of which keys is [`Reach::may`]'s to say, as for the next one.
+    /// Whether any values may be read. For a specific key, use [`KeyPermissions::may`], which also applies to
+    /// `can_write`.
     pub(super) can_read_values: bool,
     pub(super) can_write: bool,
     pub(super) can_manage: bool,
-    /// Whether operations may be started, such as those on many keys.
+    /// Whether the user may start operations, such as bulk key changes.
     pub(super) can_run_operations: bool,
     rights: StoredValue<ScopedRights>,
 }
 
-/// The rights in a cluster; none for an opened snapshot, which is read whole and never written.
+/// The user's rights in a cluster. `None` for an opened snapshot, which is fully readable and never writable.
 struct ScopedRights(Option<(Rights, ClusterId)>);
 
 impl KeyPermissions {
-    /// Of whoever looks at the page, in `cluster`.
+    /// The current user's permissions in `cluster`.
     pub(super) fn for_cluster(cluster: &ClusterId) -> Self {
         let rights = Session::get().rights().unwrap_or_else(|| Rights::from_role(Role::Viewer));
         Self::new(ScopedRights(Some((rights, cluster.clone()))))
     }
 
-    /// Of whoever opened a snapshot.
+    /// The permissions in an opened snapshot.
     pub(super) fn for_snapshot() -> Self {
         Self::new(ScopedRights(None))
     }
@@ -48,26 +51,23 @@ impl KeyPermissions {
         }
     }
 
-    /// Whether `action` may be done with every key that starts with `key`, and so with `key` itself.
+    /// Whether `action` is allowed on `key` and on every key with that prefix.
     pub(super) fn may(self, action: Action, key: &Key) -> bool {
         self.rights.with_value(|scoped| scoped.may(action, key))
     }
 
-    /// The same for what was typed.
-    ///
-    /// # Errors
-    /// At `field`, with what the rules allow instead.
+    /// Like `may`, for form input. The error is reported at `field` and names the permitted prefixes.
     pub(super) fn check(self, action: Action, key: &Key, field: &'static str) -> Result<(), Problem> {
         if self.may(action, key) { Ok(()) } else { Err(Problem::field(field, self.denial_message(action))) }
     }
 
-    /// Whether rules for keys say what may be done, and not the role alone.
+    /// Whether key rules apply to the user in addition to the role.
     pub(super) fn has_key_rules(self) -> bool {
         self.rights
             .with_value(|scoped| scoped.0.as_ref().is_some_and(|(rights, cluster)| rights.has_key_rules_in(cluster)))
     }
 
-    /// Where `action` may be done, for somebody who may not do it everywhere.
+    /// Explains where `action` is allowed, for a user who has been denied.
     pub(super) fn denial_message(self, action: Action) -> String {
         self.rights.with_value(|scoped| scoped.denial_message(action))
     }

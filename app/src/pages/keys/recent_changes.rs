@@ -1,5 +1,6 @@
-//! The undo bin: what was overwritten or deleted and can be put back. Invariant: it is read when it is opened; nothing is put
-//! back over a change that came after.
+//! The "Recent changes" dialog: overwritten and deleted keys that can be restored.
+//!
+//! The list is loaded when the dialog opens. An undo never overwrites a later change.
 
 use super::{browser::KeyBrowser, on_undo_response};
 use crate::{
@@ -17,7 +18,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{Action, keys::KeyUndo};
 
-/// The dialog.
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Recent changes">{move || content(browser, open)}</Dialog> }.boxed()
 }
@@ -87,7 +87,7 @@ fn undo_row(undo: &KeyUndo, task: Task, on_undo: Option<Callback<KeyUndo>>) -> A
     .boxed()
 }
 
-/// `deleted by ann, 12 B`.
+/// Describes a change, such as `deleted by ann, 12 B`.
 fn describe_change(undo: &KeyUndo) -> String {
     let verb = if undo.deleted { "deleted" } else { "overwritten" };
     let size = undo.before.size.map_or_else(String::new, |size| format!(", {}", format::bytes(size.0)));

@@ -1,5 +1,7 @@
-//! The dialog that brings keys of an opened snapshot to a cluster. Invariant: nothing is written here: the keys become a kept file of
-//! the cluster, and the import's own pages say what it would change before anything is.
+//! The dialog that restores keys from an opened snapshot to a cluster.
+//!
+//! It writes no keys. It copies them into a saved key file of the cluster, and the import wizard then previews the
+//! changes.
 
 use crate::{
     components::{
@@ -22,14 +24,14 @@ use quorate_domain::{
     snapshots::{ExtractKeysRequest, OpenedSnapshot},
 };
 
-/// The dialog; open while `taking` says which keys: those that start so, or the one that is called so.
+/// Renders the dialog, which is open while `restoring` holds a prefix or an exact key.
 pub(super) fn dialog(restoring: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapshot) -> AnyView {
     let (open, opened) = (open_while_some(restoring), StoredValue::new(opened));
     let content = move || restoring.get().map(|(key, exact)| content(&opened.get_value(), key, exact, open));
     view! { <Dialog open=open title="Restore to a cluster">{move || content()}</Dialog> }.boxed()
 }
 
-/// Which keys, in words.
+/// Describes the keys to restore.
 fn describe_selection(key: &Key, exact: bool) -> String {
     match (exact, key.is_empty()) {
         (true, _) => format!("The key {key}"),
@@ -38,7 +40,7 @@ fn describe_selection(key: &Key, exact: bool) -> String {
     }
 }
 
-/// The cluster that the snapshot is of, where its keys may be written; otherwise the first one.
+/// The preselected target: the snapshot's own cluster if the user may write to it, and otherwise the first target.
 fn default_target(own_cluster: Option<&ClusterId>, targets: &[(ClusterId, String)]) -> String {
     let target = targets.iter().find(|(id, _)| Some(id) == own_cluster).or_else(|| targets.first());
     target.map(|(id, _)| id.to_string()).unwrap_or_default()

@@ -1,6 +1,8 @@
-//! A list of rows of which only those in sight are in the page. Invariant: all rows have one height, so that what is above and
-//! below is two empty boxes; their heights are attributes of an image, because the content security policy forbids styles in
-//! HTML. The focus stays on the list (`aria-activedescendant`): the row that is meant may not be in the page.
+//! A virtualized list that renders only the visible rows.
+//!
+//! All rows have the same height, so two spacers stand in for the rest. The spacers are SVG elements with a height
+//! attribute, because the content security policy forbids inline styles. Focus stays on the list
+//! (`aria-activedescendant`), because the active row may not be rendered.
 
 use super::tree::{NavKey, Row, RowKind};
 use crate::{
@@ -11,18 +13,18 @@ use crate::{
 use leptos::{attr::custom::custom_attribute, ev, html, prelude::*};
 use std::{ops::Range, sync::Arc};
 
-/// Height of a row in CSS pixels; `_keys.scss` has it, too.
+/// The row height in CSS pixels. Must match `_keys.scss`.
 const ROW_HEIGHT: usize = 28;
-/// Rows in the page beyond those in sight, on each side.
+/// The number of extra rows rendered above and below the visible ones.
 const OVERSCAN_ROWS: usize = 16;
-/// The window moves by so many rows, so that a small movement of the wheel renders nothing.
+/// The rendered range moves in steps of this many rows, so that small scroll movements render nothing.
 const WINDOW_STEP: usize = 8;
-/// Height that is assumed until the browser says.
+/// The viewport height to assume until the browser has measured it.
 const DEFAULT_HEIGHT: usize = 640;
-/// Characters that stay in sight at the end of a name that is cut.
+/// The number of characters that stay visible at the end of a truncated name.
 const TAIL_CHARS: usize = 14;
 
-/// Which of `count` rows are in the page, when `scroll` pixels are above a view of `height`.
+/// The range of rows to render for this scroll offset and viewport height, both in pixels.
 fn rendered_range(scroll: usize, height: usize, count: usize) -> Range<usize> {
     let first = (scroll / ROW_HEIGHT).saturating_sub(OVERSCAN_ROWS) / WINDOW_STEP * WINDOW_STEP;
     let last = (scroll + height).div_ceil(ROW_HEIGHT) + OVERSCAN_ROWS;
@@ -30,7 +32,7 @@ fn rendered_range(scroll: usize, height: usize, count: usize) -> Range<usize> {
     first.min(count)..end.min(count)
 }
 
-/// Where a view of `height` must be so that row `at` is whole in sight; none if it is.
+/// The scroll offset that makes row `index` fully visible, or `None` if it already is.
 fn scroll_to(index: usize, scroll: usize, height: usize) -> Option<usize> {
     let top = index * ROW_HEIGHT;
     if top < scroll {
@@ -42,7 +44,7 @@ fn scroll_to(index: usize, scroll: usize, height: usize) -> Option<usize> {
     }
 }
 
-/// A name in two parts; the first one is cut where there is no room.
+/// Splits a name into a head, which is truncated if space is short, and a tail, which stays visible.
 fn split_name(label: &str) -> (String, String) {
     let count = label.chars().count();
     if count <= TAIL_CHARS * 2 {
@@ -51,29 +53,28 @@ fn split_name(label: &str) -> (String, String) {
     (label.chars().take(count - TAIL_CHARS).collect(), label.chars().skip(count - TAIL_CHARS).collect())
 }
 
-/// What fills the list.
+/// The data behind the list.
 #[derive(Clone)]
 pub(super) struct RowSource {
-    /// How many rows there are.
     pub(super) count: Signal<usize>,
-    /// Some of them; may read signals.
+    /// Returns the rows in a range. May read signals.
     pub(super) rows: Arc<dyn Fn(Range<usize>) -> Vec<Row> + Send + Sync>,
-    /// Name of the key that is shown beside.
+    /// The key that is shown in the detail pane.
     pub(super) selected_key: Signal<Option<quorate_domain::keys::Key>>,
 }
 
-/// What the list tells.
+/// The list's event callbacks.
 #[derive(Clone, Copy)]
 pub(super) struct ListHandlers {
-    /// A row was pressed.
+    /// Called with the index of a clicked row.
     pub(super) on_click: Callback<usize>,
-    /// The keyboard wants this, at the row that is meant.
+    /// Called with the active row's index and the navigation key that was pressed.
     pub(super) on_key: Callback<(usize, NavKey)>,
-    /// These rows are in the page now.
+    /// Called with the rows that are now rendered.
     pub(super) on_rendered: Callback<Vec<Row>>,
 }
 
-/// The list. `active` is the row that the keyboard is at.
+/// Renders the list. `active` is the index of the row that has keyboard focus.
 pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usize>, handlers: ListHandlers) -> AnyView {
     let element = NodeRef::<html::Div>::new();
     let (scroll, height) = (RwSignal::new(0_usize), RwSignal::new(DEFAULT_HEIGHT));
@@ -84,8 +85,8 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
         }
     };
     let count = source.count;
-    // No row is ever looked at for its size, and nothing is read of the page right after it was changed: that would lay it out at
-    // once, in the middle of the work. A list that becomes shorter than the place in it tells by a scroll event.
+    // Never measure a row, and never read layout right after changing the DOM, because that forces a synchronous
+    // reflow. If the list shrinks below the scroll position, the browser fires a scroll event.
     let window = memo(move || {
         let range = rendered_range(scroll.get(), height.get(), count.get());
         (range.start, range.end)
@@ -158,7 +159,7 @@ pub(super) fn list(label: &'static str, source: RowSource, active: RwSignal<usiz
     .boxed()
 }
 
-/// Room for rows that are not in the page.
+/// A spacer for the rows that are not rendered.
 fn spacer(height: impl Fn() -> String + Send + Sync + 'static) -> AnyView {
     view! { <svg class="key-gap" width="1" height={move || height()} aria-hidden="true" focusable="false"></svg> }
         .boxed()
@@ -169,14 +170,14 @@ fn row_id(list: &str, index: usize) -> String {
     format!("{word}-row-{index}")
 }
 
-/// A row as it is drawn. Nothing in it is reactive: a screen of rows comes and goes with every turn of the wheel.
+/// A row's render data. It contains no signals, because scrolling creates and drops many rows.
 struct RenderedRow {
     row: Row,
     active: bool,
     selected: bool,
 }
 
-/// Changes when anything of a row does: rows are made anew, not patched.
+/// A list key that includes every displayed field. Changed rows are recreated, not patched.
 fn render_key(rendered: &RenderedRow) -> String {
     let RenderedRow { row, active, selected } = rendered;
     let Row { index, kind, name, depth, keys, size, note, position, .. } = row;
@@ -199,7 +200,7 @@ fn row_view(list: &'static str, rendered: &RenderedRow, on_click: Callback<usize
             class=class
             id=row_id(list, index)
             role="treeitem"
-            // leptos has no word for this one.
+            // Leptos has no built-in `aria-level` attribute.
             {..custom_attribute("aria-level", row.depth.to_string())}
             aria-posinset=position.to_string()
             aria-setsize=size

@@ -1,5 +1,7 @@
-//! The files of keys that the console keeps for a cluster: uploaded ones, and what operations kept before they changed keys. Invariant:
-//! they are read when the dialog is opened; dropping one is asked twice, because it may be the only way back.
+//! The dialog of a cluster's saved key files: uploads, and the copies that operations store before they change keys.
+//!
+//! The list is loaded when the dialog opens. Deletion needs confirmation, because a file may be the only way to restore
+//! its keys.
 
 use super::browser::KeyBrowser;
 use crate::{
@@ -19,18 +21,16 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{KeyFileId, OperationId, keys::KeyFile};
 
-/// The dialog.
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Saved key files">{move || content(browser, open)}</Dialog> }.boxed()
 }
 
-/// The dialog's state.
 #[derive(Clone, Copy)]
 struct SavedFilesState {
     browser: KeyBrowser,
     files: RwSignal<Option<Vec<KeyFile>>>,
     reveal: RwSignal<bool>,
-    /// The one that is about to be dropped.
+    /// The file whose deletion awaits confirmation.
     deleting: RwSignal<Option<KeyFileId>>,
     task: Task,
     toasts: Toasts,
@@ -151,13 +151,13 @@ fn list_status(files: Option<&[KeyFile]>, busy: bool) -> &'static str {
     }
 }
 
-/// `1 204 keys, 3 MiB`.
+/// Formats a file's key count and size, such as `1 204 keys, 3 MiB`.
 pub(crate) fn file_size_text(file: &KeyFile) -> String {
     let keys = if file.keys.0 == 1 { "1 key".to_owned() } else { format!("{} keys", format::count(file.keys.0)) };
     format!("{keys}, {}", format::bytes(file.bytes.0))
 }
 
-/// What a file was kept for, and by which operation.
+/// The purpose of a file and the operation that saved it, if an operation did.
 fn operation_of(file: &KeyFile) -> Option<(String, OperationId)> {
     let (_, operation) = file.origin.rsplit_once(' ')?;
     Some((format::key_file_origin(&file.origin), operation.parse().ok()?))
@@ -170,7 +170,7 @@ fn origin(file: &KeyFile) -> AnyView {
     }
 }
 
-/// The name of an operation says nothing that the link to it does not.
+/// The file's creator. An operation is not named, because the origin already links to it.
 fn creator(file: &KeyFile) -> String {
     if operation_of(file).is_some() { "the operation".to_owned() } else { file.actor.clone() }
 }

@@ -1,42 +1,41 @@
-//! How far somebody has come who goes through many keys, a part an answer. Invariant: pure; one press reads no more of etcd than `BUDGET`, and a
-//! part over it at most. What is looked for in them is the search's and the scan's.
+//! The progress of a paged scan over many keys, shared by the search and the size scan.
+//!
+//! Each start or continuation reads at most `READ_BUDGET` bytes from etcd, plus one page.
 
 use crate::format;
 use quorate_domain::keys::SearchPage;
 
-/// Bytes of keys and values that one press reads: a few seconds of etcd's time.
+/// The bytes of keys and values to read before pausing. This is a few seconds of work for etcd.
 const READ_BUDGET: u64 = 256 << 20;
 
-/// What was gone through.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct ScanProgress {
     keys_scanned: u64,
-    /// How many keys there are, where that is known.
+    /// The total number of keys, if known.
     total_keys: Option<u64>,
     bytes_read: u64,
-    /// Of those, what was read before the last press.
+    /// The value of `bytes_read` when the scan was last resumed.
     bytes_at_resume: u64,
 }
 
 impl ScanProgress {
-    /// Somebody wants it to go on.
+    /// Renews the read budget.
     pub(super) fn resume(&mut self) {
         self.bytes_at_resume = self.bytes_read;
     }
 
-    /// One more answer.
     pub(super) fn add_page(&mut self, page: &SearchPage) {
         self.keys_scanned += page.scanned.0;
         self.bytes_read += page.bytes_read.0;
         self.total_keys = page.total.map(|total| total.0).or(self.total_keys);
     }
 
-    /// Whether so much was read that somebody has to say whether to go on.
+    /// Whether the budget is used up, so that the user must choose to continue.
     pub(super) fn is_budget_spent(&self) -> bool {
         self.bytes_read - self.bytes_at_resume >= READ_BUDGET
     }
 
-    /// `12 000 of 1 002 341 keys, 48 MiB read`.
+    /// Formats the progress, such as `12 000 of 1 002 341 keys, 48 MiB read`.
     pub(super) fn summary(&self) -> String {
         let total = self
             .total_keys

@@ -1,5 +1,8 @@
-//! The search. Invariant: an answer is asked for on the one before, so that hits come as they are found and nothing goes on
-//! after Stop; the answers of an older search are dropped. What the question is lives in `typed`, what was found in `found`.
+//! The key search.
+//!
+//! Pages are requested one after another, so that hits appear as they are found and Stop takes effect at once.
+//! Responses to an earlier search are discarded. The query is built in `form_input`, and hits are collected in
+//! `results`.
 
 mod form_input;
 mod results;
@@ -26,14 +29,13 @@ use quorate_domain::{
 use results::SearchResults;
 use std::{sync::Arc, time::Duration};
 
-/// Hits after which a search waits to be told to go on.
+/// The search pauses after this many new hits, until the user continues it.
 const PAUSE_AFTER_HITS: usize = 5000;
-/// Signs of a folder's name that a label has, and one.
+/// A folder label shows this many characters of the name, plus one.
 const LABEL_CHARS: usize = 39;
-/// A search begins by itself so long after the last letter, where it costs etcd nothing.
+/// The delay after the last keystroke before an index-only search starts automatically.
 const DEBOUNCE: Duration = Duration::from_millis(250);
 
-/// The state of the search.
 #[derive(Clone, Copy)]
 pub(super) struct SearchState {
     browser: KeyBrowser,
@@ -42,7 +44,7 @@ pub(super) struct SearchState {
     match_mode: RwSignal<String>,
     ignore_case: RwSignal<bool>,
     in_values: RwSignal<bool>,
-    /// Only in `folder`, which is the last one that was at hand before this was ticked or somebody searched.
+    /// Restricts the search to `folder`: the current folder at the time this was checked or a search started.
     in_folder: RwSignal<bool>,
     folder: RwSignal<Key>,
     modified_within: RwSignal<String>,
@@ -50,17 +52,16 @@ pub(super) struct SearchState {
     min_size: RwSignal<String>,
     max_size: RwSignal<String>,
     results: RwSignal<Option<SearchResults>>,
-    /// The number of the search that runs; answers of another are dropped.
+    /// Identifies the running search. Responses for another generation are discarded.
     generation: RwSignal<u32>,
     active_row: RwSignal<usize>,
     busy: RwSignal<bool>,
     problem: RwSignal<Option<Problem>>,
-    /// Whose fields show what is wrong with them.
+    /// Provides the field errors.
     task: Task,
 }
 
 impl SearchState {
-    /// Nothing is searched for.
     pub(super) fn new(browser: KeyBrowser) -> Self {
         let text = || RwSignal::new(String::new());
         let task = Task::new();
@@ -106,7 +107,7 @@ impl SearchState {
         }
     }
 
-    /// Back to the tree.
+    /// Clears the search and returns to the tree.
     fn clear(self) {
         self.generation.update(|n| *n += 1);
         self.busy.set(false);
@@ -125,7 +126,7 @@ impl SearchState {
         if input.is_empty() {
             return self.clear();
         }
-        // The clock ticks for those who show it; here the moment is enough.
+        // Read the time once, without subscribing to the clock.
         match input.to_query(untrack(move || self.clock.now())) {
             Ok(search) => {
                 self.active_row.set(0);
@@ -136,7 +137,7 @@ impl SearchState {
         }
     }
 
-    /// Asks until there is no more, or somebody stops it, or there is enough to look at, or etcd had enough to do.
+    /// Loads pages until the search completes, the user stops it, or the hit limit or read budget is reached.
     fn resume(self) {
         self.generation.update(|n| *n += 1);
         let generation = self.generation.get_untracked();
@@ -176,7 +177,7 @@ impl SearchState {
         });
     }
 
-    /// A letter was typed: where the index answers, results follow by themselves.
+    /// Handles a keystroke. Searches that the index can answer start automatically.
     fn on_input(self) {
         let generation = self.generation.try_update(|n| {
             *n += 1;
@@ -202,13 +203,13 @@ impl SearchState {
         }
     }
 
-    /// The box, the choices and the filters.
+    /// Renders the search field, its options and its filters.
     pub(super) fn form(self) -> AnyView {
         let input = text_ref(self.pattern);
         let submit = move |event: ev::SubmitEvent| {
             event.prevent_default();
             self.start();
-            // The button that was pressed is busy and hears no keys; Esc is to lead back.
+            // The submit button is disabled while busy and receives no keys, so move the focus to keep Esc working.
             if let Some(input) = input.get_untracked() {
                 let _ = input.focus();
             }
@@ -232,7 +233,8 @@ impl SearchState {
                 self.folder.set(current_folder);
             }
         });
-        // Made once, and only its label follows: whoever unticks it in another folder is still at it.
+        // Create the checkbox once and update only its label, so that it keeps the focus when unchecking it changes the
+        // folder.
         let has_folder = memo(move || self.folder.with(|folder| !folder.is_empty()));
         let label = Signal::derive(move || self.folder.with(|folder| format!("Only in {}", shorten(folder))));
         let folder_checkbox =
@@ -300,7 +302,6 @@ impl SearchState {
         .boxed()
     }
 
-    /// The results.
     pub(super) fn results_view(self) -> AnyView {
         let results = self.results;
         let rows_in =
@@ -374,12 +375,13 @@ impl SearchState {
     }
 }
 
-/// Whether the folder to search in becomes the one at hand. Where there is none, the last one stays: a box that is there does not go.
+/// Whether the search folder should change to the current folder. At the root it stays unchanged, so that the checkbox
+/// does not disappear.
 fn should_follow(folder: &Key, current_folder: &Key, is_pinned: bool) -> bool {
     !is_pinned && !current_folder.is_empty() && folder != current_folder
 }
 
-/// The end of a folder's name, where all of it would be too much for a label.
+/// Shortens a long folder name to its end, for use in a label.
 fn shorten(folder: &Key) -> String {
     let name = folder.to_string();
     match name.char_indices().rev().nth(LABEL_CHARS) {

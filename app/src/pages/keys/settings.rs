@@ -1,5 +1,6 @@
-//! How the keys of a cluster are handled: what is masked, what the audit trail names, how long changes can be undone.
-//! Invariant: settings that nobody touched are saved as they were read. What they mean is decided in `domain::keys`.
+//! The dialog for a cluster's key settings: masked prefixes, key hashing in the audit log, and undo retention.
+//!
+//! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
 use super::browser::KeyBrowser;
 use crate::{
@@ -24,7 +25,6 @@ use quorate_domain::{
 const MASKED_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \
  as \\\\ and a non-text byte as \\xHH.";
 
-/// The dialog.
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Key settings">{move || content(browser, open)}</Dialog> }.boxed()
 }
@@ -45,12 +45,12 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     .into_any()
 }
 
-/// Settings as they were typed.
+/// The form's values before validation.
 #[derive(Clone, Debug, PartialEq)]
 struct SettingsInput {
-    /// One prefix a line.
+    /// One prefix per line.
     masked: String,
-    /// All values are masked. That is the empty prefix, which no line can say.
+    /// Masks all values. This is stored as the empty prefix, which cannot be entered as a line.
     mask_all: bool,
     hash_in_audit: bool,
     hours: String,
@@ -67,7 +67,7 @@ impl SettingsInput {
         }
     }
 
-    /// The settings, or all that is wrong with them.
+    /// Validates the input and reports all invalid fields at once.
     fn to_settings(&self) -> Result<KeySettings, Problem> {
         match (self.prefixes(), self.undo_hours()) {
             (Ok(masked), Ok(undo_hours)) => Ok(KeySettings { masked, hash_in_audit: self.hash_in_audit, undo_hours }),
@@ -75,7 +75,7 @@ impl SettingsInput {
         }
     }
 
-    /// Spaces count: they can be part of a key.
+    /// Lines are not trimmed, because spaces can be part of a key.
     fn prefixes(&self) -> Result<Vec<Key>, FieldError> {
         let mut prefixes: Vec<Key> = self.mask_all.then(Key::default).into_iter().collect();
         for (index, line) in self.masked.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
@@ -118,7 +118,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
                 rpc::keys::set_key_settings(browser.cluster(), settings).await?;
                 toasts.show("Settings saved");
                 let _ = open.try_set(false);
-                // What is shown may be masked from now on, or no more.
+                // Reload the selected value, because its masking may have changed.
                 let _ = browser.edit_count.try_update(|n| *n += 1);
                 Ok(())
             }

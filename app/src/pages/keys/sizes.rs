@@ -1,5 +1,7 @@
-//! Measuring values. Invariant: sizes are known only where they were seen, and it is said when that was; a scan reads values in
-//! pieces, can be stopped between them, and asks before it reads very many.
+//! The scan that measures value sizes.
+//!
+//! Sizes are known only for scanned keys, so the scan's time is shown. The scan reads one page at a time, can be
+//! stopped between pages, and pauses when its read budget is spent.
 
 use super::{browser::KeyBrowser, scan_progress::ScanProgress};
 use crate::{
@@ -15,20 +17,19 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::Key;
 
-/// A scan of the values in a folder, or of all.
+/// A size scan of one folder or of all keys.
 #[derive(Clone, Copy)]
 pub(super) struct SizeScan {
     browser: KeyBrowser,
     folder: RwSignal<Key>,
     progress: RwSignal<ScanProgress>,
-    /// Where it goes on; none before it began and after its end.
+    /// The key to continue after. `None` before the scan starts and after it ends.
     next: RwSignal<Option<Key>>,
     stopped: RwSignal<bool>,
     task: Task,
 }
 
 impl SizeScan {
-    /// Nothing is measured.
     pub(super) fn new(browser: KeyBrowser) -> Self {
         Self {
             browser,
@@ -40,7 +41,7 @@ impl SizeScan {
         }
     }
 
-    /// Measures the values below `folder` from its beginning.
+    /// Starts a new scan of the values under `folder`.
     pub(super) fn start(self, folder: Key) {
         if self.task.busy.get_untracked() {
             return;
@@ -55,7 +56,7 @@ impl SizeScan {
         self.stopped.set(false);
         self.progress.update(ScanProgress::resume);
         self.task.run(move || async move {
-            // The page may be gone at any answer.
+            // The page may close during any request.
             while let (Some(folder), Some(after)) = (self.folder.try_get_untracked(), self.next.try_get_untracked()) {
                 let page = rpc::keys::scan_key_sizes(self.browser.cluster(), folder, after).await?;
                 let spent = self.progress.try_update(|progress| {
@@ -75,12 +76,13 @@ impl SizeScan {
         });
     }
 
-    /// How far it is, or how old what is known is. Offered to whoever may read values: the scan does.
+    /// Shows the scan's progress, or the time of the last scan. Requires permission to read values, because the scan
+    /// reads them.
     pub(super) fn view(self) -> AnyView {
         if !self.browser.permissions.can_read_values {
             return ().into_any();
         }
-        // Each answer changes where it goes on; the button under somebody's finger stays.
+        // Memoized, so that each response does not recreate the button that the user is about to press.
         let (busy, has_more) = (self.task.busy, memo(move || self.next.with(Option::is_some)));
         let status = move || match (busy.get() || has_more.get(), self.browser.index.with(|index| index.sizes_at)) {
             (true, _) => self.folder.with(|folder| scan_status(folder, &self.progress.get(), busy.get())).into_any(),
@@ -110,7 +112,7 @@ impl SizeScan {
     }
 }
 
-/// `Measured 12 000 of 1 002 341 keys, 48 MiB read, in /app/`.
+/// Formats the status, such as `Scanned 12 000 of 1 002 341 keys, 48 MiB read, in /app/`.
 fn scan_status(folder: &Key, progress: &ScanProgress, busy: bool) -> String {
     let scope = if folder.is_empty() { String::new() } else { format!(", in {folder}") };
     let incomplete = if busy { "" } else { " · incomplete" };

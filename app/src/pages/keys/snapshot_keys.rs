@@ -1,5 +1,5 @@
-//! The keys of a snapshot that is open like a cluster: the same browser, and above it what is shown and for how long. Invariant: nothing
-//! can be changed here, and the page says of which moment it is.
+//! The read-only key browser for an opened snapshot. A banner states that this is a snapshot, when it was taken and
+//! when it closes.
 
 use super::{browser, browser::KeyBrowser, browser_view, location::BrowserLocation};
 use crate::{
@@ -27,10 +27,9 @@ use quorate_domain::{
     snapshots::{OpenedSnapshot, Snapshot},
 };
 
-/// What is shown once it is open: itself, and its first keys.
+/// The opened snapshot and its first page of keys.
 type LoadedSnapshot = (OpenedSnapshot, Result<KeyPage, Problem>);
 
-/// The page.
 #[component]
 pub(crate) fn SnapshotKeys() -> AnyView {
     let location = use_location().search.with_untracked(|query| BrowserLocation::parse(query.trim_start_matches('?')));
@@ -88,7 +87,7 @@ fn page(snapshot: &Snapshot, location: BrowserLocation) -> AnyView {
     .boxed()
 }
 
-/// `of demo · taken 2 h ago · rev 19 204`.
+/// The snapshot's cluster, age and revision.
 fn snapshot_summary(snapshot: &Snapshot) -> AnyView {
     let cluster = match &snapshot.cluster {
         Some(id) => view! { <a href=routes::cluster(id)>{snapshot.cluster_name.clone()}</a> }.into_any(),
@@ -99,7 +98,7 @@ fn snapshot_summary(snapshot: &Snapshot) -> AnyView {
         .boxed()
 }
 
-/// What is shown and until when, or that it is not there any more.
+/// Explains that the keys are from a snapshot and when it closes, or that it has been closed.
 fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, reopen: Callback<()>) -> AnyView {
     let (id, snapshot) = (opened.id.clone(), opened.snapshot.clone());
     let (task, navigator) = (Task::new(), Navigator::get());

@@ -1,5 +1,4 @@
-//! What stands above the keys: the search, how many there are and how well that is known, how they are listed. Invariant: the
-//! state of the index is told in words, whichever it is.
+//! The toolbar above the key list: search, actions, key count, index state and listing options.
 
 use super::{
     browser::KeyBrowser, bulk_menu::BulkMenu, export, new_key, recent_changes, saved_files, search::SearchState,
@@ -13,7 +12,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::{IndexPhase, IndexState, Key, Source};
 
-/// The head.
 pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkMenu) -> AnyView {
     let status = memo(move || {
         let keys = browser.tree.with(super::tree::Tree::total_keys);
@@ -76,7 +74,7 @@ pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkM
     .boxed()
 }
 
-/// How keys are listed: separator, flat or not, order.
+/// The listing options: separator, flat list and sort order.
 fn listing_options(browser: KeyBrowser) -> AnyView {
     let location = browser.location;
     let toggle = move |label: &'static str, is_pressed: Signal<bool>, on_press: Callback<()>| {
@@ -98,7 +96,7 @@ fn listing_options(browser: KeyBrowser) -> AnyView {
             browser.change_listing(|location| location.separator = separator);
         }
     };
-    // Only the index can walk backwards.
+    // Only the index supports descending order.
     let can_reverse = move || browser.source.get() == Some(Source::Index) || descending.get();
     view! {
         <div class="keys-listing">
@@ -124,7 +122,7 @@ fn listing_options(browser: KeyBrowser) -> AnyView {
     .boxed()
 }
 
-/// `1 002 341 keys · index live · rev 19 204`.
+/// Formats the status line, such as `1 002 341 keys · key index up to date · rev 19 204`.
 fn index_status(index: &IndexState, source: Option<Source>, listed_keys: Option<u64>) -> String {
     let live = matches!(index.phase, IndexPhase::Live | IndexPhase::Behind);
     let keys = if live { Some(index.keys.0) } else { listed_keys };

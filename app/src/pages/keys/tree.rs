@@ -1,6 +1,7 @@
-//! The folders and keys that were read so far, and the rows that they make. Invariant: pure; a row is a place in a level, so
-//! that a hundred thousand of them are a list of numbers and only those in sight become text. How a part of a level is read again is
-//! `patch`'s.
+//! The loaded folders and keys, and the rows derived from them.
+//!
+//! A row is stored as a position in a level, so that a hundred thousand rows stay cheap and only the visible ones are
+//! formatted. The `patch` module reloads part of a level.
 
 mod patch;
 
@@ -11,7 +12,6 @@ use quorate_domain::{
 };
 use std::ops::Range;
 
-/// How the reading of a level stands.
 #[derive(Clone, Debug, PartialEq)]
 enum LoadState {
     Idle,
@@ -19,7 +19,7 @@ enum LoadState {
     Failed(String),
 }
 
-/// What lies below one prefix, as far as it was read.
+/// The loaded entries directly under one prefix.
 #[derive(Clone, Debug, PartialEq)]
 struct Level {
     prefix: Key,
@@ -31,62 +31,60 @@ struct Level {
     load_state: LoadState,
 }
 
-/// Where a row comes from.
+/// The position of a row's data in the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RowRef {
     level: usize,
-    /// None for the row that stands for what was not read yet.
+    /// `None` for a placeholder row, such as "More…".
     entry: Option<usize>,
     depth: usize,
 }
 
-/// What a row is.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum RowKind {
     /// A folder, and whether it is open.
     Folder(bool),
-    /// A key.
     Key,
-    /// More of a level is there.
+    /// The level has more entries to load.
     More,
-    /// More is being read.
+    /// Entries are being loaded.
     Loading,
-    /// It could not be read.
+    /// Loading failed with this error.
     Failed(String),
-    /// A folder without keys.
+    /// The folder has no keys.
     Empty,
 }
 
-/// One row as it is shown.
+/// A row as it is displayed.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Row {
-    /// Its place among all rows.
+    /// The row's index in the whole list.
     pub(super) index: usize,
     pub(super) kind: RowKind,
-    /// The key; of a folder and of a row that stands for more, the prefix.
+    /// The key, or the prefix for a folder or placeholder row.
     pub(super) name: Key,
-    /// The part of the name that its folder does not say.
+    /// The name relative to the parent folder.
     pub(super) label: String,
-    /// 1 for the outermost.
+    /// The root level has depth 1.
     pub(super) depth: usize,
-    /// Keys below a folder.
+    /// The number of keys in a folder.
     pub(super) keys: Option<u64>,
-    /// Bytes of the value.
+    /// The value's size in bytes.
     pub(super) size: Option<u64>,
-    /// Words beside the name.
+    /// Text shown next to the name.
     pub(super) note: String,
-    /// Its number among its neighbours, and how many they are if that is known.
+    /// The 1-based position among its siblings, and their count if known.
     pub(super) position: (usize, Option<usize>),
 }
 
 impl Row {
-    /// Whether it can be chosen or opened.
+    /// Whether the row is a key or folder, not a placeholder.
     pub(super) fn is_entry(&self) -> bool {
         matches!(self.kind, RowKind::Folder(_) | RowKind::Key)
     }
 }
 
-/// What a keyboard wants of the rows.
+/// A keyboard navigation command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NavKey {
     Up,
@@ -101,7 +99,7 @@ pub(super) enum NavKey {
 }
 
 impl NavKey {
-    /// Of a key of the keyboard.
+    /// Maps a `KeyboardEvent.key` value to a command.
     pub(super) fn from_key(key: &str) -> Option<Self> {
         Some(match key {
             "ArrowUp" => Self::Up,
@@ -118,35 +116,31 @@ impl NavKey {
     }
 }
 
-/// What a move means.
+/// The effect of a keyboard command.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum NavAction {
-    /// To that row.
+    /// Focus the row at this index.
     Focus(usize),
-    /// Open this folder.
     Open(Key),
-    /// Close it.
     Close(Key),
-    /// Show this key.
     Select(Key),
-    /// Nothing.
     Stay,
 }
 
-/// Rows that a page of the keyboard goes over.
+/// The number of rows that Page Up and Page Down move.
 const ROWS_PER_PAGE: usize = 12;
 
-/// All that was read.
+/// The loaded part of the key tree.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub(super) struct Tree {
     levels: Vec<Level>,
     rows: Vec<RowRef>,
-    /// Counts questions of other separators and orders, whose answers are of no use any more.
+    /// Incremented on each reset, so that responses for an earlier separator or order can be discarded.
     generation: u32,
 }
 
 impl Tree {
-    /// Begins with the outermost level.
+    /// Creates a tree from the first page of the root level.
     pub(super) fn from_root_page(page: KeyPage) -> Self {
         let mut tree = Self::default();
         tree.open(&Key::default());
@@ -154,18 +148,18 @@ impl Tree {
         tree
     }
 
-    /// Forgets all; what was open is opened again as it is read.
+    /// Discards all levels. The caller reopens and reloads the folders.
     pub(super) fn reset(&mut self) {
         let generation = self.generation + 1;
         *self = Self { generation, ..Self::default() };
     }
 
-    /// The number that an answer must still find.
+    /// A response is valid only while this number is unchanged.
     pub(super) fn generation(&self) -> u32 {
         self.generation
     }
 
-    /// Opens a folder; true when it has to be read first.
+    /// Opens a folder. Returns whether it must be loaded.
     pub(super) fn open(&mut self, prefix: &Key) -> bool {
         let needs_load = match self.level(prefix) {
             Some(level) => {
@@ -189,7 +183,7 @@ impl Tree {
         needs_load
     }
 
-    /// Closes a folder; what was read stays.
+    /// Closes a folder and keeps its loaded entries.
     pub(super) fn close(&mut self, prefix: &Key) {
         if let Some(level) = self.level(prefix) {
             level.open = false;
@@ -197,18 +191,18 @@ impl Tree {
         self.rebuild_rows();
     }
 
-    /// Folders that are open, outermost first.
+    /// The open folders, outermost first.
     pub(super) fn open_folders(&self) -> Vec<Key> {
         self.levels.iter().filter(|l| l.open && !l.prefix.is_empty()).map(|l| l.prefix.clone()).collect()
     }
 
-    /// Prefixes of levels that were read and hold `key`.
+    /// The prefixes of the loaded levels that contain `key`.
     pub(super) fn levels_containing(&self, key: &Key) -> Vec<Key> {
         self.levels.iter().map(|l| &l.prefix).filter(|prefix| prefix.is_prefix_of(&key.0)).cloned().collect()
     }
 
-    /// Where the next page of a level begins, and the revision that it belongs to; none when there is nothing to ask, or an
-    /// answer is on its way.
+    /// Marks a level as loading, and returns the start key and revision of its next page. Returns `None` if there is no
+    /// next page or a request is in flight.
     pub(super) fn start_next_page(&mut self, prefix: &Key) -> Option<(Key, Option<JsonU64>)> {
         let level = self.level(prefix)?;
         if level.load_state == LoadState::Busy {
@@ -219,7 +213,7 @@ impl Tree {
         Some(cursor)
     }
 
-    /// Takes a page in: after what is there, or instead of it.
+    /// Stores a page, either appended to the level's entries or replacing them.
     pub(super) fn add_page(&mut self, prefix: &Key, page: KeyPage, append: bool) {
         if let Some(level) = self.level(prefix) {
             if !append {
@@ -234,7 +228,7 @@ impl Tree {
         self.rebuild_rows();
     }
 
-    /// A page could not be read.
+    /// Records that loading a level failed.
     pub(super) fn fail(&mut self, prefix: &Key, problem: &Problem) {
         if let Some(level) = self.level(prefix) {
             level.load_state = LoadState::Failed(problem.title.clone());
@@ -242,28 +236,25 @@ impl Tree {
         self.rebuild_rows();
     }
 
-    /// Keys in all, where that is known.
+    /// The total number of keys, if known.
     pub(super) fn total_keys(&self) -> Option<u64> {
         self.levels.iter().find(|l| l.prefix.is_empty()).and_then(|l| l.keys).map(|keys| keys.0)
     }
 
-    /// What is known of a key that was read.
+    /// The entry of a loaded key.
     pub(super) fn entry(&self, key: &Key) -> Option<&KeyEntry> {
         let entries = self.levels.iter().flat_map(|l| &l.entries);
         entries.into_iter().find(|entry| entry.name == *key && entry.meta.is_some())
     }
 
-    /// How many rows there are.
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Some of the rows.
     pub(super) fn rows(&self, range: Range<usize>) -> Vec<Row> {
         range.filter_map(|index| self.row(index)).collect()
     }
 
-    /// One row.
     pub(super) fn row(&self, index: usize) -> Option<Row> {
         let row_ref = self.rows.get(index)?;
         let level = self.levels.get(row_ref.level)?;
@@ -287,7 +278,7 @@ impl Tree {
                 position: (level.entries.len() + 1, None),
             });
         };
-        // A key that is spelt like its folder has nothing left: it is told by its whole name.
+        // A key that equals its folder's prefix has no relative name, so show its full name.
         let relative_name =
             entry.name.0.strip_prefix(level.prefix.as_bytes()).filter(|relative_name| !relative_name.is_empty());
         let relative_name = relative_name.unwrap_or(entry.name.as_bytes());
@@ -309,7 +300,7 @@ impl Tree {
         })
     }
 
-    /// What `wanted` means at row `at`.
+    /// Returns the effect of pressing `key` at row `index`.
     pub(super) fn navigate(&self, index: usize, key: NavKey) -> NavAction {
         let last = self.rows.len().saturating_sub(1);
         let Some(row) = self.row(index.min(last)) else { return NavAction::Stay };
@@ -345,7 +336,7 @@ impl Tree {
         self.levels.iter_mut().find(|l| l.prefix == *prefix)
     }
 
-    /// Lays the rows out anew.
+    /// Rebuilds the row list from the open levels.
     fn rebuild_rows(&mut self) {
         let mut rows = Vec::with_capacity(self.rows.len());
         if let Some(root) = self.levels.iter().position(|l| l.prefix.is_empty()) {
@@ -358,7 +349,7 @@ impl Tree {
         let Some(level) = self.levels.get(level_index) else { return };
         for (entry_index, entry) in level.entries.iter().enumerate() {
             rows.push(RowRef { level: level_index, entry: Some(entry_index), depth });
-            // A folder's name is longer than its level's, so this ends.
+            // A subfolder's name is longer than its parent's prefix, so the recursion terminates.
             if entry.meta.is_none() && entry.name.0.len() > level.prefix.0.len() {
                 let inner = self.levels.iter().position(|l| l.open && l.prefix == entry.name);
                 if let Some(inner) = inner {
@@ -373,7 +364,6 @@ impl Tree {
     }
 }
 
-// Long enough for a file of their own.
 #[cfg(test)]
 #[path = "tree_tests.rs"]
 mod tests;

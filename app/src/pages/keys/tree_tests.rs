@@ -1,4 +1,4 @@
-//! What rows a tree of keys has, and where the keyboard goes in it.
+//! Tests of the key tree's rows and keyboard navigation.
 
 use super::*;
 use crate::sample::{key_entry as key, key_folder as folder, key_page as page};

@@ -1,5 +1,7 @@
-//! A value as it is shown. Invariant: forms come from the server, ready to be shown as text; a masked value is not in the page
-//! before it is asked for, and that is noted.
+//! The value viewer.
+//!
+//! The server formats each display form as ready-made text. A masked value is not sent to the page until the user
+//! reveals it, which is recorded in the audit log.
 
 use super::detail::SelectedKey;
 use crate::{
@@ -14,7 +16,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::{TreeLine, ValueFormat, ValueView};
 
-/// Lines of a tree on the screen at once; more are closed folders away.
+/// The maximum number of tree lines shown. Collapsing nodes reveals later lines.
 const MAX_TREE_LINES: usize = 2000;
 
 fn form_label(form: ValueFormat) -> &'static str {
@@ -28,13 +30,12 @@ fn form_label(form: ValueFormat) -> &'static str {
     }
 }
 
-/// The value.
 pub(super) fn value(selected: SelectedKey) -> AnyView {
     let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
     view! { {move || if masked.get() { masked_note(selected) } else { unmasked_value(selected) }} }.into_any()
 }
 
-/// What stands in place of a masked value, wherever it would be shown.
+/// The note that replaces a masked value, with the Reveal button.
 pub(super) fn masked_note(selected: SelectedKey) -> AnyView {
     let reveal = Callback::new(move |()| {
         selected.reveal.set(true);
@@ -99,7 +100,7 @@ fn kubernetes_hint(view: &ValueView) -> Option<&'static str> {
     }
 }
 
-/// Why not all of it is there; none when it is.
+/// The truncation message, or `None` if the value is complete.
 fn truncation_message(view: &ValueView) -> Option<String> {
     let size = view.meta.size.map_or(0, |size| size.0);
     view.truncated.then(|| format!("Value truncated. Full size: {}.", format::bytes(size)))
@@ -133,7 +134,7 @@ fn content(view: &ValueView) -> AnyView {
     }
 }
 
-/// The places of lines to show: those below no closed one.
+/// The indexes of the lines that are not inside a collapsed node.
 fn visible_lines(lines: &[TreeLine], collapsed: &[usize]) -> Vec<usize> {
     let mut visible = Vec::new();
     let mut hidden_below = None;

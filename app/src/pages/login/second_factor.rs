@@ -1,5 +1,7 @@
-//! The second step of a login: a code, or the second factor that has to be made first. Invariant: the code's form works
-//! without wasm; a new key is asked for by the browser only, so that no page's source holds one.
+//! The second login step: entering a code, or enrolling a second factor first.
+//!
+//! The code form works without WebAssembly. Only the browser requests a new secret, so that it never appears in a
+//! page's HTML source.
 
 use super::{card, form_task, next_page, plain_card};
 use crate::{
@@ -18,7 +20,7 @@ use crate::{
 use leptos::{prelude::*, server_fn::ServerFn};
 use quorate_domain::users::{RecoveryCodes, TotpEnrolment};
 
-/// A code of the second factor.
+/// The page that asks for the second factor's code.
 #[component]
 pub(crate) fn SecondFactorCode() -> AnyView {
     let code = RwSignal::new(String::new());
@@ -44,7 +46,7 @@ pub(crate) fn SecondFactorCode() -> AnyView {
     }.boxed())
 }
 
-/// The second factor that this console asks for.
+/// The enrolment page, for consoles that require a second factor.
 #[component]
 pub(crate) fn SecondFactorEnrolment() -> AnyView {
     let (enrolment, codes) = (RwSignal::new(None::<TotpEnrolment>), RwSignal::new(None::<RecoveryCodes>));

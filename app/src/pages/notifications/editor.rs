@@ -17,7 +17,7 @@ use quorate_domain::{
     notifications::{Channel, ChannelKind, ChannelRequest},
 };
 
-/// The channel in the dialog; none for a new channel.
+/// The channel being edited, or `None` for a new channel.
 #[derive(Clone)]
 pub(super) struct EditedChannel(pub Option<Channel>);
 
@@ -146,7 +146,7 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
             .then(|| signing_secret.view("Signing secret", "signing_secret", signing_hint, task));
         (password.view("Password", "password", hint, task), signing).into_any()
     };
-    // Opened for an error in one of its fields, and never closed by the page.
+    // The section opens when one of its fields has an error. Only the user closes it.
     let expanded = RwSignal::new(false);
     let hidden_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field_error(name));
     Effect::new(move |_| {

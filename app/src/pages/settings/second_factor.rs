@@ -1,5 +1,5 @@
-//! The own second factor: set up, confirmed with a code, removed; recovery codes. Each asks for the password first, where it was
-//! not given lately.
+//! The current user's two-factor authentication: enrolment, removal and recovery codes. Each change requires recent
+//! reauthentication.
 
 use crate::{
     components::{
@@ -18,7 +18,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::users::{RecoveryCodes, TotpEnrolment, TwoFactorStatus};
 
-/// What is in the middle of being done.
+/// The panel's state, including any enrolment in progress.
 #[derive(Clone, Copy)]
 struct SecondFactorPanel {
     enrolment: RwSignal<Option<TotpEnrolment>>,
@@ -31,7 +31,6 @@ struct SecondFactorPanel {
     session: Session,
 }
 
-/// The panel.
 pub(super) fn panel() -> AnyView {
     let data = PageData::new(rpc::account::second_factor);
     let panel_state = SecondFactorPanel {

@@ -1,4 +1,4 @@
-//! Sessions in a table: the own ones, and for an admin those of a user or of all.
+//! Session tables: the current user's sessions and, for admins, those of one user or of all users.
 
 use crate::{
     components::{
@@ -56,7 +56,7 @@ fn row_with_user(session: &SessionSummary) -> Row {
     row
 }
 
-/// Everybody's, for an admin, each to be ended.
+/// The admin's table of all users' sessions.
 pub(crate) fn all_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) -> AnyView {
     let rows: Vec<Row> = sessions.iter().map(row_with_user).collect();
     let (task, toasts) = (Task::new(), Toasts::get());
@@ -79,7 +79,7 @@ pub(crate) fn all_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) 
     .boxed()
 }
 
-/// The table; `end` hears which one is to end.
+/// Renders a session table. `on_end` receives the ID of the session to end.
 pub(crate) fn table(sessions: &[SessionSummary], on_end: Callback<SessionId>) -> AnyView {
     let rows: Vec<Row> = sessions.iter().map(row).collect();
     let on_action = Callback::new(move |(key, _): (String, &'static str)| {
@@ -90,7 +90,7 @@ pub(crate) fn table(sessions: &[SessionSummary], on_end: Callback<SessionId>) ->
     view! { <DataTable caption="Sessions" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
 }
 
-/// The own ones, each to be ended, and all others at once.
+/// The current user's sessions, with buttons that end one session or all other sessions.
 pub(super) fn own_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) -> AnyView {
     let task = Task::new();
     let toasts = Toasts::get();

@@ -1,5 +1,5 @@
-//! The form that makes a token. Invariant: how long it is good is chosen and never forgotten: the usual time is chosen first, and
-//! what has no end says so before it is made.
+//! The form that creates an API token. It preselects the default lifetime, and warns before creating a token that never
+//! expires.
 
 use crate::{
     components::{
@@ -23,19 +23,18 @@ use quorate_domain::{
     tokens::{CreateToken, DEFAULT_LIFETIME_DAYS, TokenExpiry},
 };
 
-/// The choice that asks for a day.
+/// The select value for a custom expiry date.
 const CUSTOM_DATE: &str = "date";
 
-/// What there is to choose from.
+/// The options for the form's cluster and owner fields.
 #[derive(Clone)]
 pub(super) struct TokenFormOptions {
-    /// Clusters by id and name.
+    /// Cluster IDs and names.
     pub(super) clusters: Vec<(ClusterId, String)>,
-    /// Service users by id and name, for an admin.
+    /// Service account IDs and names. Provided only to admins.
     pub(super) service_users: Vec<(UserId, String)>,
 }
 
-/// The panel.
 pub(super) fn panel(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
     view! {
         <section class="panel panel-narrow" aria-label="Create token">
@@ -46,7 +45,6 @@ pub(super) fn panel(choices: TokenFormOptions, reload: Callback<()>) -> AnyView 
     .boxed()
 }
 
-/// What is in the form.
 #[derive(Clone, Copy)]
 struct TokenInput {
     name: RwSignal<String>,
@@ -59,7 +57,7 @@ struct TokenInput {
 }
 
 impl TokenInput {
-    /// The token it asks for.
+    /// Validates the input and builds the request.
     fn to_request(self) -> Result<CreateToken, Problem> {
         let expiry_choice = self.expiry.get_untracked();
         let expiry_text = if expiry_choice == CUSTOM_DATE { self.expiry_date.get_untracked() } else { expiry_choice };
@@ -111,7 +109,8 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
             Ok(())
         });
     });
-    // Only then is the list read again, which makes the form anew: the dialog must not go before the token was copied.
+    // Reload the list only after the dialog closes. Reloading recreates the form, which would remove the dialog before
+    // the token is copied.
     let on_done = Callback::new(move |()| {
         open.set(false);
         new_token.set(None);
@@ -149,7 +148,7 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
     .boxed()
 }
 
-/// The day, or the warning, that the choice of an end brings along.
+/// The date field or the warning that belongs to the selected expiry option.
 fn expiry_details(input: TokenInput) -> Option<AnyView> {
     match input.expiry.get().as_str() {
         CUSTOM_DATE => Some(

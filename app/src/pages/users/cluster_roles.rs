@@ -1,5 +1,7 @@
-//! Roles of a user in single clusters: one choice a cluster. Invariant: what is saved is every choice that is shown, and they are
-//! read anew each time the dialog opens. What roles mean is decided in `domain::access`.
+//! The dialog for a user's per-cluster roles.
+//!
+//! Saving writes every role shown, and the form is reloaded each time the dialog opens. `domain::access` defines what
+//! the roles mean.
 
 use crate::{
     components::{
@@ -19,7 +21,6 @@ use quorate_domain::{ClusterId, ClusterRole, RoleAssignment, users::UserSummary}
 const INTRO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
  events and host pages. Saving ends all of the user's sessions.";
 
-/// The dialog of the chosen user.
 pub(super) fn dialog(selected: RwSignal<Option<UserSummary>>, open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
     let title = Signal::derive(move || {
         selected.with(|user| user.as_ref().map_or(String::new(), |user| format!("Cluster roles for {}", user.name)))
@@ -50,7 +51,8 @@ fn content(user: UserSummary, open: RwSignal<bool>, reload: Callback<()>) -> Any
     .into_any()
 }
 
-/// All clusters with the role set apart for each, if any: those of the console, then those that it has no more.
+/// Lists each cluster with its role override, if any: existing clusters first, then removed clusters that still have an
+/// override.
 fn choices(
     roles: &[RoleAssignment],
     clusters: &[(ClusterId, String)],

@@ -1,5 +1,6 @@
-//! What an admin changes of a user: role, state, password, second factor, sessions. Invariant: whatever takes something away for
-//! good asks first; the own account is another admin's to change.
+//! The admin's dialog for editing a user: role, state, password, second factor and sessions.
+//!
+//! Deletion needs confirmation. Only another admin can change an admin's own account.
 
 use super::{InviteLink, role_options, show_link};
 use crate::{
@@ -26,7 +27,6 @@ use std::{future::Future, pin::Pin};
 
 type ActionFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
 
-/// What one of the buttons does.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum UserAction {
     SaveRole,
@@ -36,7 +36,6 @@ enum UserAction {
     Delete,
 }
 
-/// The dialog's content and what it needs to do something.
 #[derive(Clone, Copy)]
 struct UserEditor {
     id: StoredValue<UserId>,
@@ -50,7 +49,6 @@ struct UserEditor {
     open: RwSignal<bool>,
 }
 
-/// All that can be changed of `user`.
 pub(super) fn content(
     user: UserSummary,
     reload: Callback<()>,
@@ -145,7 +143,7 @@ impl UserEditor {
     }
 }
 
-/// The user's sessions, read when the dialog opens.
+/// The user's sessions, loaded when the dialog opens.
 fn sessions_of(id: StoredValue<UserId>) -> AnyView {
     let user_sessions = RwSignal::new(None::<Vec<SessionSummary>>);
     let task = Task::new();

@@ -1,6 +1,7 @@
-//! Which keys a user may see and change, as lines of a form. Invariant: what is saved is every rule that is shown, and they
-//! are read anew each time the dialog opens. What rules mean is decided in `domain::keys`, who may set them in
-//! `core::keys::rules`.
+//! The dialog for a user's key access rules.
+//!
+//! Saving writes every rule shown, and the rules are reloaded each time the dialog opens. `domain::keys` defines what
+//! rules mean, and `core::keys::rules` decides who may set them.
 
 use crate::{
     components::{
@@ -27,7 +28,6 @@ const INTRO: &str = "In a cluster with key rules, the user can access only keys 
  user's role applies. Rules never restrict a cluster's admins.";
 const PREFIX_HINT: &str = "Leave empty for all keys. Escape a backslash as \\\\ and a non-text byte as \\xHH.";
 
-/// The dialog of the chosen user.
 pub(super) fn dialog(selected: RwSignal<Option<UserSummary>>, open: RwSignal<bool>) -> AnyView {
     let title = Signal::derive(move || {
         selected.with(|user| user.as_ref().map_or(String::new(), |user| format!("Key rules for {}", user.name)))
@@ -40,7 +40,7 @@ pub(super) fn dialog(selected: RwSignal<Option<UserSummary>>, open: RwSignal<boo
     .boxed()
 }
 
-/// What the console holds: the rules and the names of clusters.
+/// The user's stored rules, and the cluster names.
 #[derive(Clone, PartialEq)]
 struct StoredRules {
     rules: Vec<KeyRule>,
@@ -70,10 +70,10 @@ fn content(user: UserSummary, open: RwSignal<bool>) -> AnyView {
     .into_any()
 }
 
-/// A rule as it was typed.
+/// A rule's form values before validation.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct RuleInput {
-    /// Empty for every cluster.
+    /// Empty for all clusters.
     cluster: String,
     prefix: String,
     read: bool,
@@ -88,7 +88,7 @@ impl RuleInput {
         Self { cluster, prefix: rule.prefix.to_string(), read, write, delete }
     }
 
-    /// The rule that stands at `at`, or what is wrong with it.
+    /// Validates the rule. `index` is its position in the form, which is used in the error's field name.
     fn to_rule(&self, index: usize) -> Result<KeyRule, FieldError> {
         let field_error = |part: &str, message: String| FieldError { field: format!("rules.{index}.{part}"), message };
         let cluster = match self.cluster.as_str() {
@@ -101,7 +101,7 @@ impl RuleInput {
     }
 }
 
-/// All rules, or all that is wrong with them.
+/// Validates all rules and reports every invalid one.
 fn parse_rules(input: &[RuleInput]) -> Result<Vec<KeyRule>, Problem> {
     let (mut rules, mut errors) = (Vec::new(), Vec::new());
     for (index, input) in input.iter().enumerate() {
@@ -113,7 +113,7 @@ fn parse_rules(input: &[RuleInput]) -> Result<Vec<KeyRule>, Problem> {
     if errors.is_empty() { Ok(rules) } else { Err(Problem::invalid(errors)) }
 }
 
-/// Clusters to choose from: all, those of the console, and those that rules name although the console has them no more.
+/// The cluster options: all clusters, each existing cluster, and removed clusters that rules still name.
 fn cluster_options(stored: &StoredRules) -> Vec<(String, String)> {
     let mut options = vec![(String::new(), "All clusters".to_owned())];
     options.extend(stored.clusters.iter().map(|(id, name)| (id.to_string(), name.clone())));
@@ -142,7 +142,7 @@ fn saved_message(unchanged: bool, is_admin: bool) -> &'static str {
     }
 }
 
-/// One rule on the page.
+/// The form fields of one rule.
 #[derive(Clone, Copy)]
 struct RuleRow {
     id: u32,
@@ -176,7 +176,6 @@ impl RuleRow {
     }
 }
 
-/// The form.
 #[derive(Clone, Copy)]
 struct KeyRulesForm {
     user: StoredValue<UserId>,
@@ -224,7 +223,8 @@ impl KeyRulesForm {
     }
 
     fn view(self) -> AnyView {
-        // A press of a button has no owner; a line that it makes is the form's and goes with it.
+        // An event handler has no reactive owner. Create the row's signals under the form's owner, so that they are
+        // disposed with the form.
         let owner = Owner::current();
         let add = Callback::new(move |()| {
             let Some(owner) = &owner else { return };
@@ -268,7 +268,7 @@ impl KeyRulesForm {
             })
         };
         let remove = Callback::new(move |()| {
-            // What was said of the lines after it names them by where they stood.
+            // Clear the errors, because they refer to rows by position.
             self.task.problem.set(None);
             self.lines.update(|lines| lines.retain(|other| other.id != line.id));
         });

@@ -1,4 +1,4 @@
-//! Of whom a second factor is asked.
+//! The login policy panel: which users must use two-factor authentication.
 
 use crate::{
     components::{
@@ -20,7 +20,6 @@ const CHOICES: [(TwoFactorRequirement, &str, &str); 3] = [
     (TwoFactorRequirement::Everyone, "everyone", "everyone"),
 ];
 
-/// The panel.
 pub(super) fn panel(policy: LoginPolicy) -> AnyView {
     let value_of = |required_for: TwoFactorRequirement| {
         CHOICES.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)

@@ -1,5 +1,5 @@
-//! Service users: programs, shown apart from people. Invariant: nothing here speaks of passwords, logins or second factors; their
-//! tokens are made and ended on the page of tokens.
+//! The service accounts section of the Users page. Service accounts have no password, login or second factor. Their
+//! tokens are managed on the API tokens page.
 
 use super::{actions, role_text};
 use crate::{
@@ -51,7 +51,7 @@ fn row(user: &UserSummary) -> Row {
     }
 }
 
-/// The list, and the form for another one.
+/// Renders the list and the form that adds a service account.
 pub(super) fn section(
     users: &[UserSummary],
     on_action: Callback<(String, &'static str)>,

@@ -1,6 +1,7 @@
-//! What an import would do, before there is a plan: counts, problems by line, and the keys that differ. Invariant: it is of the file
-//! and the mode that are chosen now; an answer to another question is dropped. A file is looked through a part at a time, so that it can
-//! be stopped; the import itself needs none of it.
+//! The import preview, shown before planning: counts, errors by line and the keys that differ.
+//!
+//! It always reflects the current file and mode; stale responses are discarded. The file is checked in chunks, so the
+//! user can stop the preview. The import does not depend on it.
 
 use super::ImportWizard;
 use crate::{
@@ -25,29 +26,25 @@ use quorate_domain::{
     keys::{FileCursor, ImportAction, ImportChange, ImportMode, ImportPreview, PreviewQuery},
 };
 
-/// Problems that are shown.
 const MAX_PROBLEMS: usize = 100;
 
-/// A preview as it is being read.
 #[derive(Clone, Copy)]
 pub(super) struct Preview {
     result: RwSignal<Option<ImportPreview>>,
     stopped: RwSignal<bool>,
     task: Task,
-    /// Names more keys. It is another task: a choice that is made meanwhile is asked about at once.
+    /// Loads more key names. This is a separate task, so that it never delays the preview of a new selection.
     names_task: Task,
 }
 
-/// What is previewed.
 type Selection = (KeyFileId, ImportMode);
 
 impl Preview {
-    /// Nothing was asked.
     pub(super) fn new() -> Self {
         Self { result: RwSignal::new(None), stopped: RwSignal::new(false), task: Task::new(), names_task: Task::new() }
     }
 
-    /// Asks about what `importing` has chosen from its beginning; and on and on, as long as something else is chosen meanwhile.
+    /// Starts the preview from the beginning of the selected file. A running preview picks up the new selection.
     pub(super) fn restart(self, wizard: ImportWizard) {
         self.result.set(None);
         self.resume(wizard);
@@ -59,7 +56,7 @@ impl Preview {
             while let (Some((file, mode)), Some(from)) = (wizard.selection(), self.cursor()) {
                 let query = PreviewQuery { mode, from, names: false };
                 let chunk = rpc::keys::preview_import(wizard.cluster.get_value(), file.clone(), query).await;
-                // Of another choice nothing was told yet: that one begins anew.
+                // The selection changed during the request, so discard the response and start again.
                 if wizard.selection() != Some((file, mode)) || self.cursor() != Some(from) {
                     continue;
                 }
@@ -74,12 +71,12 @@ impl Preview {
         });
     }
 
-    /// Where the next question begins; none when the page is gone.
+    /// Returns the position of the next chunk. The outer `None` means that the page was unmounted.
     fn cursor(self) -> Option<Option<FileCursor>> {
         self.result.try_with_untracked(|result| result.as_ref().and_then(|result| result.next))
     }
 
-    /// Names the next keys that differ.
+    /// Loads the next page of differing keys.
     fn load_more(self, wizard: ImportWizard, (file, mode): Selection, from: FileCursor) {
         self.names_task.run(move || {
             let file = file.clone();
@@ -98,7 +95,6 @@ impl Preview {
         });
     }
 
-    /// The panel.
     pub(super) fn view(self, wizard: ImportWizard) -> AnyView {
         let progress = memo(move || {
             self.result.with(|result| result.as_ref().map_or((0, 0), |result| (result.scanned.0, result.total.0)))
@@ -180,7 +176,7 @@ impl Preview {
     }
 }
 
-/// Adds what was seen in the next part of the file.
+/// Merges the results for the next chunk of the file.
 fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
     let ImportPreview {
         scanned: checked,
@@ -206,7 +202,7 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
     }
     result.problems.extend(problems);
     result.problems.truncate(MAX_PROBLEMS);
-    // After a gap in the names, more of them would hide it.
+    // Once some names were omitted, appending later ones would hide the gap.
     if result.first_unlisted.is_none() {
         result.sample.extend(sample);
         result.first_unlisted = unnamed;
@@ -214,13 +210,12 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
     (result.total, result.next) = (total, next);
 }
 
-/// Adds the names of the next keys, which are counted already.
+/// Appends the names of keys that were already counted.
 fn append_names(result: &mut ImportPreview, next: ImportPreview) {
     result.sample.extend(next.sample);
     result.first_unlisted = next.next;
 }
 
-/// `Looked at 340 000 of 1 000 000 records`.
 fn progress_message((checked, total): (u64, u64)) -> String {
     format!("Checked {} of {} records", format::count(checked), format::count(total))
 }
@@ -255,7 +250,7 @@ fn problem_list(problems: &[(JsonU64, String)]) -> AnyView {
     .boxed()
 }
 
-/// `3 are made · 2 are replaced · 10 have their value already · 1 stays`.
+/// Summarizes the counts, for example `3 to create · 2 to overwrite · 1 to skip · 10 unchanged`.
 fn count_summary(result: &ImportPreview) -> String {
     let counts = [
         (result.adds, "to create"),
@@ -266,7 +261,7 @@ fn count_summary(result: &ImportPreview) -> String {
     counts.map(|(count, label)| format!("{} {label}", format::count(count.0))).join(" · ")
 }
 
-/// Nothing is wrong, and nothing would be done.
+/// Whether the preview is complete and found no problems and no changes.
 fn changes_nothing(result: &ImportPreview) -> bool {
     result.next.is_none() && result.adds.0 + result.changes.0 == 0 && result.problems.is_empty()
 }

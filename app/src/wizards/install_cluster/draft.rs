@@ -1,5 +1,6 @@
-//! What was typed into the wizard, and the parameters it makes. Invariant: plain data; the rules are the domain's
-//! (`InstallParams::validate`), here is only what cannot be read as a number or a version.
+//! The install form's values as plain data, and their conversion to parameters.
+//!
+//! This module only parses numbers and versions. All other validation is in `InstallParams::validate`.
 
 use crate::wizards::{self, MIB};
 use quorate_domain::{
@@ -11,7 +12,6 @@ use quorate_domain::{
     version::{OFFERED, Version},
 };
 
-/// Everything that was typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::wizards) struct InstallDraft {
     pub(super) name: String,
@@ -34,7 +34,7 @@ pub(in crate::wizards) struct InstallDraft {
 }
 
 impl InstallDraft {
-    /// The defaults, with the newest version that is offered, a daily backup and TLS.
+    /// The defaults, with the newest offered version, a daily backup and TLS.
     pub(super) fn new() -> Self {
         let defaults = InstallParams::new("", Vec::new());
         Self {
@@ -58,10 +58,7 @@ impl InstallDraft {
         }
     }
 
-    /// The parameters.
-    ///
-    /// # Errors
-    /// Every field that is wrong.
+    /// Returns the parameters, or an error for every invalid field.
     pub(in crate::wizards) fn params(&self) -> Result<InstallParams, Vec<FieldError>> {
         let mut errors = Vec::new();
         let members = self.members.iter().map(wizards::trim_member).collect();
@@ -92,10 +89,6 @@ impl InstallDraft {
         if errors.is_empty() { Ok(params) } else { Err(errors) }
     }
 
-    /// The request for a plan.
-    ///
-    /// # Errors
-    /// As [`Draft::params`].
     pub(super) fn request(&self) -> Result<PlanRequest, Vec<FieldError>> {
         wizards::plan_request(OperationKind::InstallCluster, &self.params()?)
     }

@@ -1,4 +1,4 @@
-//! The wizard's fields as signals, and how they are laid out. Invariant: nothing is decided here; `draft` decides.
+//! The install form's signals and layout. Parsing and validation are in `draft`.
 
 use super::{
     draft::InstallDraft,
@@ -21,7 +21,6 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::host::HostSummary;
 
-/// What was typed, field by field.
 #[derive(Clone, Copy)]
 pub(in crate::wizards) struct InstallForm {
     pub(super) picker: HostPicker,
@@ -45,7 +44,6 @@ pub(in crate::wizards) struct InstallForm {
 }
 
 impl InstallForm {
-    /// An untouched form.
     pub(in crate::wizards) fn new(hosts: Vec<HostSummary>) -> Self {
         let (defaults, task) = (InstallDraft::new(), Task::new());
         let (version, source) = (RwSignal::new(defaults.version), SourceFields::new());
@@ -72,7 +70,7 @@ impl InstallForm {
         }
     }
 
-    /// What was typed.
+    /// Returns the current values of all fields.
     pub(in crate::wizards) fn draft(self) -> InstallDraft {
         InstallDraft {
             name: self.name.get_untracked(),
@@ -96,7 +94,7 @@ impl InstallForm {
     }
 }
 
-/// The form, with `first` above all; `submit` asks for the plan, and problems land at their fields.
+/// Renders the form below `header`. `submit` requests the plan, and validation errors appear at their fields.
 pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callback<()>) -> AnyView {
     if form.picker.hosts.with_untracked(Vec::is_empty) {
         let add = link_button(ButtonVariant::Primary, routes::ADD_HOSTS, "Add hosts");
@@ -166,7 +164,7 @@ fn backups(form: InstallForm) -> AnyView {
     .boxed()
 }
 
-/// Fields below the fold: a problem with one opens it.
+/// The fields in the collapsed Advanced section. An error in any of them expands it.
 const ADVANCED_FIELDS: [&str; 9] = [
     "data_dir",
     "client_port",

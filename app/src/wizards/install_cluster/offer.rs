@@ -1,5 +1,6 @@
-//! What the chosen source holds, and which version to propose because of it. Invariant: a version that a person chose
-//! stays chosen; the answer for a source that was typed over meanwhile is dropped.
+//! Tracks the versions that the selected source provides, and recommends one.
+//!
+//! A version that the user selected stays selected. Responses for an earlier source are discarded.
 
 use crate::{components::host_choice::HostPicker, data::memo, rpc, wizards::SourceFields};
 use leptos::{prelude::*, task::spawn_local};
@@ -11,22 +12,21 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// How long a typed URL must rest before its server is asked.
+/// The delay after the last edit of the URL before its server is queried.
 const DEBOUNCE: Duration = Duration::from_millis(600);
 
-/// What is known of the source.
 #[derive(Clone, Copy)]
 pub(super) struct VersionOffer {
-    /// None until it is known, or when nobody could tell.
+    /// The versions that the source provides. `None` until that is known, or if the query failed.
     available: RwSignal<Option<Vec<Version>>>,
-    /// What all chosen hosts can install as packages; none while the source is another.
+    /// The versions that all selected hosts can install as packages. `None` for other sources.
     packaged: Memo<Option<Vec<Version>>>,
     recommended: RwSignal<String>,
     generation: StoredValue<u32>,
 }
 
 impl VersionOffer {
-    /// Follows the source and the chosen hosts; `version` goes along with the proposal while it is the proposed one.
+    /// Tracks the source and the selected hosts. `version` follows the recommendation until the user changes it.
     pub(super) fn track(source: SourceFields, picker: HostPicker, version: RwSignal<String>) -> Self {
         let uses_packages =
             move || source.source.with(|value| crate::wizards::parse_binary_source(value) == BinarySource::Package);
@@ -49,22 +49,21 @@ impl VersionOffer {
         offer
     }
 
-    /// The versions to choose from; none when the hosts' package managers share none.
+    /// Returns the selectable versions. Empty if the hosts have no package version in common.
     pub(super) fn versions(self) -> Vec<Version> {
         self.packaged.get().unwrap_or_else(|| OFFERED.to_vec())
     }
 
-    /// Whether `version` is the one to propose.
     pub(super) fn is_recommended(self, version: Version) -> bool {
         self.recommended.with(|recommended| *recommended == version.to_string())
     }
 
-    /// Whether the source certainly does not hold `version`.
+    /// Whether the source is known not to provide `version`.
     pub(super) fn is_unavailable(self, version: Version) -> bool {
         self.available.with(|available| available.as_ref().is_some_and(|available| !available.contains(&version)))
     }
 
-    /// The number of a new question, which makes answers to older ones void.
+    /// Increments the generation, which invalidates pending responses.
     fn next_generation(self) -> Option<u32> {
         self.generation.try_update_value(|generation| {
             *generation += 1;
@@ -72,7 +71,6 @@ impl VersionOffer {
         })
     }
 
-    /// What the source holds is known.
     fn set_available(self, available: Option<Vec<Version>>, version: RwSignal<String>) {
         if let Some(best) = available.as_deref().and_then(suggested_version) {
             let previous = self.recommended.get_untracked();
@@ -108,7 +106,7 @@ impl VersionOffer {
     }
 }
 
-/// What the package managers of all chosen hosts have.
+/// Returns the versions that the package managers of all selected hosts provide.
 fn common_package_versions(picker: HostPicker) -> Vec<Version> {
     picker.hosts.with(|hosts| {
         let packages = |id: &HostId| hosts.iter().find(|host| host.id == *id)?.facts.as_ref()?.packages.as_ref();

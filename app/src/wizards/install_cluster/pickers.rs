@@ -1,4 +1,4 @@
-//! Choosing hosts and a version: what can be chosen, what stands against it.
+//! The host and version pickers of the install wizard.
 
 use super::form::InstallForm;
 use crate::{
@@ -15,7 +15,7 @@ use quorate_domain::{
     version::{DATA_DATE, IssueSeverity, Version},
 };
 
-/// The hosts, and what so many members are worth.
+/// The host picker, with the quorum and fault tolerance of the selection.
 pub(super) fn host_picker(form: InstallForm) -> AnyView {
     let members = form.picker.members;
     let advice = memo(move || match members.with(Vec::len) {
@@ -41,7 +41,7 @@ pub(super) fn host_picker(form: InstallForm) -> AnyView {
     .boxed()
 }
 
-/// The versions on offer with what is known against each, and one to type.
+/// The offered versions with their known issues, and a field for any other version.
 pub(super) fn version_picker(form: InstallForm) -> AnyView {
     let version = form.version;
     let error = form.task.field_error("version");
@@ -52,7 +52,8 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
         (_, true) if v.known_issues().into_iter().all(|issue| matches!(issue.severity, IssueSeverity::Note)) => {
             Some("recommended")
         }
-        // No empty text: hydration would look for a text node that the HTML does not have.
+        // Return `None` rather than an empty string, because hydration would look for a text node that is not in the
+        // HTML.
         _ => None,
     };
     let version_row = move |v: Version| {
@@ -117,7 +118,7 @@ pub(super) fn version_picker(form: InstallForm) -> AnyView {
     .boxed()
 }
 
-/// Why there is no version to choose; `chosen`: hosts were.
+/// Explains why no package version is available.
 fn no_package_message(hosts_selected: bool) -> &'static str {
     if hosts_selected {
         "At the last check, these hosts had no common package of etcd 3.5 or later. Update their package lists \

@@ -1,6 +1,7 @@
-//! From what a lost cluster can begin again: what is left of it, its snapshots, and any other one that somebody brings or names.
-//! Invariant: each way says what it loses, and one that is not open why; a list that is read again and again is made anew only where
-//! there are other ways in it.
+//! The choice of a recovery source: surviving data, the cluster's snapshots, or an uploaded or foreign snapshot.
+//!
+//! Each option states its data loss, and an unavailable one states the reason. The list is rendered again only when its
+//! options change, not on every inspection.
 
 use super::RecoveryWizard;
 use crate::{
@@ -23,10 +24,10 @@ use quorate_domain::{
     snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault},
 };
 
-/// So many snapshots are in sight; older ones are looked for by whoever needs them.
+/// Older snapshots beyond this number are in a collapsed section.
 const MAX_VISIBLE_SNAPSHOTS: usize = 3;
 
-/// A way out as the value of a choice.
+/// Encodes a recovery source as the value of a radio button.
 pub(super) fn source_value(source: &RecoverySource) -> String {
     match source {
         RecoverySource::Survivor { host } => format!("survivor {host}"),
@@ -35,7 +36,6 @@ pub(super) fn source_value(source: &RecoverySource) -> String {
     }
 }
 
-/// What a way is called.
 fn source_label(option: &RecoveryOption) -> String {
     match option.source {
         RecoverySource::Survivor { .. } => format!("Database and WAL of {}", option.from),
@@ -44,17 +44,19 @@ fn source_label(option: &RecoveryOption) -> String {
     }
 }
 
-/// The ways before and after a look.
+/// The recovery options before and after an inspection.
 pub(super) struct OptionsUpdate<'a> {
     pub(super) previous: Vec<RecoveryOption>,
     pub(super) current: &'a [RecoveryOption],
-    /// One that somebody asked for.
+    /// The source that the user requested, such as an uploaded snapshot.
     pub(super) requested: Option<String>,
 }
 
 impl OptionsUpdate<'_> {
-    /// What is chosen from now on, instead of `way`: what was asked for once it is there, and what loses least of what is open where the
-    /// chosen one is not any more. None where it stays.
+    /// Returns the new selection, or `None` to keep `source`.
+    ///
+    /// The requested source is selected when it first appears. If `source` is no longer available, the available option
+    /// with the least data loss is selected.
     pub(super) fn next_selection(&self, source: &str) -> Option<String> {
         let is_available = |source: &str| {
             self.current.iter().any(|option| option.refused.is_empty() && source_value(&option.source) == source)
@@ -69,7 +71,7 @@ impl OptionsUpdate<'_> {
     }
 }
 
-/// A way as far as it makes the list anew.
+/// The properties of an option whose change renders the list again.
 #[derive(Clone, Debug, PartialEq)]
 struct OptionRow {
     value: String,
@@ -78,7 +80,7 @@ struct OptionRow {
     recommended: bool,
 }
 
-/// The lines that are in sight, and older snapshots.
+/// Splits the options into visible rows and older snapshots.
 fn option_rows(options: &[RecoveryOption]) -> (Vec<OptionRow>, Vec<OptionRow>) {
     let (mut visible, mut older, mut snapshots) = (Vec::new(), Vec::new(), 0);
     for (index, option) in options.iter().enumerate() {
@@ -176,7 +178,8 @@ pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
     .boxed()
 }
 
-/// A file that somebody brings. Its dialog stands outside of the wizard's form, which would be sent by what is typed there.
+/// The snapshot upload. Its dialog is outside the wizard's form, because input in the dialog would otherwise submit
+/// that form.
 #[derive(Clone, Copy)]
 pub(super) struct SnapshotUpload {
     open: RwSignal<bool>,
@@ -213,7 +216,7 @@ impl SnapshotUpload {
     }
 }
 
-/// Ways that are none of this cluster's: a file, and snapshots of others.
+/// The sources from outside this cluster: an upload and other clusters' snapshots.
 fn external_sources(wizard: RecoveryWizard) -> AnyView {
     let (candidates, value) = (RwSignal::new(Vec::new()), RwSignal::new(String::new()));
     Effect::new(move |previous_run: Option<()>| {
@@ -289,7 +292,7 @@ mod tests {
             Some(source_value(&host(2))),
             "not open any more"
         );
-        // What was brought is chosen when it comes, and not again after somebody chose another one.
+        // An uploaded snapshot is selected when it appears, but not again after the user selects another source.
         assert_eq!(
             update(Some(snapshot(3)), &options[..2]).next_selection(&source_value(&host(2))),
             Some(source_value(&snapshot(3)))

@@ -1,4 +1,4 @@
-//! What is left of a cluster without quorum, as a table. Invariant: the order is the console's ranking; what was not read says why.
+//! The table of surviving members, in the console's ranking order. Unreadable data is shown with the reason.
 
 use crate::{
     components::{
@@ -22,12 +22,12 @@ pub(super) const COLUMNS: [Column; 7] = [
     Column::number("Size"),
 ];
 
-/// All of them; the one that knows most comes first.
+/// Returns one row per member, with the most recent data first.
 pub(super) fn rows(report: &SurvivorSummary) -> Vec<Row> {
     report.members.iter().map(|member| row(member, report.restart_advice.is_none())).collect()
 }
 
-/// `waits`: there is no majority, and none comes back.
+/// `quorum_lost` means that no majority is running or can be restarted.
 fn row(member: &Survivor, quorum_lost: bool) -> Row {
     let name = match &member.host {
         Some(host) if member.host_name != member.member => {
@@ -53,7 +53,7 @@ fn row(member: &Survivor, quorum_lost: bool) -> Row {
     }
 }
 
-/// How a member is, and what is wrong with what it has.
+/// Returns a member's status, including any problems with its data.
 fn member_status(member: &Survivor, quorum_lost: bool) -> (Tone, String) {
     let (tone, label) = match member.state {
         SurvivorState::Running if quorum_lost => (Tone::Ok, "Running, no quorum"),
@@ -81,7 +81,7 @@ fn member_status(member: &Survivor, quorum_lost: bool) -> (Tone, String) {
     }
 }
 
-/// `term 5, index 300`, and how the log ends if not well.
+/// Describes the last WAL entry, such as `term 5, index 300`, and any truncation or corruption.
 fn last_wal_entry(data: &SurvivingData) -> String {
     let position = data.last.map_or_else(
         || "none".to_owned(),
@@ -99,7 +99,7 @@ pub(super) mod tests {
     use super::*;
     use quorate_domain::{HostId, snapshots::LogPosition};
 
-    /// A member whose data was read, if its host is reached.
+    /// A member with readable data, unless its host is unreachable.
     pub(in crate::wizards::rescue_cluster) fn survivor(n: u8, presence: SurvivorState) -> Survivor {
         let data = (presence != SurvivorState::Unreachable).then(|| SurvivingData {
             last: Some(LogPosition { term: JsonU64(5), index: JsonU64(1300) }),

@@ -1,5 +1,6 @@
-//! The hosts that are not reached, each to be ticked by a person who knows that it is off, and those that are up without their disk.
-//! Invariant: nothing is gone on without before that, and never a host that is reached, or has its disk, by now.
+//! Confirmations for unreachable hosts and for hosts without their data disk.
+//!
+//! A host is excluded only after the user has confirmed it, and never if it has become reachable or has its disk again.
 
 use super::RecoveryWizard;
 use crate::{
@@ -17,20 +18,18 @@ use quorate_domain::{
     snapshots::{Survivor, SurvivorSummary},
 };
 
-/// Those that the console cannot stop, so that a person has to say that they are off.
+/// The members that the console cannot stop. The user must confirm that they are powered off.
 fn unfenced_members(members: &[Survivor]) -> impl Iterator<Item = &Survivor> {
     members.iter().filter(|member| member.unfenced)
 }
 
-/// Names of members whose hosts nobody has registered.
+/// Returns the names of the members whose hosts are not registered.
 fn unregistered_members(members: &[Survivor]) -> Vec<String> {
     members.iter().filter(|member| member.host.is_none()).map(|member| member.member.clone()).collect()
 }
 
-/// The hosts to go on without, where all of them were ticked. Hosts that are reached by now are left out of what a person said.
-///
-/// # Errors
-/// What is missing, at the field `unfenced`.
+/// Returns the unreachable hosts if the user has confirmed all of them, or else an error for the field `unfenced`.
+/// Confirmations for hosts that have become reachable are ignored.
 pub(super) fn confirmed_unfenced(members: &[Survivor], confirmed: &[HostId]) -> Result<Vec<HostId>, FieldError> {
     let invalid = |message: String| Err(FieldError { field: "unfenced".into(), message });
     let unregistered = unregistered_members(members);
@@ -47,19 +46,19 @@ pub(super) fn confirmed_unfenced(members: &[Survivor], confirmed: &[HostId]) -> 
     Ok(hosts)
 }
 
-/// The hosts to leave out, of those that still have no disk.
+/// Returns the confirmed hosts that still have no data disk.
 pub(super) fn excluded_hosts(members: &[Survivor], confirmed: &[HostId]) -> Vec<HostId> {
     members.iter().filter(|member| member.is_excluded(confirmed)).filter_map(|member| member.host.clone()).collect()
 }
 
-/// A host to be ticked: its id, its name, and why.
+/// A host that needs confirmation: its ID, its name and the reason.
 type HostToConfirm = (HostId, String, String);
 
 fn host_to_confirm(member: &Survivor) -> Option<HostToConfirm> {
     Some((member.host.clone()?, member.host_name.clone(), member.problem.clone()))
 }
 
-/// What is ticked, and the words around a host's name.
+/// A group of checkboxes: the confirmed hosts, the input name, and the label text before and after a host's name.
 #[derive(Clone, Copy)]
 struct CheckboxGroup {
     confirmed: RwSignal<Vec<HostId>>,
@@ -67,7 +66,7 @@ struct CheckboxGroup {
     label: (&'static str, &'static str),
 }
 
-/// The panel; nothing while all are reached.
+/// The panel for unreachable hosts, or nothing if all hosts are reachable.
 pub(super) fn panel(wizard: RecoveryWizard) -> AnyView {
     let hosts = wizard
         .select(|report| unfenced_members(&report.members).filter_map(host_to_confirm).collect::<Vec<HostToConfirm>>());
@@ -84,7 +83,7 @@ fn unreachable_section(
 ) -> AnyView {
     let error = wizard.task.field_error("unfenced");
     let name = wizard.name.get_value();
-    // Not once all is ticked: nobody asks again before the next press.
+    // Hide the error once every host is confirmed, because validation runs again only on the next submit.
     let visible_error = move || {
         let missing = |report: &SurvivorSummary| {
             wizard.unfenced.with(|hosts| confirmed_unfenced(&report.members, hosts).is_err())
@@ -127,7 +126,7 @@ fn unreachable_section(
     .boxed()
 }
 
-/// The panel of hosts that are up without the disk of their data; nothing where there are none.
+/// The panel for reachable hosts without their data disk, or nothing if there are none.
 pub(super) fn missing_disk_panel(wizard: RecoveryWizard) -> AnyView {
     let hosts = wizard.select(|report| {
         let diskless = report.members.iter().filter(|member| !member.unmounted.is_empty());

@@ -1,46 +1,46 @@
-//! The digests of a database as it streams by: SHA-256 of all of it, and etcd's own at its end; and the revision that it shows. Invariant:
-//! pure; how the bytes are cut into chunks changes nothing; memory grows with them by eight bytes a page.
+//! Computes the SHA-256 of a database stream, verifies etcd's trailing checksum, and reads the revision. The result
+//! does not depend on chunk boundaries. Memory use grows by eight bytes per page.
 
 use crate::error::VaultError;
 use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
 use quorate_domain::version::Version;
 use sha2::{Digest, Sha256};
 
-/// A SHA-256, as etcd puts it behind what it streams.
+/// The length of the SHA-256 that etcd appends to a snapshot.
 const CHECKSUM_BYTES: usize = 32;
-/// What bbolt's pages are a multiple of; etcd itself tells by it whether a digest is at the end.
+/// bbolt's page size is a multiple of this. etcd uses the same test to detect a trailing checksum.
 const BLOCK_BYTES: u64 = 512;
 
-/// What a file must be to become good.
+/// The kind of content that a file must have to be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ContentKind {
-    /// From etcd's Snapshot call: a whole database, with etcd's digest at its end.
+    /// The output of etcd's `Snapshot` call: a complete database followed by etcd's checksum.
     Snapshot,
-    /// A database that somebody brought: whole; etcd's digest must be right if it has one. A copied `member/snap/db` has none.
+    /// An uploaded, complete database. etcd's checksum is verified if present; a copy of `member/snap/db` has none.
     Database,
-    /// Anything.
+    /// Any content.
     Other,
 }
 
-/// What a stream was.
+/// The size, checksums and metadata of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamSummary {
-    /// Bytes, with etcd's digest.
+    /// The size, including etcd's checksum.
     pub bytes: u64,
-    /// SHA-256 of all of them in hex.
+    /// The SHA-256 of the whole stream, in hex.
     pub sha256: String,
-    /// Whether etcd's own digest was there and right; none if it is missing.
+    /// Whether etcd's trailing checksum matched. `None` if there is none.
     pub etcd_checksum_valid: Option<bool>,
-    /// The revision it shows; none of what is no database.
+    /// `None` if the content is not a database.
     pub revision: Option<u64>,
-    /// The line of etcd that it is of, as its first release: `3.6.0`. None where it does not say.
+    /// The etcd minor version that the database records, such as `3.6.0`, if any.
     pub storage_version: Option<Version>,
-    /// The alarms that a database records; none if they could not be read.
+    /// The alarms that the database records. `None` if they could not be read.
     pub alarms: Option<Vec<String>>,
 }
 
 impl StreamSummary {
-    /// Nothing but the content that the file `name` had.
+    /// Fails if the content of the file `name` does not have this SHA-256.
     pub(crate) fn verify_sha256(&self, name: &str, sha256: &str) -> Result<(), VaultError> {
         if self.sha256.eq_ignore_ascii_case(sha256) {
             return Ok(());
@@ -51,68 +51,62 @@ impl StreamSummary {
     }
 }
 
-/// Why a stream is not what it must be.
+/// Why a stream is not a valid database.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidDatabase {
-    /// Nothing came.
     #[error("the file is empty; take or upload the snapshot again")]
     Empty,
-    /// It does not begin as a database does.
+    /// The stream does not start with a database header.
     #[error(
         "the file is not an etcd database; upload the file from `etcdctl snapshot save`, or `member/snap/db` \
          from a stopped member"
     )]
     NotADatabase,
-    /// Its end is missing.
+    /// The stream is shorter than its header requires.
     #[error("the file is truncated: it has {actual} of at least {needed} bytes; take or upload the snapshot again")]
     Truncated {
-        /// Bytes that came.
         actual: u64,
-        /// Bytes by the database's own first pages.
+        /// The minimum size according to the database's meta pages.
         needed: u64,
     },
-    /// Its length is none that a database has.
+    /// The size is not a multiple of the block size.
     #[error(
         "invalid database size of {actual} bytes: the file is truncated or has extra data; take or upload the \
          snapshot again"
     )]
-    InvalidLength {
-        /// Bytes that came.
-        actual: u64,
-    },
-    /// etcd's digest at its end is not that of what is before it.
+    InvalidLength { actual: u64 },
+    /// etcd's trailing checksum does not match the content.
     #[error(
         "SHA-256 checksum mismatch: the content does not match the checksum that etcd appended; take or upload \
          the snapshot again"
     )]
     ChecksumMismatch,
-    /// etcd's digest did not come.
+    /// etcd's trailing checksum is missing.
     #[error("the snapshot is incomplete: etcd's trailing SHA-256 checksum is missing; take the snapshot again")]
     MissingChecksum,
 }
 
 impl InvalidDatabase {
-    /// As the reason why the file `name` cannot be used.
+    /// Converts this to the error for the file `name`.
     pub(crate) fn for_file(&self, name: &str) -> VaultError {
         VaultError::Corrupt { name: name.to_owned(), reason: self.to_string() }
     }
 }
 
-/// Feed it the chunks in order, then `finish`.
+/// Verifies a stream. Call `update` with each chunk in order, then `finish`.
 #[derive(Clone)]
 pub struct StreamVerifier {
     kind: ContentKind,
     bytes: u64,
-    /// Of all bytes but those in `tail`.
+    /// Covers all bytes except those in `tail`.
     hash: Sha256,
-    /// The last bytes, which may be etcd's digest.
+    /// The last bytes, which may be etcd's checksum.
     tail: Vec<u8>,
     head: Vec<u8>,
     pages: StreamScanner,
 }
 
 impl StreamVerifier {
-    /// Of a stream of which nothing came yet.
     pub fn new(kind: ContentKind) -> Self {
         Self {
             kind,
@@ -124,7 +118,6 @@ impl StreamVerifier {
         }
     }
 
-    /// The next chunk.
     pub fn update(&mut self, chunk: &[u8]) {
         self.bytes += chunk.len() as u64;
         if self.kind != ContentKind::Other && self.head.len() < bolt::HEAD_BYTES {
@@ -145,15 +138,12 @@ impl StreamVerifier {
         self.hash.update(self.tail.drain(..excess).as_slice());
     }
 
-    /// Bytes so far.
+    /// The number of bytes so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What the whole stream was.
-    ///
-    /// # Errors
-    /// When it is not what its shape demands.
+    /// Returns the summary, or an error if the stream is not of the expected kind.
     pub fn finish(mut self) -> Result<StreamSummary, InvalidDatabase> {
         let etcd_checksum_valid = match self.kind {
             ContentKind::Other => None,
@@ -174,7 +164,7 @@ impl StreamVerifier {
         })
     }
 
-    /// Whether etcd's digest is there and right; none if it is missing.
+    /// Validates the size and etcd's trailing checksum. Returns `None` if there is no checksum.
     fn verify_etcd_checksum(&self) -> Result<Option<bool>, InvalidDatabase> {
         if self.bytes == 0 {
             return Err(InvalidDatabase::Empty);

@@ -1,5 +1,5 @@
-//! age around what goes into a vault and comes out of it. Invariant: X25519 recipients and identities only, so that every age tool
-//! opens it with one line of text; an identity is held as parsed and never printed.
+//! age encryption of vault files. Only X25519 recipients and identities are supported, so that any age tool can decrypt
+//! a file with a one-line key. Identities are never printed.
 
 use crate::{error::VaultError, sink::Sink, vault::ByteStream};
 use age::{
@@ -13,16 +13,12 @@ use secrecy::{ExposeSecret, SecretString};
 use std::io::{self, ErrorKind, Write};
 use tokio_util::{compat::FuturesAsyncReadCompatExt, io::ReaderStream};
 
-/// What every file that age encrypted begins with.
+/// The first bytes of every age file.
 const MAGIC: &[u8] = b"age-encryption.org/v1\n";
-/// age seals 64 KiB at a time.
+/// age encrypts in chunks of 64 KiB.
 const CHUNK_BYTES: usize = 64 * 1024;
 const TRUNCATED: &str = "the file is truncated and cannot be decrypted";
 
-/// A recipient from its text.
-///
-/// # Errors
-/// When it is none.
 pub(crate) fn parse_recipient(text: &str) -> Result<Recipient, VaultError> {
     text.trim().parse().map_err(|_| VaultError::Setting {
         field: "recipient",
@@ -30,10 +26,7 @@ pub(crate) fn parse_recipient(text: &str) -> Result<Recipient, VaultError> {
     })
 }
 
-/// An identity from its text. Comments and empty lines, as `age-keygen` writes them, are passed over.
-///
-/// # Errors
-/// When it is none.
+/// Parses an identity, skipping the comments and empty lines that `age-keygen` writes.
 pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError> {
     let line = text.expose_secret().lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
     line.and_then(|line| line.parse().ok()).ok_or_else(|| VaultError::Setting {
@@ -43,22 +36,19 @@ pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError
     })
 }
 
-/// The recipient of what an identity decrypts, as text.
-///
-/// # Errors
-/// When the text is no identity.
+/// The recipient (public key) of an identity.
 pub fn recipient_of(text: &SecretString) -> Result<String, VaultError> {
     Ok(parse_identity(text)?.to_public().to_string())
 }
 
-/// Writes into a sink, encrypted or as it is.
+/// Writes to a sink, with or without encryption.
 pub(crate) enum EncryptingWriter {
     Plain(Box<dyn Sink>),
     Age(StreamWriter<Box<dyn Sink>>),
 }
 
 impl EncryptingWriter {
-    /// Around `sink`; encrypted where there is a recipient.
+    /// Wraps `sink`. Encrypts only if there is a recipient.
     pub(crate) fn new(sink: Box<dyn Sink>, recipient: Option<&Recipient>) -> io::Result<Self> {
         let Some(recipient) = recipient else { return Ok(Self::Plain(sink)) };
         let encryptor =
@@ -73,7 +63,7 @@ impl EncryptingWriter {
         }
     }
 
-    /// Writes what ends the encryption, and hands the sink back.
+    /// Writes the final encrypted chunk and returns the sink.
     pub(crate) fn finish(self) -> io::Result<Box<dyn Sink>> {
         match self {
             Self::Plain(sink) => Ok(sink),
@@ -82,10 +72,8 @@ impl EncryptingWriter {
     }
 }
 
-/// Decrypts `bytes`, which are those of the file `name`.
-///
-/// # Errors
-/// When it is for another recipient, or damaged in its head; damage further on is an item of the stream.
+/// Decrypts the content of the file `name`. A wrong identity or a damaged header fails immediately; later damage is an
+/// error in the stream.
 pub(crate) async fn decrypt(name: &str, identity: &Identity, bytes: ByteStream) -> Result<ByteStream, VaultError> {
     let owned_name = name.to_owned();
     let to_error = move |error: io::Error| match crate::error::wrapped_vault_error(&error) {
@@ -107,11 +95,11 @@ pub(crate) async fn decrypt(name: &str, identity: &Identity, bytes: ByteStream) 
             },
         })?;
     let plain = ReaderStream::with_capacity(reader.compat(), CHUNK_BYTES).map_err(to_error);
-    // A reader that failed once is not asked again.
+    // End the stream at the first error.
     Ok(stream::try_unfold(plain, async |mut plain| Ok(plain.try_next().await?.map(|bytes| (bytes, plain)))).boxed())
 }
 
-/// age looks for the end of a line however far it is: what is none of its files must not reach it.
+/// Checks the magic bytes first, because age would search a file of another format for a line ending without limit.
 async fn check_magic(name: &str, mut bytes: ByteStream) -> Result<ByteStream, VaultError> {
     let mut head = Vec::new();
     while head.len() < MAGIC.len() {

@@ -1,33 +1,28 @@
-//! Why a vault did not do. Invariant: each text says in the operator's words what happened and what to do, and holds no secret.
-//! Which failure of a store is which is told in `s3/classify.rs` and in `of_disk` here.
+//! Backup storage errors. Each message says what happened and what to do, and contains no secret. `s3/classify.rs` maps
+//! S3 errors, and `from_io` maps file system errors.
 
 use std::io::{self, ErrorKind};
 
-/// A failure of anything that this crate does. `place` is the folder, or the endpoint and bucket.
+/// A backup storage error. `location` is the directory, or the endpoint and bucket.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum VaultError {
-    /// There is no room for it; nothing of it was kept.
+    /// There is not enough space. Nothing was stored.
     #[error("{location} is full ({detail}); free some space or reduce retention")]
     Full {
-        /// Where.
         location: String,
-        /// How full, as the system told.
+        /// The system's error text.
         detail: String,
     },
-    /// The vault is reached, and does not allow it.
+    /// The storage is reachable, but denies the action.
     #[error("{location}: cannot {action}")]
     Denied {
-        /// Where.
         location: String,
-        /// What was tried, and what helps.
+        /// The attempted action, and advice.
         action: String,
     },
-    /// The access key is not known there, or its secret is another.
+    /// The access key ID is unknown, or its secret is wrong.
     #[error("{location} rejected the access key: the key ID is unknown or the secret is wrong; enter both again")]
-    Credentials {
-        /// Where.
-        location: String,
-    },
+    Credentials { location: String },
     /// The AWS credential chain gave no usable credentials.
     #[error("Cannot use the AWS credential chain: {detail}")]
     Chain {
@@ -36,97 +31,71 @@ pub enum VaultError {
         /// Whether a retry can succeed.
         transient: bool,
     },
-    /// There is no such bucket.
     #[error("Bucket {bucket} not found at {location}; create the bucket or correct its name")]
     NoBucket {
         /// The endpoint.
         location: String,
-        /// The bucket.
         bucket: String,
     },
-    /// No answer, or a connection that was cut. Trying again can help.
+    /// There was no response, or the connection broke. A retry can succeed.
     #[error(
         "{location} is unreachable ({detail}); check the endpoint, the network and that the object store is \
          running, then retry"
     )]
     Unreachable {
-        /// Where.
         location: String,
-        /// What the network or the store said.
+        /// The error text of the network or the object store.
         detail: String,
     },
-    /// The vault holds no such file.
+    /// The file does not exist in the vault.
     #[error("{name} not found in backup storage; the file was deleted or never completed")]
-    NotFound {
-        /// Its name.
-        name: String,
-    },
-    /// Another file has that name, or is being written under it.
+    NotFound { name: String },
+    /// A file with this name exists or is being written.
     #[error("{name} already exists in backup storage; choose another name or delete the file first")]
-    AlreadyExists {
-        /// Its name.
-        name: String,
-    },
-    /// The bytes are not what they must be; they cannot be restored.
+    AlreadyExists { name: String },
+    /// The file is corrupt and cannot be restored.
     #[error("{name} cannot be used: {reason}")]
-    Corrupt {
-        /// Its name.
-        name: String,
-        /// What is wrong with them.
-        reason: String,
-    },
-    /// It is encrypted, and the console does not keep the identity.
+    Corrupt { name: String, reason: String },
+    /// The file is encrypted, and the vault has no age identity.
     #[error(
         "{name} is encrypted, and the backup storage has no age identity; add the recipient's identity, or \
          decrypt the file elsewhere"
     )]
-    NoIdentity {
-        /// Its name.
-        name: String,
-    },
-    /// It is encrypted for somebody else.
+    NoIdentity { name: String },
+    /// The file is encrypted for another recipient.
     #[error(
         "{name} cannot be decrypted with the age identity of this backup storage; add the identity that it was \
          encrypted for"
     )]
-    WrongIdentity {
-        /// Its name.
-        name: String,
-    },
-    /// A setting of the vault is wrong.
+    WrongIdentity { name: String },
+    /// A setting of the vault is invalid.
     #[error("{message}")]
     Setting {
-        /// The field of the form that shows it.
+        /// The form field that shows the error.
         field: &'static str,
-        /// What is wrong, as a sentence.
         message: String,
     },
-    /// The console's own disk or system failed.
+    /// A file system error on the console's machine.
     #[error("{path}: {message}")]
     Local {
-        /// File or folder.
+        /// The file or directory.
         path: String,
-        /// What failed, and what helps.
         message: String,
     },
-    /// The store answered with an error that is none of the above.
+    /// Any other error from the object store.
     #[error("{location} returned an error ({detail}); check the object store's log, then retry")]
     Remote {
-        /// Where.
         location: String,
-        /// The store's own words.
+        /// The object store's error text.
         detail: String,
     },
-    /// What was to be put into the vault did not come to its end.
+    /// The data source failed before the file was complete.
     #[error("{message}")]
-    Source {
-        /// Why, in the words of where it came from.
-        message: String,
-    },
+    Source { message: String },
 }
 
 impl VaultError {
-    /// The field of the vault's form at which this is to be shown; none where no field is to blame.
+    /// The form field that should show this error, if any.
     pub fn field(&self) -> Option<&'static str> {
         match self {
             Self::Setting { field, .. } => Some(field),
@@ -138,12 +107,12 @@ impl VaultError {
         }
     }
 
-    /// Whether the same may go well later without anybody's doing.
+    /// Whether a retry may succeed without user action.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Remote { .. } | Self::Chain { transient: true, .. })
     }
 
-    /// What a failed call to the local file system means; `doing` completes "does not allow to …".
+    /// Classifies a local file system error. `action` completes "cannot …".
     pub(crate) fn from_io(path: &std::path::Path, action: &str, error: &io::Error) -> Self {
         let location = path.display().to_string();
         match error.kind() {
@@ -168,13 +137,14 @@ impl VaultError {
         }
     }
 
-    /// What a broken pipe of this crate's own threads means: they only end early when they failed or the console ends.
+    /// The error for a closed channel to one of this crate's threads, which exit early only after a failure or at
+    /// shutdown.
     pub(crate) fn aborted(name: &str) -> Self {
         Self::Source { message: format!("Writing {name} was aborted because the console is shutting down") }
     }
 }
 
-/// Takes a vault's error out of an IO error that carried it through a reader or writer.
+/// Extracts a `VaultError` that a reader or writer wrapped in an `io::Error`.
 pub(crate) fn wrapped_vault_error(error: &io::Error) -> Option<VaultError> {
     error.get_ref().and_then(|inner| inner.downcast_ref::<VaultError>()).cloned()
 }

@@ -1,4 +1,4 @@
-//! What is read back from a vault and proven. Invariant: a fetched file has its final name only when its digest is the wanted one.
+//! Reads files back from a vault and verifies them. A fetched file gets its final name only if its checksum matches.
 
 use crate::{
     checksums::{ContentKind, StreamVerifier},
@@ -12,11 +12,10 @@ use std::path::Path;
 use tokio::task::spawn_blocking;
 
 impl Vault {
-    /// Brings a file of the vault to `to`, decrypted, 0600 and proven; in the place of what is there. Beside it lies `….part` while it
-    /// comes, which also a killed console leaves and the next fetch replaces.
+    /// Downloads, decrypts and verifies a file, and replaces `to` with it (mode 0600). After an error, `to` is
+    /// unchanged.
     ///
-    /// # Errors
-    /// When it is not there, its content has another SHA-256 than `sha256`, or a disk or the vault fails; then `to` is as it was.
+    /// The data is first written to a `.part` file. A crash leaves that file behind, and the next fetch replaces it.
     pub async fn fetch(&self, name: &str, sha256: &str, to: &Path) -> Result<FileSummary, VaultError> {
         let mut source = self.read_plain(name).await?;
         let path = to.to_owned();
@@ -36,10 +35,7 @@ impl Vault {
         }
     }
 
-    /// Reads a whole file back, and proves that its content is what it was.
-    ///
-    /// # Errors
-    /// When it is not there, its content has another SHA-256 than `sha256`, or the vault fails.
+    /// Reads a whole file and verifies that its content has this SHA-256.
     pub async fn verify(&self, name: &str, sha256: &str) -> Result<FileSummary, VaultError> {
         let stored_bytes = self.size(name).await?;
         let mut source = self.read_plain(name).await?;

@@ -1,7 +1,7 @@
-//! Vaults: where snapshots are kept, in a folder or a bucket, encrypted or not.
+//! Vaults (backup storage): a local directory or an S3 bucket, with optional encryption.
 //!
-//! Invariants: a file has no name in its vault before all its bytes are there, durable, and its digests right; a whole database is
-//! never in memory; nobody but the console's user reads a local vault. What is kept for how long, and who may do what, is `core`'s.
+//! A file gets its name only after it is complete, durable and verified. A whole database is never held in memory. Only
+//! the console's user can read a local vault. `core` handles retention and permissions.
 
 mod checksums;
 mod encryption;

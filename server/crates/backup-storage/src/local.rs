@@ -1,7 +1,7 @@
-//! A vault in a folder of the console's machine. Invariant: the folder is 0700 and its files 0600, because a snapshot holds every
-//! secret of its cluster; a file gets its name by a rename after it is on the disk, and the folder is synced after that.
+//! A vault in a local directory. The directory has mode 0700 and its files 0600, because a snapshot contains all of its
+//! cluster's secrets. A file is synced and then renamed into place, and the directory is synced afterwards.
 //!
-//! `object_store` has a local store too, but none that syncs, or sets modes.
+//! `object_store`'s local store is not used, because it neither syncs nor sets modes.
 
 use crate::{
     error::{VaultError, wrapped_vault_error},
@@ -22,23 +22,22 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// The disk is told to write so many bytes while more come, so that the last sync is short.
+/// A background flush starts after this many bytes, so that the final sync is short.
 const FLUSH_BYTES: u64 = 32 * 1024 * 1024;
-/// Read at once; two such are read ahead of whoever takes them.
+/// Two chunks of this size are read ahead.
 const READ_CHUNK_BYTES: u64 = 512 * 1024;
-/// Left free besides what is expected, and while it is written: manifests, and the database of a console on the same disk.
+/// The space that must stay free for manifests, and for a console database on the same disk.
 const RESERVED_BYTES: u64 = 32 * 1024 * 1024;
 
-/// What a local vault's disk has.
+/// The capacity of a local vault's file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes that the console may still write.
+    /// The space that is available to the console's user.
     pub free: u64,
-    /// Bytes in all.
     pub total: u64,
 }
 
-/// The folder. Its methods block.
+/// A local vault's directory. All methods block.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir(pub(crate) Arc<Path>);
 
@@ -47,7 +46,7 @@ impl LocalDir {
         self.0.join(name)
     }
 
-    /// Makes the folder if it is missing, and demands that nobody else may look into it.
+    /// Creates the directory if needed, and checks that other users cannot access it.
     pub(crate) fn prepare(&self) -> Result<(), VaultError> {
         DirBuilder::new()
             .recursive(true)
@@ -84,7 +83,7 @@ impl LocalDir {
         Ok(DiskSpace { free: to_bytes(stat.blocks_available()), total: to_bytes(stat.blocks()) })
     }
 
-    /// A sink for a file that is not there yet.
+    /// Creates a sink for a new file.
     pub(crate) fn create(&self, name: &str, expected: Option<u64>) -> Result<Box<dyn Sink>, VaultError> {
         self.check_private()?;
         if let Some(expected) = expected {
@@ -95,11 +94,11 @@ impl LocalDir {
             }
         }
         let sink = Box::new(PartialFile::new(self, name)?);
-        // Not before: whoever wrote under this name a moment ago is through only now.
+        // Check only now: an earlier writer of this name may have committed until the `.part` file was created.
         if sink.path.exists() { Err(VaultError::AlreadyExists { name: name.to_owned() }) } else { Ok(sink) }
     }
 
-    /// A sink for a file anywhere on the console's machine, in the place of what is there.
+    /// Creates a sink that replaces the file at any local path.
     pub(crate) fn sink_at(path: &Path) -> Result<Box<dyn Sink>, VaultError> {
         let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(VaultError::Local { path: path.display().to_string(), message: "not a file path".into() });
@@ -107,7 +106,7 @@ impl LocalDir {
         Ok(Box::new(PartialFile::replacing(&Self(dir.into()), &name.to_string_lossy())?))
     }
 
-    /// Writes a small file whole, in the place of one that is there.
+    /// Atomically writes a small file, replacing any existing one.
     pub(crate) fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), VaultError> {
         let mut sink = PartialFile::replacing(self, name)?;
         sink.write_all(bytes).map_err(|error| wrapped_vault_error(&error).unwrap_or_else(|| sink.error(&error)))?;
@@ -120,7 +119,7 @@ impl LocalDir {
 
     fn read_error(&self, name: &str, error: &io::Error) -> VaultError {
         match error.kind() {
-            // A folder that is gone is another matter: its disk is not mounted.
+            // If the directory itself is missing, its disk is probably not mounted.
             ErrorKind::NotFound if self.0.is_dir() => VaultError::NotFound { name: name.to_owned() },
             ErrorKind::NotFound => VaultError::from_io(&self.0, "read", error),
             _ => VaultError::from_io(&self.path_of(name), "read", error),
@@ -137,13 +136,13 @@ impl LocalDir {
         fs::read(self.path_of(name)).map_err(|error| self.read_error(name, &error))
     }
 
-    /// Names and lengths of all that is there; also of what is being written.
+    /// The names and sizes of all files, including incomplete ones.
     pub(crate) fn list(&self) -> Result<Vec<(String, u64)>, VaultError> {
         let to_error = |error: io::Error| VaultError::from_io(&self.0, "list the directory", &error);
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.0).map_err(to_error)? {
             let entry = entry.map_err(to_error)?;
-            // What is removed while it is listed is not there.
+            // Skip files that were deleted during the listing.
             let Ok(meta) = entry.metadata() else { continue };
             if let (true, Ok(name)) = (meta.is_file(), entry.file_name().into_string()) {
                 files.push((name, meta.len()));
@@ -162,7 +161,7 @@ impl LocalDir {
         synced.map_err(|error| VaultError::from_io(&self.0, "sync the directory", &error))
     }
 
-    /// Removes what a killed console left; the names of that.
+    /// Removes the incomplete files that a crashed console left, and returns their names.
     pub(crate) fn clean_up(&self) -> Result<Vec<String>, VaultError> {
         let leftovers = self.list()?.into_iter().map(|(name, _)| name);
         let leftovers: Vec<String> =
@@ -172,7 +171,7 @@ impl LocalDir {
     }
 }
 
-/// Removes a file; well if it is not there.
+/// Removes a file if it exists.
 pub(crate) fn remove_if_exists(path: &Path) -> Result<(), VaultError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(VaultError::from_io(path, "delete", &error)),
@@ -180,8 +179,8 @@ pub(crate) fn remove_if_exists(path: &Path) -> Result<(), VaultError> {
     }
 }
 
-/// The memory of a chunk, which goes back to its reader when the chunk is done with. Fresh memory takes a page fault for every 4 KiB,
-/// which costs more than reading and sending them.
+/// A chunk buffer that returns to the reader on drop. Fresh memory causes a page fault for every 4 KiB, which costs
+/// more than reading and sending the data.
 struct PooledBuffer {
     bytes: Vec<u8>,
     pool: mpsc::Sender<Vec<u8>>,
@@ -195,12 +194,12 @@ impl AsRef<[u8]> for PooledBuffer {
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        // Fails only when nothing more is read.
+        // Fails only if the reader has finished.
         let _ = self.pool.send(std::mem::take(&mut self.bytes));
     }
 }
 
-/// The bytes of `range`, two chunks ahead of whoever takes them; no thread is held while nobody does.
+/// Streams `range` of a file, reading two chunks ahead. No thread is held while the consumer is idle.
 pub(crate) fn chunks(file: Arc<File>, name: &str, range: Range<u64>) -> ByteStream {
     let name = name.to_owned();
     let starts = stream::iter((range.start..range.end).step_by(READ_CHUNK_BYTES as usize));
@@ -224,13 +223,13 @@ pub(crate) fn chunks(file: Arc<File>, name: &str, range: Range<u64>) -> ByteStre
     chunks.buffered(2).boxed()
 }
 
-/// A file without its name yet.
+/// A `.part` file, which is renamed on commit and otherwise removed on drop.
 struct PartialFile {
     file: File,
     part_path: PathBuf,
     path: PathBuf,
     bytes: u64,
-    /// Up to where the disk was told to write.
+    /// The offset at which the last flush was started.
     flushed_bytes: u64,
     flushing: Option<thread::JoinHandle<io::Result<()>>>,
     committed: bool,
@@ -247,7 +246,7 @@ impl PartialFile {
         Ok(Self { file, part_path, path, bytes: 0, flushed_bytes: 0, flushing: None, committed: false })
     }
 
-    /// For what one writer at a time writes again and again: what a killed console left is no hindrance.
+    /// Like `new`, but first removes a `.part` file left by a crash. Use it only for files with a single writer.
     fn replacing(dir: &LocalDir, name: &str) -> Result<Self, VaultError> {
         remove_if_exists(&dir.path_of(&format!("{name}{PART_SUFFIX}")))?;
         Self::new(dir, name)
@@ -257,8 +256,8 @@ impl PartialFile {
         VaultError::from_io(&self.part_path, "write", error)
     }
 
-    /// Lets the disk begin with what came, unless it still has to do with what came before. What others wrote meanwhile counts too:
-    /// to the last byte, the disk is not this file's.
+    /// Starts a background flush, unless one is running. Also checks the free space again, because other writers share
+    /// the disk.
     fn flush_in_background(&mut self) -> io::Result<()> {
         if self.bytes - self.flushed_bytes < FLUSH_BYTES
             || self.flushing.as_ref().is_some_and(|flushing| !flushing.is_finished())
@@ -278,7 +277,7 @@ impl PartialFile {
         Ok(())
     }
 
-    /// The kernel tells a failed write-back once: what a flush saw must not be lost.
+    /// The kernel reports a write-back error only once, so the result of a flush must not be discarded.
     fn wait_for_flush(&mut self) -> io::Result<()> {
         let Some(flushing) = self.flushing.take() else { return Ok(()) };
         flushing.join().unwrap_or_else(|_| Err(io::Error::other("the flush thread failed")))
@@ -315,7 +314,7 @@ impl Sink for PartialFile {
     fn commit(mut self: Box<Self>) -> Result<u64, VaultError> {
         self.sync_and_rename().map_err(|error| self.error(&error))?;
         let dir = self.path.parent().unwrap_or(Path::new("/"));
-        // What may be gone after a power cut is not good.
+        // A file that might not survive a power failure does not count as stored.
         LocalDir(dir.into()).sync().inspect_err(|_| drop(remove_if_exists(&self.path)))?;
         Ok(self.bytes)
     }

@@ -1,6 +1,7 @@
-//! A vault's mark: a small file that says which vault a place is. Invariant: a place with the mark of a vault is that vault, so what is
-//! missing beside it is lost; one without it may be a disk that is not mounted, or another bucket. When it is written is `core`'s
-//! to say. Each vault has a mark of its own name, so that two consoles can share a place.
+//! The marker file that identifies a directory or bucket as a specific vault.
+//!
+//! If the marker is present, a missing file is really lost. Without it, the disk may be unmounted or the bucket may be
+//! a different one. Each vault's marker has its own name, so that two consoles can share a location.
 
 use crate::{
     error::VaultError,
@@ -14,10 +15,7 @@ fn marker_name(vault: &VaultId) -> String {
 }
 
 impl Vault {
-    /// Marks the place as the vault of this id.
-    ///
-    /// # Errors
-    /// When the vault is not reached, not allowed or full.
+    /// Writes the marker for this vault ID.
     pub async fn write_marker(&self, vault: &VaultId) -> Result<(), VaultError> {
         let name = marker_name(vault);
         let text = format!("This file identifies Quorate backup storage {vault}. Do not delete it.\n");
@@ -29,10 +27,7 @@ impl Vault {
         }
     }
 
-    /// Whether the place is marked as the vault of this id.
-    ///
-    /// # Errors
-    /// When the folder is not there, or the vault is not reached or not allowed.
+    /// Whether the marker for this vault ID exists. A missing directory is an error.
     pub async fn has_marker(&self, vault: &VaultId) -> Result<bool, VaultError> {
         let name = marker_name(vault);
         let size = match &self.backend {

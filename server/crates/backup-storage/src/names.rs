@@ -1,19 +1,18 @@
-//! Names of files in a vault. Invariant: every name that is made here is safe in a path, a URL, a shell and a header; the name of an
-//! encrypted file, and only that, ends in `.age`.
+//! File names in a vault. Every generated name is safe in a path, a URL, a shell and an HTTP header. A name ends in
+//! `.age` exactly if the file is encrypted.
 
 use quorate_domain::Timestamp;
 
-/// Ends the names of what is still being written.
+/// The suffix of files that are still being written.
 pub(crate) const PART_SUFFIX: &str = ".part";
-/// Begins the names of what `try_out` writes; only this and a vault's mark begin with a dot.
+/// The prefix of the test files that `probe` writes. Only these and the marker start with a dot.
 pub(crate) const PROBE_PREFIX: &str = ".quorate-probe-";
-/// Begins the name of what says that a place is a vault; the vault's id follows.
+/// The prefix of the marker file, followed by the vault ID.
 pub(crate) const MARKER_PREFIX: &str = ".quorate-vault-";
-/// Ends the names of what is encrypted.
 pub(crate) const AGE_SUFFIX: &str = ".age";
 
-/// The name of a snapshot by the guide's pattern: `20261123-181702-billing-etcd-backup.db`, and `.age` behind it where it is
-/// encrypted. What is not safe in the cluster's name becomes a dash.
+/// The name of a snapshot, such as `20261123-181702-billing-etcd-backup.db`, plus `.age` if it is encrypted. Unsafe
+/// characters in the cluster name become dashes.
 pub fn snapshot(at: Timestamp, cluster: &str, encrypted: bool) -> String {
     let safe: String = cluster
         .chars()
@@ -27,18 +26,19 @@ pub fn snapshot(at: Timestamp, cluster: &str, encrypted: bool) -> String {
     format!("{}-{safe}-etcd-backup.db{}", at.to_compact(), if encrypted { AGE_SUFFIX } else { "" })
 }
 
-/// The name of a copy of the console's own database: `console-20261123-181702-k3ja….db`. No snapshot's name begins so, and no other
-/// console's copy ends so: `id` is its own.
+/// The name of a console backup, such as `console-20261123-181702-k3ja….db`. The prefix distinguishes it from
+/// snapshots, and the unique `id` from other consoles' backups.
 pub fn console_backup(at: Timestamp, id: &str, encrypted: bool) -> String {
     format!("console-{}-{id}.db{}", at.to_compact(), if encrypted { AGE_SUFFIX } else { "" })
 }
 
-/// The name of a snapshot's manifest, which is never encrypted: it holds ids, sizes and digests.
+/// The name of a snapshot's manifest, which holds IDs, sizes and digests and is never encrypted.
 pub fn manifest(snapshot: &str) -> String {
     format!("{snapshot}.manifest.json")
 }
 
-/// The name of the members' configurations beside a snapshot; encrypted as it is, because they may hold secrets.
+/// The name of the file with the members' configurations. It is encrypted if the snapshot is, because it may contain
+/// secrets.
 pub fn configurations(snapshot: &str) -> String {
     match snapshot.strip_suffix(AGE_SUFFIX) {
         Some(plain) => format!("{plain}.configurations.json{AGE_SUFFIX}"),
@@ -46,12 +46,11 @@ pub fn configurations(snapshot: &str) -> String {
     }
 }
 
-/// Whether the bytes behind the name are encrypted.
 pub fn is_encrypted(name: &str) -> bool {
     name.ends_with(AGE_SUFFIX)
 }
 
-/// Whether a file of a vault may have that name.
+/// Whether `name` is a valid file name in a vault.
 pub fn is_safe(name: &str) -> bool {
     (1..=200).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
@@ -83,7 +82,7 @@ mod tests {
         let name = console_backup(AT, "cb-2y5a", true);
         assert_eq!(name, "console-20240229-123456-cb-2y5a.db.age");
         assert!(is_safe(&name) && is_encrypted(&name));
-        // A snapshot's name begins with its moment, whatever its cluster is called.
+        // A snapshot's name always starts with its timestamp, regardless of the cluster name.
         assert!(!snapshot(AT, "console-20240229-123456-cb-2y5a.db", false).starts_with("console-"));
     }
 

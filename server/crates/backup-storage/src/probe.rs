@@ -1,5 +1,5 @@
-//! Whether a vault can be used, tried out before it is saved. Invariant: exactly what snapshots need is tried, with a probe that is
-//! removed again; the first thing that fails is told.
+//! Tests a vault before its settings are saved. The test uses exactly the operations that snapshots need, removes its
+//! file again, and reports the first failure.
 
 use crate::{
     error::VaultError,
@@ -10,11 +10,8 @@ use futures::TryStreamExt;
 use rand::RngCore;
 
 impl Vault {
-    /// Makes the folder of a local vault if it is missing, then writes, reads, lists and deletes a probe. It takes a few seconds at
-    /// most while a store does not answer.
-    ///
-    /// # Errors
-    /// What is wrong: the folder, the credentials, the bucket, the network, a permission, the disk.
+    /// Creates a local vault's directory if needed, then writes, reads, lists and deletes a test file. An unresponsive
+    /// object store fails within a few seconds.
     pub async fn probe(&self) -> Result<(), VaultError> {
         let mut content = vec![0; 4096];
         rand::rng().fill_bytes(&mut content);
@@ -33,7 +30,7 @@ impl Vault {
             }
             Backend::S3(bucket) => {
                 let bucket = bucket.fail_fast();
-                // First: its answer tells a missing bucket or a wrong key from all else, and it changes nothing.
+                // List first: it changes nothing, and its error identifies a missing bucket or a wrong key.
                 bucket.list().await?;
                 bucket.try_upload(&name, content.clone()).await?;
                 let result = async {
@@ -42,7 +39,7 @@ impl Vault {
                     verify_round_trip(&name, &read, &content)
                 }
                 .await;
-                // The first reason is the better one.
+                // A read error takes precedence over a delete error.
                 let deleted = bucket.delete(&name).await;
                 result.and(deleted)
             }

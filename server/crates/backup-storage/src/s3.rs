@@ -1,5 +1,5 @@
-//! A vault in a bucket. Invariant: a snapshot is a multipart upload, so nothing is visible before `complete`, and every way out but
-//! that aborts it; what the store got is proven by the SHA-256 in each part's signature. The store is never asked without bounds.
+//! A vault in an S3 bucket. A snapshot is a multipart upload: it is invisible until it completes, and is aborted on any
+//! other exit. The SHA-256 in each part's signature verifies the transfer. Every request has timeouts.
 
 mod chain;
 mod classify;
@@ -25,7 +25,7 @@ use rustls::pki_types::{CertificateDer, pem::PemObject};
 use secrecy::ExposeSecret;
 use std::{ops::Range, sync::Arc, time::Duration};
 
-/// How the bucket is reached.
+/// The connection settings of a bucket.
 pub(crate) struct Settings<'a> {
     pub(crate) endpoint: &'a str,
     pub(crate) region: &'a str,
@@ -37,11 +37,11 @@ pub(crate) struct Settings<'a> {
     pub(crate) checksums: bool,
 }
 
-/// The bucket. Its client would print the secret, so this prints none of it.
+/// A bucket client. `Debug` is written by hand, because the inner client would print the secret.
 #[derive(Clone)]
 pub(crate) struct Bucket {
     store: Arc<AmazonS3>,
-    /// The same with little patience, for somebody who waits before a form.
+    /// A client with fewer retries, for a user who is waiting on a form.
     fail_fast_store: Arc<AmazonS3>,
     endpoint: Arc<str>,
     location: Arc<str>,
@@ -57,9 +57,9 @@ impl std::fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// Makes the clients; asks nothing yet.
+    /// Creates the clients without sending a request.
     pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, VaultError> {
-        // reqwest comes without a provider of its own; whoever installed one before installed this one.
+        // reqwest has no default crypto provider. If one is already installed, it is this one.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let endpoint = settings.endpoint;
         let endpoint_label = if endpoint.is_empty() { "AWS" } else { endpoint };
@@ -82,13 +82,13 @@ impl Bucket {
         self.prefix.clone().join(name)
     }
 
-    /// What a failed request for `name` means.
+    /// Classifies a failed request for `name`.
     fn to_error(&self, name: &str, action: &str, error: &Error) -> VaultError {
         let Self { endpoint, location, bucket, credentials, .. } = self;
         classify(error, RequestContext { endpoint, location, bucket, name, action, credentials: *credentials })
     }
 
-    /// A sink for an object that is not there yet.
+    /// Creates a sink for a new object.
     pub(crate) async fn create(&self, name: &str) -> Result<Box<dyn Sink>, VaultError> {
         match self.size(name).await {
             Ok(_) => Err(VaultError::AlreadyExists { name: name.to_owned() }),
@@ -97,7 +97,7 @@ impl Bucket {
         }
     }
 
-    /// Writes a small object as a snapshot is written.
+    /// Writes a small object as a multipart upload, to test the permissions that snapshots need.
     pub(crate) async fn try_upload(&self, name: &str, bytes: Vec<u8>) -> Result<(), VaultError> {
         let attempt = async {
             let mut upload = self.store.put_multipart(&self.path_of(name)).await?;
@@ -105,7 +105,7 @@ impl Bucket {
             match put {
                 Ok(()) => upload.complete().await.map(drop),
                 Err(error) => {
-                    // Best effort: the reason is the one above.
+                    // Best effort. The error to report is the upload's.
                     let _ = upload.abort().await;
                     Err(error)
                 }
@@ -114,14 +114,14 @@ impl Bucket {
         attempt.await.map_err(|error| self.to_error(name, "write", &error))
     }
 
-    /// Writes a small object, in the place of one that is there.
+    /// Writes a small object, replacing any existing one.
     pub(crate) async fn replace(&self, name: &str, bytes: Vec<u8>) -> Result<(), VaultError> {
         let put = self.store.put(&self.path_of(name), PutPayload::from(bytes)).await;
         put.map(drop).map_err(|error| self.to_error(name, "write", &error))
     }
 
-    /// Asked by a GET of one byte: the answer to a HEAD has no body, so would not tell a missing bucket from a missing object, nor a
-    /// wrong key from a forbidden one.
+    /// Uses a one-byte GET. A HEAD response has no body, so it cannot distinguish a missing bucket from a missing
+    /// object, or a wrong key from a denied request.
     pub(crate) async fn size(&self, name: &str) -> Result<u64, VaultError> {
         match self.store.get_opts(&self.path_of(name), GetOptions::new().with_range(Some(0..1_u64))).await {
             Ok(object) => Ok(object.meta.size),
@@ -131,7 +131,7 @@ impl Bucket {
         }
     }
 
-    /// The bytes of `range` or all, how many those are, and how many there are in all.
+    /// Reads `range` of an object, or all of it.
     pub(crate) async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<ObjectStream, VaultError> {
         let options = GetOptions::new().with_range(range);
         let object = self.store.get_opts(&self.path_of(name), options).await;
@@ -142,7 +142,7 @@ impl Bucket {
         Ok(ObjectStream { bytes, total, stream })
     }
 
-    /// Names and lengths, without what is deeper.
+    /// The names and sizes of the objects directly under the prefix.
     pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, VaultError> {
         let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
         let listed =
@@ -152,7 +152,7 @@ impl Bucket {
         Ok(entries.collect())
     }
 
-    /// Well if it is not there.
+    /// Deletes an object if it exists.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), VaultError> {
         match self.store.delete(&self.path_of(name)).await {
             Ok(()) => Ok(()),
@@ -164,7 +164,7 @@ impl Bucket {
     }
 }
 
-/// An object that is there.
+/// An object's content stream, with the size of the requested range and of the whole object.
 pub(crate) struct ObjectStream {
     pub(crate) bytes: u64,
     pub(crate) total: u64,
@@ -211,7 +211,7 @@ fn client(
     retries: usize,
     retry_timeout: Duration,
 ) -> Result<AmazonS3, VaultError> {
-    // A database takes longer than any bound on a whole request; silence is what is bounded.
+    // A large database could exceed any total timeout, so only idle time is limited.
     let options = ClientOptions::new()
         .with_timeout_disabled()
         .with_connect_timeout(Duration::from_secs(5))
@@ -228,7 +228,7 @@ fn client(
         .with_region(region)
         .with_bucket_name(settings.bucket)
         .with_credentials(Arc::clone(&settings.provider))
-        // Not every store has the bulk call, and one object goes at a time.
+        // Some stores lack the bulk delete call, and objects are deleted one at a time anyway.
         .with_disable_bulk_delete(true);
     if !endpoint.is_empty() {
         builder = builder.with_endpoint(endpoint);
@@ -243,8 +243,8 @@ fn client(
         ),
     })
 }
-/// Whether the store said that a range lies behind the end. The text also names the object and how long it took, so that a bare
-/// number in it says nothing.
+/// Whether the store reported a range beyond the end of the object. The text also contains the object name and a
+/// duration, so a bare "416" is not enough.
 fn is_range_not_satisfiable(text: &str) -> bool {
     text.contains("status code: 416")
         || text.contains("416 Range Not Satisfiable")

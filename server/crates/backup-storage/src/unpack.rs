@@ -57,7 +57,7 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
     Ok(Unpacked { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
 }
 
-/// The upload as a blocking reader. It fails as soon as nobody waits for the output, which ends the thread.
+/// The upload as a blocking reader. It fails as soon as the output is dropped, which ends the thread.
 struct BlockingUpload {
     upload: StreamReader<stream::Fuse<Chunks>, Bytes>,
     runtime: Handle,

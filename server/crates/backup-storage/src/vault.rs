@@ -1,5 +1,5 @@
-//! The handle of a vault. Invariant: a name that is not safe never reaches a disk or a store, and what has a name that ends in `.age`
-//! is encrypted, nothing else is.
+//! The handle of a vault. Unsafe names are rejected before they reach a disk or an object store. A file is encrypted
+//! exactly if its name ends in `.age`.
 
 use crate::{
     checksums::ContentKind,
@@ -22,41 +22,39 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt::Display, ops::Range, path::Path, sync::Arc};
 use tokio::task::spawn_blocking;
 
-/// Bytes as they come; after an error nothing more comes.
+/// A stream of bytes that ends after the first error.
 pub type ByteStream = BoxStream<'static, Result<Bytes, VaultError>>;
 
-/// Manifests and configurations are small; what is larger is none.
+/// The size limit for manifests and configurations.
 const MAX_JSON_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The credentials and keys that a vault is opened with.
 #[derive(Clone, Default)]
 pub struct VaultSecrets {
-    /// The secret half of the access key; a bucket needs it.
+    /// Required for a bucket with an access key.
     pub secret_access_key: Option<SecretString>,
     /// The session token of a temporary access key.
     pub session_token: Option<SecretString>,
     /// The process's own credentials, for a bucket without an access key. The default permits no bucket.
     pub aws_chain: AwsChain,
-    /// The age identity, `AGE-SECRET-KEY-1…`; nothing that is encrypted can be read without.
+    /// The age identity (`AGE-SECRET-KEY-1…`), which is required to read encrypted files.
     pub identity: Option<SecretString>,
 }
 
 /// A file in a vault.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VaultEntry {
-    /// Its name.
     pub name: String,
-    /// Its length there.
+    /// The stored size.
     pub bytes: u64,
 }
 
-/// A file as it is read.
+/// A file, or a range of it, that is open for reading.
 pub struct FileStream {
-    /// Bytes of the stream.
+    /// The length of `stream`.
     pub bytes: u64,
-    /// Bytes of the file.
+    /// The size of the whole file.
     pub total: u64,
-    /// The bytes.
     pub stream: ByteStream,
 }
 
@@ -81,10 +79,8 @@ impl std::fmt::Debug for Vault {
 }
 
 impl Vault {
-    /// The handle; nothing is read or written yet. New snapshots are encrypted for `recipient` if there is one.
-    ///
-    /// # Errors
-    /// When a setting is wrong in itself; the error names its field.
+    /// Creates the handle without any I/O. New snapshots are encrypted for `recipient`, if given. The error for an
+    /// invalid setting names its field.
     pub fn open(place: &VaultLocation, recipient: Option<&str>, secrets: &VaultSecrets) -> Result<Self, VaultError> {
         let place = match place {
             VaultLocation::Local { directory } => Backend::Local(LocalDir(Path::new(directory).into())),
@@ -115,20 +111,17 @@ impl Vault {
         Ok(Self { backend: place, recipient, identity })
     }
 
-    /// Whether new snapshots are encrypted, so have names that end in `.age`.
+    /// Whether new snapshots are encrypted. Their names must then end in `.age`.
     pub fn encrypts(&self) -> bool {
         self.recipient.is_some()
     }
 
-    /// Whether it has an identity, so that encrypted files can be read.
+    /// Whether the vault has an identity for reading encrypted files.
     pub fn can_decrypt(&self) -> bool {
         self.identity.is_some()
     }
 
-    /// Room on the disk of a local vault; none for a bucket, which tells nobody.
-    ///
-    /// # Errors
-    /// When the folder is not there or cannot be looked at.
+    /// The disk space of a local vault, or `None` for a bucket.
     pub async fn disk_space(&self) -> Result<Option<DiskSpace>, VaultError> {
         match &self.backend {
             Backend::Local(dir) => self.run_blocking(dir, |dir| dir.disk_space().map(Some)).await,
@@ -136,10 +129,7 @@ impl Vault {
         }
     }
 
-    /// Begins a file of about `expected` bytes. Its name ends in `.age` exactly if the vault encrypts.
-    ///
-    /// # Errors
-    /// When the vault is not reached or not allowed, has no room for `expected`, or holds a file of that name.
+    /// Starts a new file of about `expected` bytes. `name` must end in `.age` exactly if the vault encrypts.
     pub async fn writer(&self, name: &str, kind: ContentKind, expected: Option<u64>) -> Result<Writer, VaultError> {
         check_name(name)?;
         if names::is_encrypted(name) != self.encrypts() {
@@ -157,10 +147,7 @@ impl Vault {
         Ok(Writer::new(name.to_owned(), kind, sink, self.recipient.clone()))
     }
 
-    /// Writes a whole stream; as `writer` and `finish`. Dropped, it leaves nothing.
-    ///
-    /// # Errors
-    /// As theirs, and when `source` breaks off, in its words.
+    /// Writes a whole stream, like [`Self::writer`] followed by `finish`. Cancelling it leaves no file.
     pub async fn put<S, E>(
         &self,
         name: &str,
@@ -186,10 +173,7 @@ impl Vault {
         writer.finish().await
     }
 
-    /// Writes a value as JSON, in the place of what has that name; encrypted if the name ends in `.age`.
-    ///
-    /// # Errors
-    /// When the vault is not reached, not allowed or full; then what was there is as it was.
+    /// Atomically writes a value as JSON, replacing any existing file. It is encrypted if the name ends in `.age`.
     pub async fn put_json<T: Serialize + Sync>(&self, name: &str, value: &T) -> Result<(), VaultError> {
         check_name(name)?;
         let to_error = |message: String| VaultError::Local { path: name.to_owned(), message };
@@ -208,10 +192,7 @@ impl Vault {
         }
     }
 
-    /// Reads such a value; none if nothing has that name.
-    ///
-    /// # Errors
-    /// When the vault is not reached, or what is there is no such value or cannot be decrypted.
+    /// Reads a JSON file, or returns `None` if it does not exist.
     pub async fn get_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, VaultError> {
         let size = match self.size(name).await {
             Err(VaultError::NotFound { .. }) => return Ok(None),
@@ -232,10 +213,7 @@ impl Vault {
         value.map(Some).map_err(|error| corrupt(format!("the file has an unexpected format ({error})")))
     }
 
-    /// Bytes of a file as it is stored.
-    ///
-    /// # Errors
-    /// When it is not there or the vault is not reached.
+    /// The stored size of a file.
     pub async fn size(&self, name: &str) -> Result<u64, VaultError> {
         check_name(name)?;
         let owned_name = name.to_owned();
@@ -245,10 +223,7 @@ impl Vault {
         }
     }
 
-    /// A file as it is stored, or a part of it; what of `range` is behind its end is left out.
-    ///
-    /// # Errors
-    /// When it is not there or the vault is not reached; what happens later is an item of the stream.
+    /// Reads a file or a range of it, without decrypting. `range` is clamped to the file's size.
     pub async fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<FileStream, VaultError> {
         check_name(name)?;
         let owned_name = name.to_owned();
@@ -263,7 +238,7 @@ impl Vault {
                 let range = match range {
                     None => None,
                     Some(range) => {
-                        // Stores refuse to read nothing, and some a range that ends behind the end.
+                        // Stores reject an empty range, and some reject a range that extends past the end.
                         let total = bucket.size(name).await?;
                         let range = clamp(Some(range), total);
                         if range.is_empty() {
@@ -278,10 +253,7 @@ impl Vault {
         }
     }
 
-    /// The content of a file, decrypted where its name ends in `.age`.
-    ///
-    /// # Errors
-    /// When it is not there, cannot be decrypted, or the vault is not reached; what happens later is an item of the stream.
+    /// Reads a file, decrypting it if its name ends in `.age`.
     pub async fn read_plain(&self, name: &str) -> Result<ByteStream, VaultError> {
         let identity = match (names::is_encrypted(name), &self.identity) {
             (false, _) => None,
@@ -295,10 +267,7 @@ impl Vault {
         }
     }
 
-    /// All files of the vault by name, without what is still being written.
-    ///
-    /// # Errors
-    /// When the vault is not reached or not allowed.
+    /// All complete files, sorted by name.
     pub async fn list(&self) -> Result<Vec<VaultEntry>, VaultError> {
         let files = match &self.backend {
             Backend::Local(dir) => self.run_blocking(dir, |dir| dir.list()).await?,
@@ -310,10 +279,7 @@ impl Vault {
         Ok(entries)
     }
 
-    /// Deletes a file; well if it is not there. Whoever reads it from a local vault reads on to its end.
-    ///
-    /// # Errors
-    /// When the vault is not reached or not allowed.
+    /// Deletes a file if it exists. In a local vault, open readers can still finish.
     pub async fn delete(&self, name: &str) -> Result<(), VaultError> {
         check_name(name)?;
         let owned_name = name.to_owned();
@@ -323,22 +289,19 @@ impl Vault {
         }
     }
 
-    /// Deletes a snapshot with what is beside it. The manifest goes last: as long as it is there, a second try knows what to do.
-    ///
-    /// # Errors
-    /// As `delete`; calling it again goes on.
+    /// Deletes a snapshot with its configurations and manifest. The manifest is deleted last, so that a retry can
+    /// finish an interrupted deletion.
     pub async fn delete_bundle(&self, snapshot: &str) -> Result<(), VaultError> {
         self.delete(snapshot).await?;
         self.delete(&names::configurations(snapshot)).await?;
         self.delete(&names::manifest(snapshot)).await
     }
 
-    /// Removes what a killed console left in the vault, and names it. Only to be called while no writer of this vault is open. What is
-    /// left in a bucket are invisible parts, which a rule of the bucket for incomplete multipart uploads removes: another console may be
-    /// uploading there.
+    /// Removes the incomplete files that a crashed console left, and returns their names. Call this only while no
+    /// writer is open.
     ///
-    /// # Errors
-    /// When the vault is not reached or not allowed. A local folder that was never made is clean.
+    /// A bucket is not changed, because another console may be uploading to it. Its lifecycle rule must remove
+    /// incomplete multipart uploads.
     pub async fn clean_up(&self) -> Result<Vec<String>, VaultError> {
         match &self.backend {
             Backend::Local(dir) => {

@@ -1,5 +1,5 @@
-//! A file on its way into a vault. Invariant: it has no name there before all its digests are right, and memory is bounded by a few
-//! batches. Receiving, hashing and writing are three threads that overlap: etcdctl does one after the other.
+//! Writes a file to a vault. The file gets its name only after all checksums are verified, and only a few batches are
+//! in memory. Receiving, hashing and writing overlap on three threads, whereas etcdctl does them in sequence.
 
 use crate::{
     checksums::{ContentKind, StreamSummary, StreamVerifier},
@@ -16,35 +16,35 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-/// Threads are woken once for so many bytes; etcd's chunks are 32 KiB.
+/// The threads wake once per batch. etcd's chunks are only 32 KiB.
 const BATCH_BYTES: usize = 1024 * 1024;
-/// So many batches wait at each thread.
+/// The number of batches that can queue for each thread.
 const QUEUE_DEPTH: usize = 4;
 
 type Batch = Arc<Vec<Bytes>>;
 
-/// What the writing thread is told. When nothing more can come, it leaves nothing behind.
+/// A command for the writing thread. If the channel closes before `Commit`, the file is discarded.
 enum WriteCommand {
     Write(Batch),
     Commit,
 }
 
-/// What is in the vault now.
+/// A completely written and verified file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSummary {
-    /// Bytes of the content, with etcd's digest where it has one.
+    /// The size of the content, including any etcd checksum.
     pub bytes: u64,
-    /// SHA-256 of the content in hex.
+    /// The SHA-256 of the content, in hex.
     pub sha256: String,
-    /// Whether etcd's own digest was there and right; none if it is missing.
+    /// Whether etcd's trailing checksum matched. `None` if there is none.
     pub etcd_checksum_valid: Option<bool>,
-    /// The revision that a database shows, as its own pages tell; none where they do not, and of what is no database.
+    /// The revision in the database's pages. `None` if it is unreadable or the file is not a database.
     pub revision: Option<u64>,
-    /// The line of etcd that a database is of, as its first release: `3.6.0`. None where its pages do not tell, and of what is none.
+    /// The etcd minor version that the database records, such as `3.6.0`, if any.
     pub storage_version: Option<Version>,
-    /// The alarms that a database records; none if they could not be read.
+    /// The alarms that the database records. `None` if they could not be read.
     pub alarms: Option<Vec<String>>,
-    /// Bytes in the vault: more than those of the content where it is encrypted.
+    /// The size in the vault, which exceeds `bytes` for an encrypted file.
     pub stored_bytes: u64,
 }
 
@@ -55,14 +55,14 @@ impl FileSummary {
     }
 }
 
-/// A file on its way into a vault. Dropped before `finish`, it is given up in the background and leaves nothing.
+/// Writes one file to a vault. If it is dropped before `finish`, the file is discarded in the background.
 pub struct Writer {
     name: String,
     batch: Vec<Bytes>,
     batch_bytes: usize,
     bytes: u64,
     commands: mpsc::Sender<WriteCommand>,
-    /// Gone once it told why it failed, which is kept in `failed`.
+    /// `None` after the thread has failed. Its error is then in `failure`.
     writing: Option<JoinHandle<Result<u64, VaultError>>>,
     failure: Option<VaultError>,
     to_hash: mpsc::Sender<Batch>,
@@ -103,21 +103,18 @@ impl Writer {
         }
     }
 
-    /// Only content with this SHA-256 becomes visible.
+    /// Commits the file only if its content has this SHA-256.
     pub(crate) fn expecting_sha256(self, sha256: &str) -> Self {
         Self { expected_sha256: Some(sha256.to_owned()), ..self }
     }
 
-    /// Bytes of the content that came so far.
+    /// The number of content bytes received so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The next chunk, of any length. Waits while the vault is slower than its source. If it is dropped while it waits, the chunk is
-    /// taken nevertheless.
-    ///
-    /// # Errors
-    /// When the vault failed; then nothing is left of the file.
+    /// Writes a chunk of any length, waiting while the vault is slower than the source. The chunk is accepted even if
+    /// this future is dropped. After an error, no file remains.
     pub async fn write(&mut self, chunk: impl Into<Bytes>) -> Result<(), VaultError> {
         let chunk = chunk.into();
         self.bytes += chunk.len() as u64;
@@ -126,7 +123,7 @@ impl Writer {
         if self.batch_bytes >= BATCH_BYTES { self.send().await } else { Ok(()) }
     }
 
-    /// Both threads get a batch or none does, wherever this is dropped.
+    /// Cancel-safe: either both threads get the batch or neither does.
     async fn send(&mut self) -> Result<(), VaultError> {
         let (Ok(write_permit), Ok(hash_permit)) = (self.commands.reserve().await, self.to_hash.reserve().await) else {
             return Err(self.thread_error().await);
@@ -138,7 +135,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Why the writing thread ended before it was told to.
+    /// The error that made the writing thread exit early.
     async fn thread_error(&mut self) -> VaultError {
         if let Some(writing) = self.writing.take() {
             self.failure = writing.await.ok().and_then(Result::err);
@@ -146,11 +143,8 @@ impl Writer {
         self.failure.clone().unwrap_or_else(|| VaultError::aborted(&self.name))
     }
 
-    /// Judges the digests, makes the file durable, and only then visible under its name. If this is dropped while it waits, the file
-    /// can become visible nevertheless, whole.
-    ///
-    /// # Errors
-    /// When the bytes are not what they must be, or the vault failed; then nothing is left of the file.
+    /// Verifies the checksums, makes the file durable, and then makes it visible under its name. After an error, no
+    /// file remains. If this future is dropped, the complete file may still become visible.
     pub async fn finish(mut self) -> Result<FileSummary, VaultError> {
         if !self.batch.is_empty() {
             self.send().await?;
@@ -165,17 +159,17 @@ impl Writer {
             expected_sha256.map_or(Ok(()), |sha256| summary.verify_sha256(&name, &sha256)).map(|()| summary)
         });
         if verified.is_ok() {
-            // A thread that ended already tells why below.
+            // If the thread has already exited, its error is reported below.
             let _ = commands.send(WriteCommand::Commit).await;
         }
         drop(commands);
         let stored_bytes = writing.await.unwrap_or_else(|_| Err(VaultError::aborted(&name)));
-        // Damage is the better reason.
+        // A verification error takes precedence over a write error.
         let summary = verified?;
         Ok(FileSummary::new(summary, stored_bytes?))
     }
 
-    /// Gives the file up and waits until nothing is left of it.
+    /// Discards the file and waits until it is removed.
     pub async fn abort(self) {
         let Self { commands, to_hash, writing, .. } = self;
         drop((commands, to_hash));

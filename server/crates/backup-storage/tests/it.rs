@@ -1,5 +1,5 @@
-//! Vaults on a real file system, in a real S3 server over real sockets, and of a real etcd. One binary; each module is one promise.
-//! Invariant: nothing here is shared between tests; each has a folder and a server of its own (`support`).
+//! Vaults on a real file system and a real S3 server, with snapshots from a real etcd, in one binary. Each test has its
+//! own directory and server (`support`).
 
 #[cfg(test)]
 #[path = "it/aws_chain.rs"]

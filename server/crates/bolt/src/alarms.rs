@@ -2,10 +2,8 @@
 
 use crate::page::Page;
 
-/// The name of the bucket.
 pub(crate) const ALARM_BUCKET: &[u8] = b"alarm";
 
-/// Which alarms are raised, on any member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Alarms {
     no_space: bool,
@@ -20,7 +18,7 @@ impl Alarms {
         Self { no_space: raised(1), corrupt: raised(2) }
     }
 
-    /// The names that etcd uses.
+    /// Returns etcd's names of the raised alarms.
     pub fn names(self) -> Vec<String> {
         let all = [(self.no_space, "NOSPACE"), (self.corrupt, "CORRUPT")];
         all.into_iter().filter(|(raised, _)| *raised).map(|(_, name)| name.to_owned()).collect()

@@ -1,14 +1,14 @@
-//! What the first pages of a bolt database say: that it is one, and how long it must be. Invariant: pure, any bytes are survived.
-//! Whether its pages hang together is not looked at here.
+//! Reads the meta pages at the start of a bbolt database to recognize the format and find its minimum size.
+//! Accepts arbitrary bytes without panicking. Does not check that the other pages are consistent.
 
 use crate::page::{HEADER_BYTES, META_BYTES, Meta, parse_meta};
 #[cfg(any(test, feature = "sample"))]
 use crate::page::{MAGIC, VERSION, checksum};
 
-/// So much of the head of a file is enough: the second meta page begins at one page, and pages have at most 64 KiB.
+/// Number of leading bytes that contain both meta pages. The second starts at page 1, and a page is at most 64 KiB.
 pub const HEAD_BYTES: usize = 65_536 + HEADER_BYTES + META_BYTES;
 
-/// The newest whole meta page.
+/// Returns the valid meta page with the highest transaction ID.
 pub(crate) fn newest_meta(head: &[u8]) -> Option<Meta> {
     let second = (9..=16).map(|power| 1_usize << power).filter_map(|size| {
         let meta = parse_meta(head.get(size..)?)?;
@@ -17,13 +17,13 @@ pub(crate) fn newest_meta(head: &[u8]) -> Option<Meta> {
     parse_meta(head).into_iter().chain(second).max_by_key(|meta| meta.transaction)
 }
 
-/// How many bytes the database must have at least by its newest whole meta page; none if it has no whole one, so is no database.
+/// Returns the minimum file size according to the newest valid meta page, or `None` if there is no valid meta page.
 pub fn min_file_size(head: &[u8]) -> Option<u64> {
     let newest = newest_meta(head)?;
     newest.page_count.checked_mul(newest.page_size)
 }
 
-/// A database of so many empty pages, for tests of other files.
+/// Builds a database with `pages` empty pages, for tests.
 #[cfg(any(test, feature = "sample"))]
 pub fn sample_database(pages: u64) -> Vec<u8> {
     const PAGE: usize = 4096;

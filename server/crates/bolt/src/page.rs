@@ -1,8 +1,9 @@
-//! Pages of a bolt database, and what etcd writes into them. Invariant: pure; an element that reaches out of its page is none.
+//! Parses bbolt pages and the records that etcd stores in them. An element that extends beyond its page is read as
+//! `None`.
 
-/// What is before the elements of a page.
+/// Size of the page header, which precedes the elements.
 pub(crate) const HEADER_BYTES: usize = 16;
-/// What stands of a meta page behind its header.
+/// Size of the meta record that follows the header of a meta page.
 pub(crate) const META_BYTES: usize = 64;
 pub(crate) const ELEMENT_BYTES: usize = 16;
 pub(crate) const BRANCH: u16 = 0x01;
@@ -10,17 +11,16 @@ pub(crate) const LEAF: u16 = 0x02;
 pub(crate) const IS_BUCKET: u32 = 0x01;
 pub(crate) const MAGIC: u32 = 0xED0C_DAED;
 pub(crate) const VERSION: u32 = 2;
-/// Keys, what etcd notes of itself, and what its members agreed on.
 pub(crate) const KEY_BUCKET: &[u8] = b"key";
 pub(crate) const META_BUCKET: &[u8] = b"meta";
 pub(crate) const CLUSTER_BUCKET: &[u8] = b"cluster";
-/// What names the line of etcd that a database is of: what its members can all do (in `cluster`), and since 3.6 what its form needs
-/// (in `meta`). Both are whole versions whose last number is always 0.
+/// Keys that record the etcd version of a database: the cluster version (in `cluster`) and, since 3.6, the storage
+/// version (in `meta`). Both are full versions whose patch number is always 0.
 const VERSION_KEYS: [&[u8]; 2] = [b"clusterVersion", b"storageVersion"];
-/// What stands there until members have told each other their versions.
+/// The cluster version until the members have exchanged their versions.
 const INITIAL_CLUSTER_VERSION: MajorMinor = (3, 0);
-/// Among the notes: up to which revision it was compacted, or is to be. Where the newest keys were deleted and compacted away, these
-/// tell how far revisions had come; etcd takes them in the same way when it opens a database.
+/// Keys in `meta` with the finished and the scheduled compaction revision. If the newest keys were deleted and
+/// compacted, these give the current revision. etcd uses them in the same way when it opens a database.
 pub(crate) const COMPACTION_KEYS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
 pub(crate) fn u16_at(bytes: &[u8], offset: usize) -> Option<u16> {
@@ -39,12 +39,12 @@ pub(crate) fn to_usize(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// FNV-1a over what stands before it, with which bbolt proves its meta pages.
+/// FNV-1a, the checksum of bbolt's meta pages.
 pub(crate) fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// A meta page that is whole: page size, root, pages in all, transaction.
+/// A meta page with a valid checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) page_size: u64,
@@ -66,29 +66,28 @@ pub(crate) fn parse_meta(page: &[u8]) -> Option<Meta> {
     })
 }
 
-/// The revision that a key of the bucket of keys, or a note of a compaction, begins with.
+/// Parses the main revision from a key of the `key` bucket or from a compaction marker.
 pub fn parse_revision(bytes: &[u8]) -> Option<u64> {
-    // Eight bytes of the revision, an underscore, eight bytes of a change within it.
+    // The format is an 8-byte main revision, an underscore and an 8-byte sub-revision.
     let main = u64::from_be_bytes(bytes.get(..8)?.try_into().ok()?);
     (bytes.get(8) == Some(&b'_') && i64::try_from(main).is_ok()).then_some(main)
 }
 
-/// Major and minor version of an etcd: `(3, 6)`.
+/// An etcd major and minor version, such as `(3, 6)`.
 pub type MajorMinor = (u16, u16);
 
-/// The line that a version as `3.6.0` is of.
 fn parse_major_minor(text: &[u8]) -> Option<MajorMinor> {
     let mut numbers = std::str::from_utf8(text).ok()?.split('.').map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next()??))
 }
 
-/// A value of a leaf.
+/// The value of a leaf element.
 pub(crate) struct Value<'a> {
     pub(crate) flags: u32,
     pub(crate) data: &'a [u8],
 }
 
-/// A page with its elements, as long as what was read of it.
+/// The bytes of a page. The slice can be shorter than the page.
 #[derive(Clone, Copy)]
 pub(crate) struct Page<'a>(pub(crate) &'a [u8]);
 
@@ -105,12 +104,12 @@ impl<'a> Page<'a> {
         u16_at(self.0, 10).unwrap_or_default().into()
     }
 
-    /// So many pages behind it belong to it.
+    /// Returns the number of overflow pages that follow this page.
     pub(crate) fn overflow(self) -> usize {
         u32_at(self.0, 12).map_or(0, to_usize)
     }
 
-    /// Key and page of an element of a branch.
+    /// Returns the key and the child page ID of branch element `i`.
     pub(crate) fn branch(self, i: usize) -> Option<(&'a [u8], u64)> {
         let offset = HEADER_BYTES + i * ELEMENT_BYTES;
         let key_start = offset.checked_add(to_usize(u32_at(self.0, offset)?))?;
@@ -118,7 +117,7 @@ impl<'a> Page<'a> {
         Some((key, u64_at(self.0, offset + 8)?))
     }
 
-    /// Key, flags and value of an element of a leaf.
+    /// Returns the key, flags and value of leaf element `i`.
     pub(crate) fn leaf(self, i: usize) -> Option<(&'a [u8], u32, &'a [u8])> {
         let offset = HEADER_BYTES + i * ELEMENT_BYTES;
         let flags = u32_at(self.0, offset)?;
@@ -133,17 +132,16 @@ impl<'a> Page<'a> {
         leaves.find(|(leaf_key, ..)| *leaf_key == key).map(|(_, flags, data)| Value { flags, data })
     }
 
-    /// The key of the last element of a leaf.
     pub(crate) fn last_key(self) -> Option<&'a [u8]> {
         self.leaf(self.count().checked_sub(1)?).map(|(key, ..)| key)
     }
 
-    /// How far the notes say that revisions had come.
+    /// Returns the highest compaction revision in a page of the `meta` bucket.
     pub(crate) fn compact_revision(self) -> Option<u64> {
         COMPACTION_KEYS.into_iter().filter_map(|name| parse_revision(self.get(name)?.data)).max()
     }
 
-    /// The newest line of etcd that is named here.
+    /// Returns the highest etcd version recorded in this page.
     pub(crate) fn etcd_version(self) -> Option<MajorMinor> {
         VERSION_KEYS
             .into_iter()
@@ -153,20 +151,19 @@ impl<'a> Page<'a> {
     }
 }
 
-/// Where a bucket's pairs are: a tree of pages, or within the page that names it.
+/// The location of a bucket's entries: a separate tree, or inline in the parent page.
 pub(crate) enum Bucket<'a> {
     Root(u64),
     Inline(&'a [u8]),
 }
 
 impl<'a> Bucket<'a> {
-    /// From the value that names it.
     pub(crate) fn from_value(value: &Value<'a>) -> Option<Self> {
         if value.flags & IS_BUCKET == 0 {
             return None;
         }
         match u64_at(value.data, 0)? {
-            // Its one page follows its header.
+            // The inline page follows the 16-byte bucket header.
             0 => value.data.get(16..).map(Self::Inline),
             root => Some(Self::Root(root)),
         }

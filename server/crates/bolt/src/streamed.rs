@@ -1,9 +1,9 @@
-//! The newest revision of a database that streams by once, from its first byte to its last, and the line of etcd that it is of.
-//! Invariant: pure; how the bytes are cut into chunks changes nothing; eight bytes are kept a page, whatever is in it.
+//! Extracts the newest revision, the etcd version and the alarms from a database in a single pass over a stream.
+//! The result does not depend on the chunk sizes. Memory use is eight bytes per page.
 //!
-//! Which page the tree begins with stands at the head, but its pages come in any order, and beside them old ones that the tree does
-//! not know any more. So of every page that is a branch or a leaf, the one thing is noted that a walk to the newest key would want
-//! of it, and the walk is made at the end.
+//! The meta page names the root page, but the tree's pages arrive in any order, mixed with freed pages. The scanner
+//! therefore records the last child or the last revision of every branch and leaf, and walks to the newest key at the
+//! end.
 
 use crate::{
     HEAD_BYTES,
@@ -17,41 +17,41 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// A page of more is none of etcd's: a value goes over many pages, and has a few megabytes at most.
+/// A page with more overflow pages was not written by etcd, whose values are at most a few megabytes.
 const MAX_OVERFLOW_PAGES: usize = (32 << 20) / 4096;
-/// So far from its element a key is at most.
+/// Maximum distance in bytes from an element header to its key.
 const MAX_KEY_OFFSET: u64 = 32 << 20;
-/// The longest key that is asked for: a revision and an underscore.
+/// The key prefix that is read: a main revision and an underscore.
 const KEY_PREFIX_BYTES: usize = 9;
-/// How pages of notes begin; old ones are passed by too.
+/// The first keys by which pages of the `meta` and `cluster` buckets are recognized. Freed pages match too.
 const METADATA_FIRST_KEYS: [&[u8]; 3] = [b"confState", b"consistent_index", b"clusterVersion"];
 
-/// What a database shows that streamed by.
+/// The metadata of a streamed database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamMetadata {
-    /// Its newest revision; none where it is no whole database of etcd's, or has no key yet.
+    /// The newest revision; `None` if the stream is not an intact etcd database, or has no keys yet.
     pub revision: Option<u64>,
-    /// The line of etcd that it is of. An older one does not start with it. None where it does not say.
+    /// The database's etcd version, if recorded. An older etcd cannot start with the database.
     pub etcd_version: Option<MajorMinor>,
-    /// The alarms that are raised; none if they could not be read.
+    /// The raised alarms; `None` if they could not be read.
     pub alarms: Option<Alarms>,
 }
 
-/// What a walk wants of a page.
+/// The part of a page that the walk to the newest key needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum PageSummary {
     #[default]
     None,
-    /// A branch: the last page below it.
+    /// A branch, with the ID of its last child page.
     LastChild(u64),
-    /// A leaf: the revision that its last key begins with.
+    /// A leaf, with the revision of its last key.
     LastRevision(u64),
-    /// A leaf without a key.
+    /// A leaf without keys.
     Empty,
 }
 
 impl PageSummary {
-    /// In eight bytes. No page of etcd's has so high a number that it does not fit, and no revision is so far.
+    /// Packs the summary into eight bytes. Real page IDs and revisions always fit in 62 bits.
     fn pack(self) -> u64 {
         let (number, kind) = match self {
             Self::None => (0, 0),
@@ -72,40 +72,39 @@ impl PageSummary {
     }
 }
 
-/// What of a page comes later, because the page goes over many.
+/// A read that must wait for an overflow page to arrive.
 #[derive(Clone, Copy, Debug)]
 enum PendingRead {
-    /// The head of the last element of a branch or a leaf.
+    /// The header of the last element of a branch or leaf.
     ElementHeader { page: usize, branch: bool },
-    /// The last key.
+    /// The last key of a leaf.
     Key { page: usize },
 }
 
-/// Feed it the chunks in order, then ask for the revision.
+/// Scans a database stream. Pass the chunks to `update` in order, then call `finish`.
 #[derive(Clone, Default)]
 pub struct StreamScanner {
-    /// What came of the page that comes.
+    /// The bytes received so far of the current page.
     buffer: Vec<u8>,
-    /// Where that page begins.
+    /// File offset of the current page.
     page_offset: u64,
-    /// The end of the page before it: a key may lie on both.
+    /// The end of the previous page, because a key can span both pages.
     tail: Vec<u8>,
     meta: Option<Meta>,
-    /// It is no database: nothing is looked at any more.
+    /// The stream is not a database, so further input is ignored.
     invalid: bool,
     page_summaries: Vec<u64>,
-    /// What the page says on which the tree begins.
+    /// The buckets listed in the root page.
     buckets: Option<RootBuckets>,
-    /// What pages of notes say.
+    /// The content of `meta` and `cluster` bucket pages, by page ID.
     metadata_pages: BTreeMap<u64, BucketMetadata>,
-    /// By where it begins, and which page wants it: pieces that come later.
+    /// Keyed by file offset and the ID of the page that needs the bytes.
     pending_reads: BTreeMap<(u64, usize), PendingRead>,
 }
 
-/// Where the buckets are.
 #[derive(Clone, Copy, Default)]
 struct RootBuckets {
-    /// Of which the newest revision is wanted.
+    /// For an inline bucket, holds the newest revision.
     keys: Option<BucketLocation<Option<u64>>>,
     meta: Option<BucketLocation<BucketMetadata>>,
     cluster: Option<BucketLocation<BucketMetadata>>,
@@ -115,14 +114,13 @@ struct RootBuckets {
 #[derive(Clone, Copy)]
 enum BucketLocation<T> {
     Page(u64),
-    /// What was looked for, from within the page.
+    /// The value read from an inline bucket.
     Inline(T),
 }
 
-/// What is wanted of notes.
+/// The values read from the `meta` or `cluster` bucket.
 #[derive(Clone, Copy, Default)]
 struct BucketMetadata {
-    /// How far it was compacted.
     compact_revision: Option<u64>,
     etcd_version: Option<MajorMinor>,
 }
@@ -134,7 +132,7 @@ impl BucketMetadata {
 }
 
 impl StreamScanner {
-    /// The next chunk, of any length.
+    /// Consumes the next chunk, which can have any length.
     pub fn update(&mut self, mut chunk: &[u8]) {
         while !self.invalid && !chunk.is_empty() {
             let page_size = match self.page_size() {
@@ -155,7 +153,7 @@ impl StreamScanner {
         self.meta.and_then(|meta| usize::try_from(meta.page_size).ok())
     }
 
-    /// A page is there, or the head.
+    /// Processes the full buffer, which holds either one page or the file's head.
     fn process_buffer(&mut self) {
         let buffer = std::mem::take(&mut self.buffer);
         match self.page_size() {
@@ -163,7 +161,7 @@ impl StreamScanner {
                 self.scan_page(&buffer);
                 self.page_offset += buffer.len() as u64;
                 self.tail = buffer[buffer.len() - ELEMENT_BYTES..].to_vec();
-                // The next page takes the place of this one.
+                // Reuse the allocation for the next page.
                 self.buffer = buffer;
                 self.buffer.clear();
             }
@@ -171,7 +169,7 @@ impl StreamScanner {
         }
     }
 
-    /// The head is there: what kind of pages come. They are gone through from the first one on.
+    /// Reads the page size from the file's head, then scans the head again page by page.
     fn read_head(&mut self, head: &[u8]) {
         match newest_meta(head).filter(|meta| (512..=65_536).contains(&meta.page_size)) {
             Some(valid_meta) => {
@@ -182,7 +180,6 @@ impl StreamScanner {
         }
     }
 
-    /// Notes what is wanted of the page that is there.
     fn scan_page(&mut self, bytes: &[u8]) {
         self.complete_pending_reads(bytes);
         let (page, page_id) = (Page(bytes), self.page_summaries.len());
@@ -208,7 +205,7 @@ impl StreamScanner {
         self.read_or_defer(last, ELEMENT_BYTES, bytes, PendingRead::ElementHeader { page: page_id, branch: is_branch });
     }
 
-    /// Takes a piece of the page that is there, or notes that it comes later. `at` counts from the page's first byte.
+    /// Performs `read` if its bytes are in the current page, and otherwise defers it. `at` is relative to the page.
     fn read_or_defer(&mut self, at: usize, len: usize, page: &[u8], read: PendingRead) {
         match page.get(at..at.saturating_add(len)) {
             Some(piece) => self.complete_read(self.page_offset + at as u64, piece, page, read),
@@ -221,7 +218,7 @@ impl StreamScanner {
         }
     }
 
-    /// What of the page that is there belongs to one before it.
+    /// Completes the deferred reads whose bytes are in the current page.
     fn complete_pending_reads(&mut self, bytes: &[u8]) {
         let (tail_offset, end) = (self.page_offset - self.tail.len() as u64, self.page_offset + bytes.len() as u64);
         while let Some((&(at, page_id), &read)) = self.pending_reads.iter().next() {
@@ -240,7 +237,7 @@ impl StreamScanner {
         }
     }
 
-    /// A piece that was wanted is there; it begins at the file's byte `at`.
+    /// Handles the bytes of a read. `piece` starts at file offset `at`.
     fn complete_read(&mut self, at: u64, piece: &[u8], bytes: &[u8], read: PendingRead) {
         match read {
             PendingRead::ElementHeader { page, branch: true } => {
@@ -269,7 +266,7 @@ impl StreamScanner {
         }
     }
 
-    /// What the database shows, once all of it came.
+    /// Returns the metadata after the last chunk.
     pub fn finish(mut self) -> StreamMetadata {
         if self.meta.is_none() {
             let head = std::mem::take(&mut self.buffer);
@@ -299,7 +296,7 @@ impl StreamScanner {
         newest.max(compacted).filter(|revision| *revision > 0)
     }
 
-    /// What a bucket of notes says; none where its page did not come.
+    /// Returns the content of a metadata bucket, or `None` if its page was not in the stream.
     fn bucket_metadata(&self, bucket: BucketLocation<BucketMetadata>) -> Option<BucketMetadata> {
         match bucket {
             BucketLocation::Page(page) => self.metadata_pages.get(&page).copied(),
@@ -369,7 +366,7 @@ mod tests {
             headers in proptest::collection::vec((any::<u8>(), 0_u16..400, 0_u32..5), 20),
             chunk_size in 1_usize..9000,
         ) {
-            // Pages that say of themselves what pages may say, over anything.
+            // Write plausible page headers over random content.
             let mut file = crate::sample_database(22);
             let head = 2 * 4096;
             let end = (head + bytes.len()).min(file.len());

@@ -1,5 +1,4 @@
-//! A database read page by page: how far it has the log, and its newest revision. Invariant: never more than some pages, whatever its
-//! size.
+//! Reads a database's metadata by random access. Reads only a few pages, whatever the size of the file.
 
 use crate::{
     ReadAt,
@@ -10,32 +9,27 @@ use crate::{
     },
 };
 
-/// Pages that a file can have at least and at most; Linux has 4096.
+/// Supported page sizes. Linux uses 4096.
 const PAGE_SIZES: [u64; 7] = [4096, 1024, 2048, 8192, 16384, 32768, 65536];
-/// A page with a large value goes over many; more than this is read for nobody.
+/// Read limit for a page together with its overflow pages.
 const MAX_PAGE_BYTES: usize = 32 << 20;
-/// A tree of etcd's is four pages deep.
+/// Bounds the walk of a damaged tree. Real etcd trees are about four levels deep.
 pub(crate) const MAX_DEPTH: usize = 24;
 
 const MEMBERS_BUCKET: &[u8] = b"members";
 /// Bounds the walk of a damaged `members` bucket.
 const MAX_MEMBER_PAGES: usize = 32;
 
-/// What a database says of itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseMetadata {
-    /// The index up to which it has the log.
+    /// The index of the last Raft entry applied to the database.
     pub consistent_index: Option<u64>,
-    /// Its newest revision.
+    /// The newest revision.
     pub revision: Option<u64>,
-    /// The alarms that are raised.
     pub alarms: Alarms,
 }
 
-/// Reads it.
-///
-/// # Errors
-/// In words: it is no database, or it is damaged.
+/// Reads the consistent index, the newest revision and the alarms.
 pub async fn read_metadata(file: &impl ReadAt) -> Result<DatabaseMetadata, String> {
     let tree = Tree::open(file).await?;
     let mut metadata = DatabaseMetadata::default();
@@ -53,10 +47,7 @@ pub async fn read_metadata(file: &impl ReadAt) -> Result<DatabaseMetadata, Strin
     Ok(metadata)
 }
 
-/// The members that the database records, each as etcd's JSON document.
-///
-/// # Errors
-/// The file is not a database, or it is damaged.
+/// Returns the JSON record of each member in the database.
 pub async fn members(file: &impl ReadAt) -> Result<Vec<Vec<u8>>, String> {
     let tree = Tree::open(file).await?;
     let root = tree.leaf(tree.root, Some(MEMBERS_BUCKET)).await?;
@@ -93,7 +84,8 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         let default_page_size = usize::try_from(PAGE_SIZES[0]).unwrap_or_default();
         let first = parse_meta(&file.read_at(0, default_page_size).await?);
         let mut newest: Option<Meta> = first;
-        // The other meta page is the newer one after every second change, or the only whole one.
+        // Transactions alternate between the two meta pages, so the second can be newer. It can also be the only valid
+        // one.
         for size in newest.as_ref().map_or(PAGE_SIZES.to_vec(), |meta| vec![meta.page_size]) {
             let second = parse_meta(&file.read_at(size, HEADER_BYTES + META_BYTES).await?);
             let second = second.filter(|second| second.page_size == size);
@@ -127,7 +119,7 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         if total_bytes > page_size { self.file.read_at(id * self.page_size, total_bytes).await } else { Ok(bytes) }
     }
 
-    /// The page below `root` that would hold `key`, or the last one.
+    /// Returns the leaf under `root` that would contain `key`, or the last leaf if `key` is `None`.
     async fn leaf(&self, root: u64, key: Option<&[u8]>) -> Result<Vec<u8>, String> {
         let mut id = root;
         for _ in 0..MAX_DEPTH {
@@ -149,7 +141,8 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         Err(DAMAGED.into())
     }
 
-    /// The page of a bucket that would hold `key`, or its last one; none where there is no such bucket.
+    /// Returns the bucket's leaf that would contain `key`, or its last leaf. Returns `None` if the bucket does not
+    /// exist.
     async fn bucket(&self, name: &[u8], key: Option<&[u8]>) -> Result<Option<Vec<u8>>, String> {
         let leaf = self.leaf(self.root, Some(name)).await?;
         let Some(value) = Page(&leaf).get(name) else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Databases that real etcds wrote, of each line: both ways of reading say what etcd said itself.
+//! Tests on databases written by real etcd 3.4 and 3.5 members. Both readers must agree with etcd's own status.
 
 use quorate_bolt::{DatabaseMetadata, ReadAt, StreamMetadata, StreamScanner, read_metadata};
 use quorate_etcd::etcd_client::{self, CompactionOptions};
@@ -44,7 +44,7 @@ async fn snapshot(cluster: &EtcdCluster) -> Vec<u8> {
     download.await.expect("a snapshot")
 }
 
-/// What both say, which is the same however the bytes come.
+/// Returns the revision, and asserts that both readers and all chunk sizes agree on it.
 async fn read_revision(bytes: Vec<u8>) -> Option<u64> {
     let scanned = scanned_revision(&bytes, 32 * 1024);
     for chunk_size in [1, 1000, 4096, bytes.len()] {
@@ -52,7 +52,7 @@ async fn read_revision(bytes: Vec<u8>) -> Option<u64> {
     }
     let DatabaseMetadata { revision, consistent_index, .. } =
         read_metadata(&MemoryFile(bytes)).await.expect("a database");
-    // One that nothing was written to yet may not say how far it has the log.
+    // A database without writes may have no consistent index yet.
     assert!(consistent_index.is_some() || scanned.is_none_or(|revision| revision == 1), "{scanned:?}");
     assert_eq!(revision, scanned);
     scanned
@@ -69,13 +69,13 @@ async fn revision_matches_etcd_after_writes_deletes_and_compaction() {
         );
         put(&cluster, "one", 10).await;
         assert_eq!(read_revision(snapshot(&cluster).await).await, revision().await, "{version}: one key");
-        // A tree of some depth, values that go over many pages, and the newest of them at the end.
+        // Build a tree with several levels and overflow pages, with the newest large value at the end.
         for n in 0..600 {
             put(&cluster, &format!("key/{n:04}"), if n % 40 == 39 { 60_000 + n } else { 400 }).await;
         }
         put(&cluster, "last", 1_000_000).await;
         assert_eq!(read_revision(snapshot(&cluster).await).await, revision().await, "{version}: many keys");
-        // The newest keys are gone, and so is all that would tell of them but the note of the compaction.
+        // Delete and compact the newest key, so that only the compaction marker records the revision.
         let last = revision().await.expect("a revision");
         cluster
             .client(0)
@@ -95,7 +95,7 @@ async fn revision_matches_etcd_after_writes_deletes_and_compaction() {
 async fn etcd_version_matches_the_member_that_wrote_the_database() {
     for (version, major_minor) in [("3.5.16", (3, 5)), ("3.5.30", (3, 5)), ("3.4.23", (3, 4))] {
         let cluster = EtcdCluster::start_version(version, 1).await;
-        // Written once the members have told each other who they are.
+        // etcd writes the cluster version after the members have exchanged their versions.
         until(SETTLE_TIMEOUT, "the database names its line", async || {
             scan(&snapshot(&cluster).await, 32 * 1024).etcd_version.is_some()
         })
@@ -107,14 +107,14 @@ async fn etcd_version_matches_the_member_that_wrote_the_database() {
         for chunk_size in [1000, 4096, bytes.len()] {
             assert_eq!(scan(&bytes, chunk_size).etcd_version, Some(major_minor), "{version} in chunks of {chunk_size}");
         }
-        // Of the same length, as 3.6 writes it.
+        // Patch in a 3.6 version string, which has the same length.
         let newer =
             replace_cluster_version(bytes, format!("{}.{}.0", major_minor.0, major_minor.1).as_bytes(), b"3.6.0");
         assert_eq!(scan(&newer, 4096).etcd_version, Some((3, 6)), "{version}");
     }
 }
 
-/// With other bytes wherever `old` stands behind the name of the cluster's version.
+/// Replaces `old` with `new` wherever it follows the `clusterVersion` key.
 fn replace_cluster_version(mut bytes: Vec<u8>, old: &[u8], new: &[u8]) -> Vec<u8> {
     let pattern = [b"clusterVersion", old].concat();
     let offsets: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&pattern)).collect();

@@ -1,53 +1,45 @@
-//! Who is asking. Invariant: an `Actor` is made once a request, by `sessions`, `tokens` or the command line, and
-//! says what was true at that moment; what it may do is decided by `permit` alone.
+//! The authenticated caller of a request. An `Actor` is created once per request, by `sessions`, `tokens` or the CLI,
+//! and holds the user's rights at that moment. Only `permit` makes authorization decisions.
 
 use quorate_domain::{ClusterRole, Rights, Role, Timestamp, TokenId, UserId, users::SessionInfo};
 
-/// How the actor proved who it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthMethod {
-    /// A browser session.
     Session,
-    /// An API token.
     Token {
-        /// The token.
         id: TokenId,
-        /// Its name.
         name: String,
-        /// Whether it may start destructive operations.
+        /// Whether the token may start destructive operations.
         destructive: bool,
-        /// Whether the command line made it; only such a token may manage users and tokens.
+        /// Whether the token was created with the CLI. Only such tokens may manage users and tokens.
         cli: bool,
-        /// When it ends; none for never.
+        /// `None` if the token never expires.
         expires_at: Option<Timestamp>,
     },
-    /// A shell on the console's own machine, which can read the database anyway.
+    /// A shell on the console's machine. The caller can already read the database.
     Cli,
 }
 
-/// A person, a token or the command line, as of this request.
+/// The user, API token or CLI invocation that makes the current request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Actor {
-    /// The user; for a token its owner.
+    /// For a token, its owner.
     pub user: UserId,
-    /// The user's name.
     pub name: String,
-    /// What it may; for a token as much of its owner's as its own role leaves.
+    /// For a token, the owner's rights limited by the token's role.
     pub rights: Rights,
-    /// Whether the user has a second factor.
     pub has_second_factor: bool,
-    /// Whether the user has a password; without one, a provider proves who it is.
+    /// False for a user who authenticates only through single sign-on.
     pub has_password: bool,
-    /// How it was proved.
     pub auth_method: AuthMethod,
-    /// Where from: the client's address, or empty.
+    /// The client's address, or empty.
     pub source: String,
-    /// Until when the password needs not be given again; none if it does.
+    /// When the last re-authentication expires. `None` if the user must re-authenticate.
     pub reauthenticated_until: Option<Timestamp>,
 }
 
 impl Actor {
-    /// Whoever runs `quorate` in a shell.
+    /// The actor for `quorate` commands that run in a shell.
     pub fn cli() -> Self {
         Self {
             user: UserId::from_random([0; 10]),
@@ -61,7 +53,7 @@ impl Actor {
         }
     }
 
-    /// When what it was proved with ends by itself; none for what does not, and for sessions, which go on with each use.
+    /// Returns the token's expiry time. Returns `None` for the CLI and for sessions, which are extended on each use.
     pub fn expires_at(&self) -> Option<Timestamp> {
         match &self.auth_method {
             AuthMethod::Token { expires_at, .. } => *expires_at,
@@ -69,7 +61,7 @@ impl Actor {
         }
     }
 
-    /// As it stands in audit rows and operations: `anna`, `token:ci (anna)` or `cli`.
+    /// Returns the name used in audit records and operations: `anna`, `token:ci (anna)` or `cli`.
     pub fn label(&self) -> String {
         match &self.auth_method {
             AuthMethod::Session => self.name.clone(),
@@ -78,7 +70,7 @@ impl Actor {
         }
     }
 
-    /// What the page may know of it; of a cluster that is not seen not even the id.
+    /// Returns the details that are sent to the browser. Hidden clusters are omitted, including their IDs.
     pub fn session_info(&self) -> SessionInfo {
         let visible = self.rights.clusters.iter().filter(|cluster_role| cluster_role.role != ClusterRole::None);
         let rules = self.rights.key_rules.iter().filter(|rule| self.rights.can_see_object_in(rule.cluster.as_ref()));
@@ -95,7 +87,7 @@ impl Actor {
     }
 }
 
-/// A token of an owner, as it stands in audit rows.
+/// Formats a token and its owner for audit records.
 pub(crate) fn token_label(token: &str, owner: &str) -> String {
     format!("token:{token} ({owner})")
 }

@@ -24,15 +24,15 @@ use quorate_domain::{
 use quorate_store::{AuditAnchor, AuditRedaction, NewAudit, Tx};
 use std::sync::Arc;
 
-/// The most rows one page carries: some megabytes as JSON.
+/// The maximum number of records per page. A full page is a few megabytes of JSON.
 pub const MAX_PAGE_SIZE: u32 = 10_000;
-/// Text a client chose is cut to this many characters, so that a row stays a row.
+/// Client-supplied text is truncated to this many characters.
 const MAX_TEXT_CHARS: usize = 400;
 
-/// Who did what the console does by itself.
+/// The actor name for actions that the console starts itself.
 pub(crate) const CONSOLE_ACTOR: &str = "console";
 
-/// One row before it is written.
+/// An audit record that has not been written yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditDraft {
     actor: String,
@@ -44,17 +44,17 @@ pub struct AuditDraft {
 }
 
 impl AuditDraft {
-    /// `actor` did `action` (as `noun.verb`) to `object`; the outcome is `Ok` unless said otherwise.
+    /// Creates a record with the outcome `Ok`. `action` has the form `noun.verb`.
     pub fn by(actor: &Actor, action: &str, object: &str) -> Self {
         Self::by_name(&actor.label(), &actor.source, action, object)
     }
 
-    /// The console did it by itself.
+    /// Creates a record for an action that the console started itself.
     pub fn by_console(action: &str, object: &str) -> Self {
         Self::by_name(CONSOLE_ACTOR, "", action, object)
     }
 
-    /// Somebody who is not an actor (yet): a login that is being tried, a code that is being redeemed.
+    /// Creates a record for a caller that has no `Actor` yet, such as a login attempt or the use of a setup code.
     pub fn by_name(actor: &str, source: &str, action: &str, object: &str) -> Self {
         Self {
             actor: sanitize(actor),
@@ -66,29 +66,25 @@ impl AuditDraft {
         }
     }
 
-    /// Another row of the same actor.
+    /// Creates another record with the same actor and source.
     pub(crate) fn same_actor(&self, action: &str, object: &str) -> Self {
         Self::by_name(&self.actor, &self.source, action, object)
     }
 
-    /// How it ended.
     #[must_use]
     pub fn outcome(mut self, outcome: AuditOutcome) -> Self {
         self.outcome = outcome;
         self
     }
 
-    /// More for a reader. Never a secret.
+    /// Sets the detail text, which must not contain secrets.
     #[must_use]
     pub fn detail(mut self, detail: &str) -> Self {
         self.detail = sanitize(detail);
         self
     }
 
-    /// Writes it within a change's transaction.
-    ///
-    /// # Errors
-    /// The storage failed; the caller must not commit.
+    /// Writes the record in the transaction of the audited change. The caller must not commit if this fails.
     pub async fn write(self, tx: &mut Tx, at: Timestamp) -> Result<(), CoreError> {
         let Self { actor, source, action, object, outcome, detail } = self;
         tx.insert_audit(&NewAudit { at, actor, source, action, object, outcome, detail }).await?;
@@ -101,7 +97,6 @@ fn sanitize(text: &str) -> String {
 }
 
 area! {
-    /// The audit log.
     Audit { opened: Arc<dyn OpenedSnapshots> }
     state { unauthenticated: unauthenticated::RecordLimit }
 }
@@ -114,10 +109,7 @@ impl Audit {
         }
     }
 
-    /// Writes one row in a transaction of its own: for denials, failed tries and other things without a change.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Writes a record in its own transaction. Used for denials, failed attempts and other events that change nothing.
     pub async fn record(&self, draft: AuditDraft) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         draft.write(&mut tx, self.clock.now()).await?;
@@ -125,12 +117,10 @@ impl Audit {
         Ok(())
     }
 
-    /// One page of the trail, newest first; `before` is the cursor of the page before. For somebody whose rules narrow which
-    /// keys there are to see, rows about keys do not say which. Whoever does not see all clusters reads the own rows only:
-    /// those of others may name any cluster.
+    /// Returns one page of the audit log, newest first. `before` is the cursor from the previous page.
     ///
-    /// # Errors
-    /// The storage failed.
+    /// Key names are redacted for readers with key rules. Readers who cannot see every cluster get only their own
+    /// records, because other users' records may name any cluster.
     pub async fn audit_page(
         &self,
         permit: &Permit<act::ViewAudit>,
@@ -140,10 +130,7 @@ impl Audit {
         self.search_audit(permit, &AuditFilter::default(), before, limit).await
     }
 
-    /// The same for the rows that `filter` finds; it finds nothing in what its reader does not see.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Like `audit_page`, but returns only records that match `filter`. The filter never matches redacted content.
     pub async fn search_audit(
         &self,
         permit: &Permit<act::ViewAudit>,
@@ -153,7 +140,7 @@ impl Audit {
     ) -> Result<AuditPage, CoreError> {
         let limit = limit.clamp(1, MAX_PAGE_SIZE);
         let redaction = redaction_for(permit.actor());
-        // One more than is shown tells whether there are others.
+        // Fetch one extra record to detect whether there is another page.
         let mut events = self.store.search_audit(filter, redaction.as_ref(), before, limit + 1).await?;
         let has_more = events.len() > limit as usize;
         events.truncate(limit as usize);
@@ -163,11 +150,8 @@ impl Audit {
         Ok(AuditPage { events, next, head, shipping: self.shipping_status(newest).await? })
     }
 
-    /// Goes through the whole trail and says whether each row fits the one before it, and whether the row is still there that
-    /// `anchor` (a head or hash that was kept elsewhere; empty for none) was taken from.
-    ///
-    /// # Errors
-    /// `Invalid` at `anchor`; the storage failed.
+    /// Verifies the hash chain of the entire audit log. `anchor` is a head or hash that was saved outside the console,
+    /// or empty. If it is given, the record that it identifies must still exist.
     pub async fn verify_audit(&self, permit: &Permit<act::ViewAudit>, anchor: &str) -> Result<AuditVerdict, CoreError> {
         let anchor = Some(anchor.trim()).filter(|anchor| !anchor.is_empty()).map(str::parse::<AuditAnchor>).transpose();
         let anchor = anchor.map_err(|reason| Problem::field("anchor", reason))?;
@@ -182,8 +166,8 @@ impl Audit {
     }
 }
 
-/// What somebody does not see of the trail whose rules narrow which keys there are to see, or who does not see all clusters: rows of
-/// others may name any cluster. None for all others.
+/// Returns the redaction for an actor who has key rules or cannot see every cluster, and `None` for other actors. An
+/// actor with hidden clusters sees no records of other users, because those may name any cluster.
 fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
     let (has_key_rules, has_hidden_clusters) =
         (actor.rights.has_key_rules(), !actor.rights.visible_clusters().is_all());
@@ -194,7 +178,7 @@ fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
     })
 }
 
-/// The actions whose rows say names or prefixes of keys, as patterns.
+/// Returns patterns for the actions whose records contain key names or prefixes.
 fn actions_that_name_keys() -> Vec<String> {
     let denials = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(action_name);
     ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denials).collect()

@@ -17,7 +17,6 @@ use quorate_domain::serving::ServingInfo;
 use std::sync::{Arc, RwLock};
 
 area! {
-    /// Users, logins and permits.
     Auth { audit: Audit, opened: Arc<dyn OpenedSnapshots> }
     state { login: users::LoginState, serving: RwLock<ServingInfo> }
 }

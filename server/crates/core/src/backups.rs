@@ -10,7 +10,6 @@ pub(crate) mod temporary_etcd;
 use crate::{audit::Audit, clusters::Clusters, context::area, hosts::Hosts};
 
 area! {
-    /// Snapshots, backup storage, drills and console backups.
     Backups { audit: Audit, hosts: Hosts, clusters: Clusters }
     state { snapshots: snapshots::SnapshotTracker, temp_etcds: temporary_etcd::TemporaryEtcdState }
 }

@@ -1,5 +1,5 @@
-//! Where time comes from. Invariant: nothing in the console asks the system for the time but `SystemClock`, so that
-//! tests decide how late it is. Durations inside one process use tokio's `Instant` instead.
+//! The source of wall-clock time. Only `SystemClock` reads the system time, so tests can control it. Durations within a
+//! process use Tokio's `Instant`.
 
 use quorate_domain::Timestamp;
 use std::{
@@ -12,11 +12,9 @@ use std::{
 
 /// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
-    /// The moment it is now.
     fn now(&self) -> Timestamp;
 }
 
-/// The computer's clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
@@ -31,17 +29,15 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that stands still until it is told to move; clones share one hand.
+/// A clock that moves only when it is advanced. Clones share the same time.
 #[derive(Clone, Debug)]
 pub struct TestClock(Arc<AtomicI64>);
 
 impl TestClock {
-    /// A clock that shows `start`.
     pub fn new(start: Timestamp) -> Self {
         Self(Arc::new(AtomicI64::new(start.0)))
     }
 
-    /// Moves the hand by `millis`.
     pub fn advance(&self, millis: i64) {
         self.0.fetch_add(millis, Ordering::SeqCst);
     }

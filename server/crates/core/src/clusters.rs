@@ -26,19 +26,17 @@ use quorate_store::NewClusterEvent;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// The most events one request gets.
 const MAX_EVENTS: u32 = 200;
-/// How many lines of output one page of a replay has.
+/// The number of output lines per page when an operation's output is replayed.
 const OUTPUT_PAGE_SIZE: u32 = 1000;
 
 area! {
-    /// Clusters and their status.
     Clusters { hosts: Hosts }
     state {}
 }
 
 impl Clusters {
-    /// The newest view of a cluster.
+    /// Returns the latest polled view of a cluster.
     pub(crate) fn view_of(&self, cluster: &ClusterId) -> Result<Arc<ClusterView>, CoreError> {
         self.live()?.view(cluster).ok_or_else(|| CoreError::not_found("cluster", cluster))
     }
@@ -47,10 +45,7 @@ impl Clusters {
         self.store.cluster(cluster).await?.ok_or_else(|| CoreError::not_found("cluster", cluster))
     }
 
-    /// All clusters that the permit's holder sees, as last seen.
-    ///
-    /// # Errors
-    /// The console is not running.
+    /// Returns the latest views of all visible clusters.
     pub async fn fleet(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<ClusterView>, CoreError> {
         let views = self.live()?.views();
         let mut visible = Vec::new();
@@ -60,17 +55,14 @@ impl Clusters {
         Ok(visible)
     }
 
-    /// The permit's cluster, as last seen.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the latest view of the permit's cluster.
     pub async fn cluster(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterView, CoreError> {
         let id = permit.cluster()?;
         let view = self.live()?.view(id).ok_or_else(|| CoreError::not_found("cluster", id))?;
         Ok(self.without_ended_operation(&view).await)
     }
 
-    /// A view learns of an operation's end shortly after the database does.
+    /// Clears the view's operation if it has already finished. The view is updated slightly later than the database.
     async fn without_ended_operation(&self, view: &ClusterView) -> ClusterView {
         let mut view = view.clone();
         if let Some(id) = &view.operation
@@ -82,10 +74,7 @@ impl Clusters {
         view
     }
 
-    /// What happened to the permit's cluster, newest first.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Lists the events of the permit's cluster, newest first.
     pub async fn cluster_events(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -103,7 +92,7 @@ impl Clusters {
         Ok(())
     }
 
-    /// The first look at the units does not wait for its turn: somebody is about to open the page.
+    /// Polls the systemd units immediately, because a user is likely to open the cluster's page next.
     pub(crate) fn poll_units_soon(&self, record: &ClusterRecord) {
         let (service, id) = (self.clone(), record.id.clone());
         let units = units(record);
@@ -111,7 +100,7 @@ impl Clusters {
     }
 }
 
-/// The poller's ways in and out of the console.
+/// Resolves member endpoints for the poller.
 #[async_trait::async_trait]
 impl EndpointResolver for Clusters {
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String> {
@@ -119,7 +108,7 @@ impl EndpointResolver for Clusters {
         let peer_urls = recorded.map(|recorded| std::slice::from_ref(&recorded.peer_url)).unwrap_or_default();
         let url = client_url(&member.client_urls, peer_urls, recorded.map(|recorded| recorded.client_url.as_str()));
         let mut url = url.ok_or("the member has not started yet and has no client URL")?;
-        // The last member list can predate the end of plain HTTP, and a new one is readable only over TLS.
+        // The last member list can predate the switch to TLS, and a new list can be read only over TLS.
         let secure = url.replacen("http://", "https://", 1);
         if recorded.is_some_and(|recorded| recorded.client_url == secure) {
             url = secure;
@@ -158,10 +147,8 @@ impl OutputSource for Clusters {
 }
 
 impl Clusters {
-    /// One tab's stream: the whole picture first, then changes. Ends with `end`.
-    ///
-    /// # Errors
-    /// The console is not running.
+    /// Subscribes a browser tab to live updates: the full state first, then changes. The stream ends when `end` is
+    /// cancelled.
     pub fn subscribe(
         &self,
         _permit: &Permit<act::ViewClusters>,
@@ -170,11 +157,8 @@ impl Clusters {
         Ok(self.live()?.subscribe(end))
     }
 
-    /// Follows the output of an operation on a stream, from after a sequence number. Of an operation that the permit's holder
-    /// does not see there is nothing to tell, as of one that is none.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Adds an operation's output after sequence number `after` to a stream. A hidden operation produces no output,
+    /// like one that does not exist.
     pub async fn follow_output(
         &self,
         permit: &Permit<act::ViewOperations>,

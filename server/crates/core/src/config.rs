@@ -1,11 +1,11 @@
-//! What `quorate serve` was told. Invariant: read once at start; nothing here changes while the console runs.
+//! The configuration of `quorate serve`. It is read once at startup and never changes.
 
 pub(crate) mod audit_sinks;
 
 use audit_sinks::AuditSink;
 use std::{path::PathBuf, time::Duration};
 
-/// Where upstream keeps its releases, unless an install or the settings name another place.
+/// The default download location for etcd releases.
 pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;
 
 pub use quorate_backup_storage::AwsChain;
@@ -13,40 +13,40 @@ pub use quorate_backup_storage::AwsChain;
 /// The default of the setting `reboot_wait_seconds`.
 pub const REBOOT_WAIT_SECONDS: u32 = 60;
 
-/// The console's settings.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The database, keys and caches of this console.
     pub data_dir: PathBuf,
     /// The URL at which users reach the console, for links in notifications.
     pub public_url: String,
-    /// Base of the download URL unless an install names another.
+    /// The default base URL for etcd downloads.
     pub etcd_download_url: String,
     /// How long a step waits for an unavailable host or member.
     pub reboot_wait: Duration,
     /// Patroni namespaces to search in addition to the default one.
     pub patroni_namespaces: Vec<String>,
-    /// The console's version, shown and compared by open tabs.
+    /// The console's version. Open tabs show it and use it to detect an upgrade.
     pub version: String,
-    /// Ends the process right after this many log entries of operations: the crash tests' way to die at an exact
-    /// place. Only debug builds can set it.
+    /// Aborts the process after this many operation log entries, so that crash tests can stop at an exact point. Only
+    /// debug builds can set it.
     pub abort_after_log_entries: Option<u32>,
-    /// Bytes of memory that the index of one cluster's keys may take.
+    /// The memory limit for one cluster's key index.
     pub key_index_bytes: usize,
-    /// Bytes that the indexes of all clusters may take together.
+    /// The memory limit for all key indexes together.
     pub key_indexes_bytes: usize,
-    /// Bytes of files of keys that are kept for one cluster. An operation's own file may go beyond; no other is taken then.
+    /// The limit for stored key files per cluster. An operation's own file may exceed it, and then no other file is
+    /// accepted.
     pub key_files_bytes: u64,
-    /// How long etcd may look for what a key was before it was made last, for somebody who did not ask for patience.
+    /// How long etcd may search for a key's history from before it was last created, unless the user asks to wait
+    /// longer.
     pub key_history_wait: Duration,
-    /// Where audit rows are sent to.
+    /// The destinations to which audit records are forwarded.
     pub audit_sinks: Vec<AuditSink>,
     /// The process's AWS credentials, and the buckets that may use them.
     pub aws_chain: AwsChain,
 }
 
 impl Config {
-    /// Defaults for a data directory.
     pub fn new(data_dir: PathBuf) -> Self {
         Self {
             data_dir,
@@ -65,7 +65,7 @@ impl Config {
         }
     }
 
-    /// Where archives for pushing are kept.
+    /// The cache directory for release archives that are uploaded to hosts.
     pub fn release_cache(&self) -> PathBuf {
         self.data_dir.join("releases")
     }

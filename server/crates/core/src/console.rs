@@ -37,27 +37,16 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// The service layer. Clones share all state.
 #[derive(Clone)]
 pub struct Console {
-    /// The audit log.
     pub audit: Audit,
-    /// Users, logins and permits.
     pub auth: Auth,
-    /// Hosts and SSH.
     pub hosts: Hosts,
-    /// Clusters and their status.
     pub clusters: Clusters,
-    /// Metric history.
     pub history: History,
-    /// CAs and certificates.
     pub pki: Pki,
-    /// Snapshots, backup storage, drills and console backups.
     pub backups: Backups,
-    /// Keys.
     pub keys: Keys,
-    /// Plans, operations and approvals.
     pub operations: Operations,
-    /// Findings and alerts.
     pub monitoring: Monitoring,
-    /// Notification channels.
     pub notifications: Notifications,
     pub(crate) jobs: Jobs,
     context: Arc<Context>,
@@ -72,7 +61,8 @@ impl Deref for Console {
 }
 
 impl Console {
-    /// A console that only uses the database until [`Self::bring_up`], so that a command can run beside a server.
+    /// Creates a console that uses only the database until [`Self::start`], so that a CLI command can run while a
+    /// server is running.
     pub fn new(store: Store, clock: Arc<dyn Clock>, config: Config) -> Self {
         let budget = Arc::new(IndexMemoryBudget::new(config.key_index_bytes, config.key_indexes_bytes));
         let context = Arc::new(Context::new(store, clock, config));
@@ -107,10 +97,8 @@ impl Console {
         }
     }
 
-    /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Once per process.
-    ///
-    /// # Errors
-    /// The store cannot be read, the SSH agent cannot listen, or it was started before.
+    /// Starts SSH, the pollers, the background jobs and the engine, and resumes unfinished work. Call it once per
+    /// process.
     pub async fn start(&self) -> Result<(), CoreError> {
         let key = self.hosts.own_ssh_key().await?;
         let pool = HostPool::new(&self.runtime_dir(), &key).await;
@@ -119,7 +107,7 @@ impl Console {
         self.set_live(Live::new(&self.config.version, self.clock.clone(), clusters.clone(), clusters))?;
         self.operations.start_engine()?;
         self.hosts.offer_own_keys().await?;
-        // Before anything acts on the rows of an outdated database.
+        // This must run before anything acts on the outdated rows of a restored database.
         let restored = self.prepare_restored_database().await?;
         if let Some(after) = &restored {
             tracing::warn!(
@@ -174,7 +162,7 @@ impl Console {
         let (Ok(engine), Ok(live), Ok(pool)) = (self.operations.engine(), self.live(), self.hosts.pool()) else {
             return;
         };
-        // First, because a step would fail if its connection closed under it.
+        // Stop the engine first, because a running step would fail if its connection were closed.
         engine.stop().await;
         self.stop.cancel();
         self.keys.shutdown().await;
@@ -184,16 +172,14 @@ impl Console {
         pool.close().await;
     }
 
-    /// Whether the console can work just now: its database can be written. Writes nothing.
-    ///
-    /// # Errors
-    /// Why it cannot.
+    /// Checks that the database is writable, without writing to it.
     pub async fn ready(&self) -> Result<(), CoreError> {
         Ok(self.store.ready().await?)
     }
 
-    /// Sockets have paths of at most 108 bytes, and ssh's configuration quotes nothing: a deep data directory, or one
-    /// with blanks in its path, gets a short place of its own.
+    /// Returns the directory for sockets. Socket paths are limited to 108 bytes, and paths in the SSH configuration are
+    /// not quoted. If the data directory's path is too long or has special characters, a short temporary directory is
+    /// used.
     fn runtime_dir(&self) -> PathBuf {
         const MAX_PATH_LEN: usize = 48;
         let run_dir = self.config.data_dir.join("run");

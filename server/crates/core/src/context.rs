@@ -1,4 +1,4 @@
-//! What every area shares: the database, the clock, the configuration and live status.
+//! State that all areas share: the database, the clock, the configuration and live status.
 
 use crate::{clock::Clock, config::Config, error::CoreError, live::Live, random};
 use quorate_domain::{ClusterId, Timestamp, live::LiveMessage};
@@ -6,7 +6,6 @@ use quorate_store::Store;
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
 
-/// The dependencies that all areas have.
 pub struct Context {
     pub(crate) store: Store,
     pub(crate) clock: Arc<dyn Clock>,
@@ -21,7 +20,6 @@ impl Context {
         Self { store, clock, config, stop: CancellationToken::new(), live: OnceLock::new() }
     }
 
-    /// The current time.
     pub fn now(&self) -> Timestamp {
         self.clock.now()
     }
@@ -52,27 +50,28 @@ impl Context {
     }
 }
 
-/// A part that exists only after `Console::bring_up`.
+/// Returns a component that exists only after `Console::start`.
 pub(crate) fn started<T>(part: &OnceLock<T>) -> Result<&T, CoreError> {
     part.get().ok_or_else(|| CoreError::internal("the console is not running"))
 }
 
-/// Stores such a part.
+/// Initializes a component that is created by `Console::start`.
 pub(crate) fn start_once<T>(part: &OnceLock<T>, value: T) -> Result<(), CoreError> {
     part.set(value).map_err(|_| CoreError::internal("the console was started twice"))
 }
 
-/// The snapshots that are open for browsing. Each has a cluster ID of its own, which authorization and the audit log resolve.
+/// The snapshots that are open for browsing. Each has its own cluster ID, which authorization and the audit log
+/// resolve.
 pub(crate) trait OpenedSnapshots: Send + Sync {
-    /// The name of an opened snapshot and the cluster that it was taken from; none for any other ID.
+    /// Returns the name of an opened snapshot and the cluster that it was taken from, or `None` for any other ID.
     fn source(&self, id: &ClusterId) -> Option<(String, Option<ClusterId>)>;
 
-    /// Postpones its idle timeout.
+    /// Resets the idle timeout of an opened snapshot.
     fn touch(&self, id: &ClusterId);
 }
 
-/// Defines an area: a cheap handle to its state, which is private to the area's module. `self.store` and the other fields of
-/// [`Context`] are available through `Deref`.
+/// Defines an area: a cheap handle to its state, which is private to the area's module. `self.store` and the other
+/// fields of [`Context`] are available through `Deref`.
 macro_rules! area {
     ($(#[$doc:meta])* $name:ident { $($dependency:ident: $of:ty),* $(,)? } state { $($field:ident: $type:ty),* $(,)? }) => {
         $(#[$doc])*

@@ -1,47 +1,42 @@
-//! What can go wrong in a service method, and what a person is told of it. Invariant: a `Problem` never carries a
-//! driver's text or a secret; the whole cause chain is logged once, here, when the problem is made.
+//! Errors of service methods, and their conversion for users. A `Problem` never contains a driver's message or a
+//! secret. The full cause chain is logged once, during the conversion.
 
 use quorate_domain::{Problem, ProblemKind};
 use quorate_store::StoreError;
 use std::{error::Error, fmt::Write as _};
 
-/// Why a service method failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {
-    /// A refusal or a fault that is already in the operator's words.
+    /// An error that is already worded for the user.
     #[error("{0}")]
     Problem(Problem),
-    /// The console's own storage.
     #[error("console database error")]
     Store(#[source] StoreError),
-    /// A fault of the console itself.
+    /// An unexpected failure in the console. Its details are logged but not shown.
     #[error("{context}")]
     Internal {
-        /// What was being done.
         context: String,
-        /// Why it failed.
         #[source]
         source: Option<Box<dyn Error + Send + Sync>>,
     },
 }
 
 impl CoreError {
-    /// A fault without a deeper cause.
+    /// Creates an internal error without a source.
     pub fn internal(context: impl Into<String>) -> Self {
         Self::Internal { context: context.into(), source: None }
     }
 
-    /// A fault with its cause.
+    /// Creates an internal error with a source.
     pub fn caused(context: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
         Self::Internal { context: context.into(), source: Some(Box::new(source)) }
     }
 
-    /// A `NotFound` problem: "Host h-… not found".
+    /// Creates a `NotFound` problem, such as "Host h-… not found".
     pub fn not_found(kind: &str, id: impl std::fmt::Display) -> Self {
         Problem::new(ProblemKind::NotFound, format!("{} {id} not found", capitalize(kind))).into()
     }
 
-    /// A `Conflict` problem.
     pub fn conflict(title: impl Into<String>) -> Self {
         Problem::new(ProblemKind::Conflict, title).into()
     }
@@ -59,7 +54,7 @@ impl From<StoreError> for CoreError {
     }
 }
 
-/// The one place where a fault becomes words for a person; what lies behind it goes to the log, once.
+/// Converts an error for the user, and logs the internal details once.
 impl From<CoreError> for Problem {
     fn from(error: CoreError) -> Self {
         match error {
@@ -100,13 +95,13 @@ fn store_problem(error: StoreError) -> Problem {
     }
 }
 
-/// `text` with a capital letter at its start.
+/// Capitalizes the first letter of `text`.
 pub(crate) fn capitalize(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-/// All layers of an error in one line, outermost first.
+/// Formats an error and all its sources on one line, outermost first.
 pub fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -117,7 +112,7 @@ pub fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// The innermost cause of an error, which is the system's or TLS's own word; the error itself where there is no other.
+/// Returns the root cause of an error, usually the message from the OS or the TLS library.
 pub(crate) fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     let mut cause = error;
     while let Some(inner) = cause.source() {

@@ -20,16 +20,12 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
 area! {
-    /// Metric history.
     History { clusters: Clusters }
     state { file: OnceCell<MetricStore> }
 }
 
 impl History {
     /// The metrics of the permit's cluster, with its elections and operations.
-    ///
-    /// # Errors
-    /// `NotFound`; the storage failed.
     pub async fn metrics(
         &self,
         permit: &Permit<act::ViewClusters>,

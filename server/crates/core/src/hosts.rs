@@ -1,5 +1,5 @@
-//! Hosts: registration, trust, SSH connections and keys. Forgetting a host changes nothing on it, and sudo passwords
-//! are never returned.
+//! Hosts: registration, trust, SSH connections and keys. Removing a host from the console changes nothing on the host.
+//! Sudo passwords are never returned.
 
 mod add;
 mod bulk;
@@ -40,25 +40,22 @@ use quorate_store::{HostAddress, NewHostEvent, PastedKeys, StoreError, Tx};
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::OnceLock;
 
-/// What can be changed about a host.
+/// The editable settings of a host.
 #[derive(Clone)]
 pub struct HostEdit {
-    /// New name.
     pub name: String,
-    /// New `user@address:port`.
+    /// The SSH target as `user@address:port`.
     pub target: String,
-    /// The host that it is reached through; none when the console dials it itself.
+    /// The jump host. `None` connects directly.
     pub jump: Option<HostId>,
-    /// The key that its login is entered with; none is the console's own.
+    /// The SSH key for the login. `None` uses the console's key.
     pub key: Option<SshKeyId>,
-    /// How root is reached.
     pub elevation: Elevation,
-    /// A new sudo password; none leaves the one that is kept.
+    /// `None` keeps the stored password.
     pub sudo_password: Option<SecretString>,
 }
 
 area! {
-    /// Hosts and the SSH connections to them.
     Hosts { audit: Audit }
     state { tasks: tasks::HostTasks, pool: OnceLock<HostPool> }
 }
@@ -72,33 +69,25 @@ impl Hosts {
         started(&self.pool)
     }
 
-    /// All hosts by name, with the cluster each carries and the operation that claims it.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists all hosts by name, each with its cluster and the operation that claims it.
     pub async fn hosts(&self, permit: &Permit<act::ViewHosts>) -> Result<Vec<HostSummary>, CoreError> {
         let hosts = self.store.hosts().await?;
         self.redact_hosts(permit.actor(), hosts).await
     }
 
-    /// One host.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn host(&self, permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<HostSummary, CoreError> {
         let host = self.host_summary(id).await?;
         self.redact_host(permit.actor(), host).await
     }
 
-    /// A host as `actor` sees it.
+    /// Redacts one host for `actor`.
     async fn redact_host(&self, actor: &Actor, host: HostSummary) -> Result<HostSummary, CoreError> {
         let id = host.id.clone();
         let mut hosts = self.redact_hosts(actor, vec![host]).await?;
         hosts.pop().ok_or_else(|| CoreError::not_found("host", id))
     }
 
-    /// Hosts as `actor` sees them: they carry no member of a cluster that the actor does not see, nothing of it was found on them,
-    /// and no operation works on them for one.
+    /// Removes everything about hidden clusters from the hosts: the cluster, the claiming operation and the etcd facts.
     async fn redact_hosts(&self, actor: &Actor, mut hosts: Vec<HostSummary>) -> Result<Vec<HostSummary>, CoreError> {
         let visibility = actor.rights.visible_clusters();
         if visibility.is_all() {
@@ -113,7 +102,7 @@ impl Hosts {
                 .take_if(|operation| hidden_claims.iter().any(|(_, claimed_by)| claimed_by == operation))
                 .is_some();
             if let Some(facts) = host.facts.as_mut().filter(|_| has_hidden_member || has_hidden_operation) {
-                // The whole etcd.conf is among them, with names and addresses of all members.
+                // These facts include etcd.conf, which has the names and addresses of all members.
                 facts.etcd = EtcdFacts::default();
                 facts.ports_in_use.clear();
             }
@@ -121,29 +110,23 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// The verdict on a host's last facts; empty before the first check.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Evaluates a host's latest facts. Empty before the first inspection.
     pub async fn host_checks(&self, _permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<Vec<Check>, CoreError> {
-        // Of the host as it is: whether there is room for an etcd is not asked of one that carries a cluster which is not seen.
+        // Use the unredacted host, so that a host with a member of a hidden cluster is not checked as if etcd were to
+        // be installed on it.
         let host = self.host_summary(id).await?;
         Ok(host.checks())
     }
 
-    /// The console's public key with a line to paste on hosts.
-    ///
-    /// # Errors
-    /// The console is not running.
+    /// Returns the console's public key, with a line to paste on hosts.
     pub async fn console_key(&self, _permit: &Permit<act::ViewHosts>) -> Result<ConsoleKey, CoreError> {
         Ok(self.pool()?.own_key().describe())
     }
 
-    /// Changes name, address, way or elevation. Another address or port means another machine: trust starts anew.
+    /// Updates a host's settings. A new address or port counts as a different machine, so trust and facts are reset.
     ///
-    /// # Errors
-    /// `Invalid` at a field, `Conflict` while an operation works on the host or on one that is reached through it, or a
-    /// cluster uses it and its address would change.
+    /// Returns `Conflict` while an operation uses this host or a host behind it, and for an address change on a host
+    /// with a cluster member.
     pub async fn edit_host(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -174,7 +157,7 @@ impl Hosts {
         let now = self.clock.now();
         let SshTarget { user, address, port } = target;
         let HostEdit { name, jump, key, elevation, .. } = edit;
-        // Also where it moved: it may be the same machine under a new address.
+        // Do this even if the address changed, because it may still be the same machine.
         let key = self.effective_host_key(&row, key).await?;
         let changed = HostAddress { name, address, port, user, jump, key, elevation };
         let mut tx = self.store.begin().await?;
@@ -199,7 +182,7 @@ impl Hosts {
             tx.set_host_trust(id, &Trust::Waiting { offered: Vec::new() }).await?;
             tx.set_host_contact(id, &Contact::Never).await?;
             tx.set_host_facts(id, None).await?;
-            // They were about another machine.
+            // The pasted keys belong to the previous address.
             tx.set_pasted_keys(id, &PastedKeys::default()).await?;
         }
         let draft = AuditDraft::by(permit.actor(), "host.edit", &changed.name);
@@ -218,17 +201,14 @@ impl Hosts {
         if moved || (!trusted && updated.jump != row.jump) {
             self.scan_keys_in_background(id.clone());
         } else if trusted && (edit.sudo_password.is_some() || login_settings(&updated) != login_settings(&row)) {
-            // What the last contact came to says nothing of the new way in.
+            // The last contact result does not apply to the new login settings.
             self.inspect_in_background(id);
         }
         self.scan_hosts_behind(id).await?;
         self.redact_host(permit.actor(), self.publish_host(id).await?).await
     }
 
-    /// Keeps a sudo password sealed, or drops it.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Invalid` for an empty one.
+    /// Stores a sudo password encrypted, or deletes it if `password` is `None`.
     pub async fn set_sudo_password(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -267,11 +247,8 @@ impl Hosts {
         AuditDraft::by(permit.actor(), "host.sudo_password", name).detail(detail).write(tx, now).await
     }
 
-    /// Takes a host out of the console. The host itself is not touched.
-    ///
-    /// # Errors
-    /// `Conflict` while an operation claims it, a cluster has a member on it, drills are made there, or other hosts are reached
-    /// through it.
+    /// Removes a host from the console without changing the host itself. Returns `Conflict` while it is used by an
+    /// operation, a cluster member, a drill or a drill schedule, or as a jump host.
     pub async fn remove_host(&self, permit: &Permit<act::ManageHosts>, id: &HostId) -> Result<(), CoreError> {
         let host = self.host_summary(id).await?;
         if let Some(operation) = &host.operation {
@@ -307,7 +284,7 @@ impl Hosts {
     }
 }
 
-/// `user@address:port`, and what it is reached through.
+/// Formats `user@address:port`, followed by the jump host if there is one.
 fn describe_route(hosts: &[HostSummary], host: &HostSummary) -> String {
     match jump::jump_chain(hosts, host).first() {
         None => host.target(),
@@ -324,7 +301,7 @@ fn check_password(password: Option<&SecretString>) -> Result<(), CoreError> {
     }
 }
 
-/// A clash belongs at its field; `prefix` says in which line of a form.
+/// Converts a uniqueness conflict to a field error. `prefix` identifies the row of the form.
 fn conflict_to_field_error(error: StoreError, prefix: &str) -> CoreError {
     match error {
         StoreError::Conflict { field, message } => Problem::field(format!("{prefix}{field}"), message).into(),

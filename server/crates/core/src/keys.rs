@@ -44,10 +44,10 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// For how long an index is kept after somebody looked.
+/// How long an index is cached after its last use.
 const INDEX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Work that may take longer than a task of the runtime should.
+/// Runs work that would block the async runtime for too long.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CoreError> {
     tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("the key processing task failed", e))
 }
@@ -85,7 +85,7 @@ impl Keys {
     }
 }
 
-/// Things of clusters that are kept while somebody looks at them. Dropping one ends it.
+/// One value per cluster, evicted when it is idle. Dropping a value stops its background work.
 struct IdleCache<T>(Mutex<IdleCacheState<T>>);
 
 struct IdleCacheState<T> {
@@ -100,7 +100,8 @@ impl<T> Default for IdleCache<T> {
 }
 
 impl<T> IdleCache<T> {
-    /// The cluster's, looked at `now`; `make` makes it where there is none. None once closed.
+    /// Returns the cluster's value, creating it if necessary, and marks it as used at `now`. Returns `None` after
+    /// `close`.
     fn get_or_create(&self, cluster: &ClusterId, now: Instant, create: impl FnOnce() -> T) -> Option<Arc<T>> {
         let mut inner = self.inner();
         if inner.closed {
@@ -111,12 +112,12 @@ impl<T> IdleCache<T> {
         Some(value.clone())
     }
 
-    /// The cluster's, where there is one; does not count as a look.
+    /// Returns the cluster's value without marking it as used.
     fn peek(&self, cluster: &ClusterId) -> Option<Arc<T>> {
         self.inner().entries.get(cluster).map(|(value, _)| value.clone())
     }
 
-    /// Drops what nobody looked at since [`KEPT`] before `now`.
+    /// Evicts the values that have been idle for [`INDEX_IDLE_TIMEOUT`].
     fn evict_idle(&self, now: Instant) {
         self.inner().entries.retain(|_, (_, last_used)| now.duration_since(*last_used) < INDEX_IDLE_TIMEOUT);
     }
@@ -125,7 +126,7 @@ impl<T> IdleCache<T> {
         self.inner().entries.remove(cluster);
     }
 
-    /// Drops all, and makes none any more: a request may come while the console stops.
+    /// Drops all values and prevents new ones, because a request can still arrive during shutdown.
     fn close(&self) {
         let mut inner = self.inner();
         inner.entries.clear();

@@ -1,6 +1,8 @@
-//! Live status: what every cluster is like right now, and who is told. Invariant: a page is served from memory (nothing
-//! here is dialled because somebody looks); a view is whole; events are kept before they are told.
-//! `poller` asks, `assemble` and `events` decide (both pure), `hub` tells. SSH and SQL come in through the traits here.
+//! The live status of every cluster, and its delivery to browser tabs.
+//!
+//! Pages are served from memory and never cause a connection to a member. A view is always complete, and events are
+//! stored before they are published. `poller` queries the members, `assemble` and `events` are pure functions that
+//! derive views and events, and `hub` publishes them. SSH and SQL are injected through the traits in this module.
 
 pub mod assemble;
 pub mod events;
@@ -44,35 +46,31 @@ use std::{
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// A member as far as it must be known to get to it.
+/// The information needed to connect to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberAddress {
-    /// Its name; empty until it starts for the first time.
+    /// Empty until the member starts for the first time.
     pub name: String,
-    /// Its host, where the console knows it.
     pub host: Option<HostId>,
-    /// The client URLs it advertises; before it was ever seen, the recorded one.
+    /// The advertised client URLs, or the recorded URL if the member has never been seen.
     pub client_urls: Vec<String>,
 }
 
-/// Knows the way to a member: directly, or through its host's SSH connection.
+/// Resolves the endpoint of a member: direct, or through its host's SSH connection.
 #[async_trait]
 pub trait EndpointResolver: Send + Sync + 'static {
-    /// The way to `member` of `cluster`. Asked for at the first tick and again after each failed one (up to four times
-    /// a second), never twice at once for one member; the future is not cancelled when a tick's deadline passes.
+    /// Returns the endpoint of `member`. Called at the first tick and after each failed tick (up to four times per
+    /// second), but never concurrently for one member. The future is not cancelled when a tick times out.
     ///
-    /// # Errors
-    /// Why there is none, in words that the page shows as the reason of "unreachable".
+    /// The error is displayed as the reason why the member is unreachable.
     async fn endpoint(&self, cluster: &ClusterRecord, member: &MemberAddress) -> Result<MemberEndpoint, String>;
 }
 
-/// Keeps what happened.
+/// Stores cluster events.
 #[async_trait]
 pub trait EventSink: Send + Sync + 'static {
-    /// Keeps all of `events`, or none, and returns them with their numbers.
-    ///
-    /// # Errors
-    /// Why not; the same batch is tried again until it is kept.
+    /// Stores all of `events` or none, and returns them with their sequence numbers. After an error, the same batch is
+    /// retried.
     async fn store_events(
         &self,
         cluster: &ClusterId,
@@ -81,7 +79,7 @@ pub trait EventSink: Send + Sync + 'static {
     ) -> Result<Vec<ClusterEvent>, String>;
 }
 
-/// The live half of the console. Cheap to clone; clones are the same. Needs a tokio runtime.
+/// Polls the clusters and publishes their status. Clones are cheap and share their state. Requires a Tokio runtime.
 #[derive(Clone)]
 pub struct Live {
     inner: Arc<LiveState>,
@@ -97,7 +95,6 @@ struct LiveState {
     stop: CancellationToken,
 }
 
-/// A cluster that is being polled.
 struct PollerHandle {
     inputs: watch::Sender<PollerInputs>,
     refresh: mpsc::UnboundedSender<Refresh>,
@@ -105,7 +102,7 @@ struct PollerHandle {
 }
 
 impl Live {
-    /// Nothing is polled yet. `version` is the console's, told to every tab.
+    /// Starts with no clusters. `version` is the console's version, which is sent to every tab.
     pub fn new(
         version: &str,
         clock: Arc<dyn Clock>,
@@ -120,13 +117,14 @@ impl Live {
         Self { inner: Arc::new(LiveState { hub, clock, endpoints, clusters: Mutex::default(), recorder, tasks, stop }) }
     }
 
-    /// Polls a cluster from now on; its first view ("not seen yet") is there when this returns. A cluster that is
-    /// polled already starts anew from `record`, keeping its last view and its operation.
+    /// Starts polling a cluster. Its initial view ("not seen yet") is available on return. If the cluster is already
+    /// polled, its poller restarts from `record` and keeps its last view and operation.
     pub fn add(&self, record: ClusterRecord) {
         self.start(record, None, Duration::ZERO);
     }
 
-    /// Polls the stored clusters at start-up. Their first connections are spread out, because thousands at once would time out.
+    /// Polls the stored clusters at start-up. Their first connections are spread out, because thousands at once would
+    /// time out.
     pub fn add_all(&self, clusters: Vec<(ClusterRecord, ClusterNotes)>) {
         let count = clusters.len();
         for (index, (record, notes)) in clusters.into_iter().enumerate() {
@@ -162,7 +160,7 @@ impl Live {
         clusters.insert(id, handle);
     }
 
-    /// Stops polling a cluster and tells every tab that it is gone. Nothing if it is not polled.
+    /// Stops polling a cluster and notifies every tab of its removal. Does nothing if the cluster is not polled.
     pub fn remove(&self, cluster: &ClusterId) {
         if let Some(old) = self.clusters().remove(cluster) {
             old.stop.cancel();
@@ -170,23 +168,24 @@ impl Live {
         }
     }
 
-    /// The newest view of a cluster.
+    /// Returns the latest view of a cluster.
     pub fn view(&self, cluster: &ClusterId) -> Option<Arc<ClusterView>> {
         self.inner.hub.view(cluster)
     }
 
-    /// The newest view of every cluster, by name.
+    /// Returns the latest view of every cluster, sorted by name.
     pub fn views(&self) -> Vec<Arc<ClusterView>> {
         self.inner.hub.views()
     }
 
-    /// A channel that always holds the newest view (none only before the first); closed when the cluster is forgotten.
+    /// Returns a channel that holds the cluster's latest view, or `None` before the first. It closes when the cluster
+    /// is removed.
     pub fn watch_view(&self, cluster: &ClusterId) -> Option<watch::Receiver<Option<Arc<ClusterView>>>> {
         self.inner.hub.watch_view(cluster)
     }
 
-    /// Tells where the members are expected from now on. Who is in the cluster is the cluster's to say: a member that is
-    /// expected and not in it yet is not shown.
+    /// Updates the expected member locations. etcd remains the source of truth for membership: an expected member that
+    /// has not joined is not shown.
     pub fn set_record(&self, record: ClusterRecord) {
         let id = record.id.clone();
         self.update_inputs(&id, |inputs| inputs.record = Some(Arc::new(record)));
@@ -199,39 +198,42 @@ impl Live {
         self.refresh(cluster);
     }
 
-    /// Names the unfinished operation on a cluster; shown at once.
+    /// Sets the cluster's unfinished operation and publishes a view immediately.
     pub fn set_operation(&self, cluster: &ClusterId, operation: Option<OperationId>) {
         self.update_inputs(cluster, |inputs| inputs.operation = operation);
     }
 
-    /// Tells the state of the etcd units on some hosts; shown at once, other hosts' stay.
+    /// Updates the etcd unit state of the given hosts and publishes a view immediately. Other hosts keep their state.
     pub fn set_units(&self, cluster: &ClusterId, units: impl IntoIterator<Item = (HostId, UnitState)>) {
         self.update_inputs(cluster, |inputs| inputs.units.extend(units));
     }
 
-    /// Tells what people noted about a cluster; shown at once.
+    /// Sets the cluster's notes and publishes a view immediately.
     pub fn set_notes(&self, cluster: &ClusterId, notes: ClusterNotes) {
         self.update_inputs(cluster, |inputs| inputs.notes = notes);
-        // An unreachable cluster is polled rarely. Its outdated view would raise an alert when a maintenance window ends.
+        // An unreachable cluster is polled rarely. Its outdated view would raise an alert when a maintenance window
+        // ends.
         self.refresh(cluster);
     }
 
-    /// Names the hosts that a rescue of a cluster went on without and that are not fenced yet; shown at once.
+    /// Sets the hosts that a quorum recovery excluded and that are not fenced yet, and publishes a view immediately.
     pub fn set_unfenced(&self, cluster: &ClusterId, hosts: Vec<String>) {
         self.update_inputs(cluster, |inputs| inputs.unfenced = hosts);
     }
 
-    /// The last hour of a cluster in steps of so many seconds (a multiple of ten); none when it is not polled.
+    /// Returns the cluster's trend for the last hour, or `None` if it is not polled. `step_seconds` is a multiple of
+    /// ten.
     pub fn trend(&self, cluster: &ClusterId, step_seconds: u32) -> Option<Trend> {
         Some(self.inner.hub.sampler(cluster)?.lock().ring.trend(step_seconds, self.inner.clock.now()))
     }
 
-    /// How far a cluster's revision had come in the last hour, oldest first.
+    /// Returns the cluster's revisions over the last hour, oldest first.
     pub fn revisions(&self, cluster: &ClusterId) -> Vec<(Timestamp, JsonU64)> {
         self.inner.hub.sampler(cluster).map_or_else(Vec::new, |sampler| sampler.lock().ring.revisions())
     }
 
-    /// The latest commit and peer latencies in microseconds, unless they are older than `millis`; see [`Trend`].
+    /// The latest commit and peer latencies in microseconds, unless they are older than `max_age_millis`; see
+    /// [`Trend`].
     pub fn latencies(&self, cluster: &ClusterId, max_age_millis: i64) -> (Option<u32>, Option<u32>) {
         let now = self.inner.clock.now();
         self.inner
@@ -256,7 +258,7 @@ impl Live {
         self.inner.hub.unfinished()
     }
 
-    /// Asks all members now instead of at the next tick, and for the member list too.
+    /// Polls all members and the member list now, without waiting for the next tick.
     pub fn refresh(&self, cluster: &ClusterId) {
         self.request(cluster, Refresh::Soon);
     }
@@ -276,18 +278,18 @@ impl Live {
         }
     }
 
-    /// Tells every tab something that is not a view: operations, their output, hosts.
+    /// Publishes a message other than a view to every tab, such as an operation, its output or a host change.
     pub fn publish(&self, message: LiveMessage) {
         self.inner.hub.publish(message);
     }
 
-    /// A tab's stream: `Hello`, the whole picture, then changes; it ends when `end` is cancelled. While it lives, it
-    /// counts as somebody watching.
+    /// Opens a tab's stream: `Hello`, the full state, then changes. It ends when `end` is cancelled. An open stream
+    /// counts as a watcher, which shortens the poll interval.
     pub fn subscribe(&self, end: CancellationToken) -> LiveSubscription {
         LiveSubscription::new(self.inner.hub.clone(), end)
     }
 
-    /// Stops everything and waits for it; events not kept yet are tried once more.
+    /// Stops all tasks and waits for them. Events that are not stored yet get one more attempt.
     pub async fn close(&self) {
         self.inner.stop.cancel();
         self.inner.tasks.close();

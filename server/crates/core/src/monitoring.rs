@@ -1,5 +1,5 @@
-//! Findings and alerts. One job evaluates all clusters every second from memory, and the pages, the API and `/metrics` read its
-//! latest result.
+//! Findings and alerts. One job evaluates all clusters every second from memory, and the pages, the API and `/metrics`
+//! read its latest result.
 
 mod evaluation;
 mod inspection;
@@ -35,7 +35,6 @@ const MAX_ALERTS: u32 = 1000;
 const MAX_FLEET_FINDINGS: usize = 20;
 
 area! {
-    /// Findings and alerts.
     Monitoring { hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, operations: Operations, jobs: Jobs }
     state {
         backup_status: watch::Sender<Arc<BTreeMap<ClusterId, BackupHealth>>>,
@@ -50,14 +49,14 @@ area! {
 impl Monitoring {
     pub(crate) fn start_jobs(&self) {
         self.jobs.every("backup_status", BACKUP_STATUS_INTERVAL, self, |service| async move {
-            // Before and after, because a snapshot can start or end in between.
+            // Query before and after, because a snapshot can start or end in between.
             let mut taking = service.store.snapshots_in_progress().await?;
             let healths = service.backups.all_backup_healths().await?;
             taking.extend(service.store.snapshots_in_progress().await?);
             service.taking_snapshots.send_replace(taking.into_iter().filter_map(|snapshot| snapshot.cluster).collect());
             Ok(service.backup_status.send_replace(Arc::new(healths.into_iter().collect())))
         });
-        // The first poll comes first, because it decides whether drift can be read.
+        // Wait for the first poll, which determines whether drift can be read.
         self.jobs.every_after("inspection", INSPECT_INTERVAL, INSPECT_INTERVAL, self, |service| async move {
             service.inspect_due().await
         });
@@ -89,7 +88,7 @@ impl Monitoring {
         self.all_findings().iter().filter(|status| rights.can_see_object_in(status.cluster.as_ref())).cloned().collect()
     }
 
-    /// The most urgent of those findings.
+    /// The most urgent findings that the caller sees.
     pub fn fleet_findings(&self, permit: &Permit<act::ViewClusters>) -> FleetFindings {
         let (all, rights) = (self.all_findings(), &permit.actor().rights);
         let mut urgent: Vec<&FindingStatus> = all
@@ -102,9 +101,6 @@ impl Monitoring {
     }
 
     /// The findings of the permit's cluster, worst first.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub fn cluster_findings(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<FindingStatus>, CoreError> {
         let view = self.clusters.view_of(permit.cluster()?)?;
         self.inspections().viewed(&view.id);
@@ -112,9 +108,6 @@ impl Monitoring {
     }
 
     /// A page of the alerts that the caller sees, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn alerts(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -128,18 +121,12 @@ impl Monitoring {
     }
 
     /// The thresholds and dismissed findings of the permit's cluster.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn settings(&self, permit: &Permit<act::ViewClusters>) -> Result<FindingSettings, CoreError> {
         let view = self.clusters.view_of(permit.cluster()?)?;
         Ok(self.evaluator().await?.settings.get(&view.id).cloned().unwrap_or_default())
     }
 
     /// Changes the settings of the permit's cluster. The findings reflect the change when this returns.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at a threshold or at `dismissed`.
     pub async fn change_settings(
         &self,
         permit: &Permit<act::ConfigureClusters>,

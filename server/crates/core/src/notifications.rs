@@ -1,4 +1,5 @@
-//! Notification channels and the delivery of alerts to them. URLs and credentials are never returned, logged or audited.
+//! Notification channels and the delivery of alerts to them. URLs and credentials are never returned, logged or
+//! audited.
 
 mod delivery;
 mod email;
@@ -22,7 +23,6 @@ use std::sync::{Mutex, OnceLock};
 use tokio::sync::Notify;
 
 area! {
-    /// Notification channels.
     Notifications {}
     state { workers: Mutex<delivery::Workers>, retry_now: Notify, http: OnceLock<reqwest::Client> }
 }
@@ -34,9 +34,6 @@ impl Notifications {
     }
 
     /// Creates a channel, or updates the channel `id`. Sends nothing, so a destination that is down can be saved.
-    ///
-    /// # Errors
-    /// `Invalid` at a field; `Conflict` at `name`; `NotFound`.
     pub async fn save_channel(
         &self,
         permit: &Permit<act::ManageNotifications>,
@@ -44,7 +41,7 @@ impl Notifications {
         request: ChannelRequest,
     ) -> Result<Channel, CoreError> {
         let now = self.now();
-        // Begun first, so that no other request changes or deletes the channel after it is read.
+        // Begin the transaction first, so that no other request changes or deletes the channel after it is read.
         let mut tx = self.store.begin().await?;
         let (id, stored, action) = match id {
             Some(id) => {
@@ -67,9 +64,6 @@ impl Notifications {
     }
 
     /// Deletes a channel and its pending notifications.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn delete_channel(
         &self,
         permit: &Permit<act::ManageNotifications>,
@@ -82,9 +76,6 @@ impl Notifications {
     }
 
     /// Sends a test message and records the result as the channel's state.
-    ///
-    /// # Errors
-    /// `NotFound`; `Unreachable` with the reason if the delivery failed.
     pub async fn test_channel(
         &self,
         permit: &Permit<act::ManageNotifications>,

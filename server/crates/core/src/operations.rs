@@ -1,5 +1,5 @@
-//! Operations: planning, starting, steering and approvals. Planning changes nothing, and each choice commits with its
-//! audit record.
+//! Operations: planning, starting, user actions and approvals. Planning changes nothing, and each user action commits
+//! with its audit record.
 
 pub mod approvals;
 mod authorize;
@@ -46,9 +46,8 @@ use quorate_domain::{
 use quorate_operations::{OperationError, Plan, PlanError, runbook};
 use quorate_store::OperationRow;
 
-/// How many operations a list has at most.
 pub const MAX_LISTED: u32 = 200;
-/// How many lines of output a page starts with; the rest is asked for by sequence.
+/// The maximum number of output lines per response. Later lines are requested by sequence number.
 const MAX_OUTPUT_LINES: u32 = 5000;
 
 impl From<PlanError> for CoreError {
@@ -73,7 +72,6 @@ impl From<OperationError> for CoreError {
 }
 
 area! {
-    /// Plans, operations and approvals.
     Operations { audit: Audit, auth: Auth, hosts: Hosts, clusters: Clusters, pki: Pki, backups: Backups, keys: Keys }
     state { engine: OnceLock<Engine>, host_task_backoffs: host_tasks::Backoffs }
 }
@@ -91,11 +89,8 @@ impl Operations {
         started(&self.engine)
     }
 
-    /// Asks whether `actor` may plan and start operations of this kind with these parameters: in the cluster that they name, or
-    /// in the console. What a plan turns out to be about is asked once there is one.
-    ///
-    /// # Errors
-    /// `Invalid` for an unknown kind, else as `Auth::permit`.
+    /// Authorizes `actor` to plan and start this kind of operation, in the cluster that `params` name or else in the
+    /// console. The cluster and hosts that the plan affects are authorized after planning.
     pub async fn permit_run(
         &self,
         actor: &Actor,
@@ -105,10 +100,7 @@ impl Operations {
         self.auth.permit_class(actor, parse_kind(kind)?.traits().class, scope_of(named_cluster(params).as_ref())).await
     }
 
-    /// Looks at the facts and answers the plan. Changes nothing.
-    ///
-    /// # Errors
-    /// Parameters that cannot be right.
+    /// Plans an operation from the current state. Changes nothing.
     pub async fn plan(&self, permit: &RunPermit, request: PlanRequest) -> Result<PlanView, CoreError> {
         let plan = self.make_plan(permit, &request.kind, request.params).await?;
         self.plan_view(&plan).await
@@ -143,10 +135,8 @@ impl Operations {
         Ok(plan)
     }
 
-    /// Operations, newest first; of one cluster or of all. `before` is the last one of the page before.
-    ///
-    /// # Errors
-    /// `NotFound` for a `before` that is none, or the storage failed.
+    /// Lists the operations of one cluster or of all clusters, newest first. `before` is the last operation of the
+    /// previous page.
     pub async fn operations(
         &self,
         permit: &Permit<act::ViewOperations>,
@@ -163,10 +153,8 @@ impl Operations {
         Ok(self.store.operation_summaries(limit, before, cluster.as_ref(), &visibility).await?)
     }
 
-    /// One operation in full; the choices are those open to the permit's holder, and keys that they do not see are not named.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the details of an operation, with the actions that the actor may take. Key names that the actor may not
+    /// see are redacted.
     pub async fn operation(
         &self,
         permit: &Permit<act::ViewOperations>,
@@ -176,11 +164,11 @@ impl Operations {
         let mut plan: PlanView = parse_stored_plan(&row.view_json)?;
         let with_log = self.store.operation_with_log(id).await?;
         let (summary, log) = with_log.ok_or_else(|| CoreError::not_found("operation", id))?;
-        // After the state, so that a finished operation has all its output.
+        // Read the output after the state, so that a finished operation has all its output.
         let output = self.store.output(id, 0, MAX_OUTPUT_LINES).await?;
         let (class, soaked) = (row.class, summary.recheck_passed);
         let progress = Progress::replay(row.step_count as usize, &log).map_err(CoreError::internal)?;
-        // Whoever takes it over gets what is left: what is done would stop members that serve.
+        // Show only the remaining steps in the runbook. Repeating completed steps by hand would stop running members.
         plan.runbook = runbook::remaining_runbook(&row, &progress, &plan.runbook);
         redact(&permit.actor().rights, &mut plan);
         let skippable: Vec<bool> = plan.steps.iter().map(|s| s.skippable).collect();
@@ -195,10 +183,7 @@ impl Operations {
         Ok(OperationDetail { summary, plan, steps, log, output, choices, class, recheck_passed: soaked, approval })
     }
 
-    /// Lines of output after a sequence number.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the output lines after a sequence number.
     pub async fn output(
         &self,
         permit: &Permit<act::ViewOperations>,
@@ -209,11 +194,10 @@ impl Operations {
         Ok(self.store.output(id, after, MAX_OUTPUT_LINES).await?)
     }
 
-    /// Proceed, retry, skip, undo, cancel or hand over, by the role in the operation's cluster. While another user has the cluster
-    /// under maintenance only what ends the operation is open: nothing of it runs on then.
-    ///
-    /// # Errors
-    /// `Forbidden`, `NotFound`, `Reauthenticate` to proceed and for an undo, `Conflict` when the choice is not open now.
+    /// Applies a user's action to an operation: continue, retry, skip, roll back, cancel or finish manually. It is
+    /// authorized by the role in the operation's cluster, and continuing or rolling back requires re-authentication.
+    /// During another user's maintenance window, only cancelling and finishing manually are allowed, because they run
+    /// no further steps.
     pub async fn apply_action(
         &self,
         actor: &Actor,
@@ -243,10 +227,8 @@ impl Operations {
         self.operation_summary(id).await
     }
 
-    /// Writes a choice of `who` with its audit row, and lets the engine go on.
-    ///
-    /// # Errors
-    /// `Conflict` when the choice is not open now.
+    /// Stores an action with its audit record and resumes the engine. Returns `Conflict` if the action is not available
+    /// now.
     pub(crate) async fn apply_action_as(
         &self,
         row: &OperationRow,
@@ -270,7 +252,7 @@ impl Operations {
         .await
     }
 
-    /// An operation that the permit reaches.
+    /// Loads an operation. Returns `NotFound` if the permit does not cover it.
     async fn operation_for<A: Act>(&self, permit: &Permit<A>, id: &OperationId) -> Result<OperationRow, CoreError> {
         let row = self.operation_row(id).await?;
         permit.ensure_covers(row.cluster.as_ref(), || CoreError::not_found("operation", id))?;
@@ -294,7 +276,8 @@ fn parse_stored_plan(json: &str) -> Result<PlanView, CoreError> {
     serde_json::from_str(json).map_err(|e| CoreError::caused("cannot read a stored plan", e))
 }
 
-/// Cancelling and retrying only go on with what an admin accepted; the rest changes its course.
+/// Returns the permission that an action needs. Cancel and retry stay within the plan that an admin accepted; the other
+/// actions deviate from it.
 fn required_permission(choice: OperationAction) -> quorate_domain::Action {
     match choice {
         OperationAction::Cancel | OperationAction::Retry => quorate_domain::Action::ControlOperations,

@@ -1,7 +1,8 @@
-//! Permits: proof that an actor may do something, which every service method requires.
+//! Permits: proof that an actor may perform an action. Every service method requires one.
 //!
-//! A method takes its object from the permit's scope, or checks the cluster of the object that it was given, so a permit for one
-//! object never serves another. Objects of a cluster that the actor cannot see are reported as not found.
+//! A method takes its object from the permit's scope, or checks the cluster of the object that it was given, so a
+//! permit for one object cannot be used for another. Objects of a cluster that is hidden from the actor are reported as
+//! not found.
 
 use crate::{
     actor::{Actor, AuthMethod},
@@ -15,12 +16,11 @@ use quorate_domain::{
 };
 use std::marker::PhantomData;
 
-/// The most prefixes that a refusal names.
+/// The maximum number of prefixes that a denial message lists.
 const MAX_LISTED_PREFIXES: usize = 5;
 
 /// A marker type that stands for one action.
 pub trait Act: Send + Sync + 'static {
-    /// The action it stands for.
     const ACTION: Action;
 }
 
@@ -72,7 +72,7 @@ acts!(
     ManageNotifications,
 );
 
-/// A proof that `actor` may do `A` in a scope. Made by `Auth::permit`, and beside it by `RunPermit::of_another` only.
+/// Proof that `actor` may perform `A` in a scope. Only `Auth::permit` and `RunPermit::on_behalf_of` create one.
 #[derive(Clone, Debug)]
 pub struct Permit<A: Act> {
     actor: Actor,
@@ -81,8 +81,8 @@ pub struct Permit<A: Act> {
 }
 
 impl<A: Act> Permit<A> {
-    /// The permit, or the reason for refusing it. `opened` is the scope of the snapshot's cluster if `scope` is an opened snapshot.
-    /// Only `Auth::permit` calls this, so that refusals are audited.
+    /// Returns the permit, or the reason for the denial. If `scope` is an opened snapshot, `opened` is the scope of its
+    /// cluster. Only `Auth::permit` calls this, so that denials are audited.
     pub(crate) fn issue(actor: &Actor, scope: &Scope, opened: Option<&Scope>) -> Result<Self, String> {
         let denial = match opened {
             Some(cluster_scope) => opened_snapshot_denial(actor, A::ACTION, cluster_scope),
@@ -91,20 +91,15 @@ impl<A: Act> Permit<A> {
         denial.map_or_else(|| Ok(Self { actor: actor.clone(), scope: scope.clone(), act: PhantomData }), Err)
     }
 
-    /// Who holds it.
     pub fn actor(&self) -> &Actor {
         &self.actor
     }
 
-    /// What it is about.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }
 
-    /// The cluster it is about.
-    ///
-    /// # Errors
-    /// It was asked for the whole console; that is a fault of the caller's code.
+    /// Returns the permit's cluster. A global scope is a bug in the caller and returns an internal error.
     pub fn cluster(&self) -> Result<&ClusterId, CoreError> {
         match &self.scope {
             Scope::Cluster(cluster) | Scope::Keys(cluster, _) => Ok(cluster),
@@ -112,11 +107,8 @@ impl<A: Act> Permit<A> {
         }
     }
 
-    /// Whether it is good for something that belongs to `cluster`, or to none. `missing` is the answer about something of a
-    /// cluster that the holder does not see.
-    ///
-    /// # Errors
-    /// `missing`; `Forbidden` for a permit of another scope that does not reach so far.
+    /// Checks that the actor may perform `A` on an object of `cluster`, or on a global object if it is `None`. Returns
+    /// `missing()` if the cluster is hidden from the actor.
     pub(crate) fn ensure_covers(
         &self,
         cluster: Option<&ClusterId>,
@@ -132,22 +124,19 @@ impl<A: Act> Permit<A> {
     }
 }
 
-/// What an action is about whose object belongs to `cluster`, or to none.
+/// Returns the scope of `cluster`, or the global scope for `None`.
 pub(crate) fn scope_of(cluster: Option<&ClusterId>) -> Scope {
     cluster.map_or(Scope::Global, |cluster| Scope::Cluster(cluster.clone()))
 }
 
-/// A proof that `actor` may plan and start operations of a class.
+/// Proof that an actor may plan and start operations of a class.
 #[derive(Clone, Debug)]
 pub enum RunPermit {
-    /// Guarded operations.
     Guarded(Permit<act::RunGuarded>),
-    /// Dangerous operations.
     Dangerous(Permit<act::RunDangerous>),
 }
 
 impl RunPermit {
-    /// Who holds it.
     pub fn actor(&self) -> &Actor {
         match self {
             Self::Guarded(permit) => permit.actor(),
@@ -155,10 +144,7 @@ impl RunPermit {
         }
     }
 
-    /// Whether operations of its class may be run in `scope` as well.
-    ///
-    /// # Errors
-    /// `Forbidden`; `NotFound` for a cluster that the holder does not see.
+    /// Checks that the actor may also run operations of this class in `scope`. Returns `NotFound` for a hidden cluster.
     pub(crate) fn ensure_covers(&self, scope: &Scope) -> Result<(), CoreError> {
         let (actor, action) = (self.actor(), self.class().action());
         let Some(reason) = denial_reason(actor, action, scope) else { return Ok(()) };
@@ -166,8 +152,8 @@ impl RunPermit {
             .unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, reason).into()))
     }
 
-    /// The permit that `actor` would get now, who is not the one who asks: where there is none, nobody tried anything and there is
-    /// no row.
+    /// Returns the permit that `actor` would get now, for a request that another user is making. A denial is not
+    /// audited, because `actor` attempted nothing.
     pub(crate) fn on_behalf_of(actor: &Actor, class: OperationClass, scope: Scope) -> Option<Self> {
         let action = class.action();
         if denial_reason(actor, action, &scope).is_some() {
@@ -180,7 +166,6 @@ impl RunPermit {
         })
     }
 
-    /// The class it covers.
     pub fn class(&self) -> OperationClass {
         match self {
             Self::Guarded(_) => OperationClass::Guarded,
@@ -189,8 +174,8 @@ impl RunPermit {
     }
 }
 
-/// The answer about a cluster that `actor` does not see: what anybody of that role hears about one that is not there. A token that
-/// is for other clusters is told that instead, whether it is there or not.
+/// Returns `NotFound` for a hidden cluster if the actor would get the same error for a cluster that does not exist. A
+/// token that is limited to other clusters gets its scope error instead, whether or not the cluster exists.
 pub(crate) fn hidden_cluster_error(actor: &Actor, action: Action, scope: &Scope) -> Option<CoreError> {
     let (Scope::Cluster(cluster) | Scope::Keys(cluster, _)) = scope else { return None };
     if actor.rights.token_excludes(cluster) {
@@ -200,8 +185,8 @@ pub(crate) fn hidden_cluster_error(actor: &Actor, action: Action, scope: &Scope)
     (!report_forbidden).then(|| CoreError::not_found("cluster", cluster))
 }
 
-/// Why `actor` may not do `action` with an opened snapshot of `scope`; none if it may. Who may read snapshots is an admin
-/// there, whom no rules for keys narrow.
+/// Returns why `actor` may not perform `action` on an opened snapshot, or `None` if it may. Reading snapshots requires
+/// the admin role, to which key rules do not apply.
 fn opened_snapshot_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     if !matches!(action, Action::ViewKeys | Action::ReadValues) {
         return Some("An opened snapshot is read-only".to_owned());
@@ -213,7 +198,7 @@ fn opened_snapshot_denial(actor: &Actor, action: Action, scope: &Scope) -> Optio
     })
 }
 
-/// Why `actor` may not; none if it may.
+/// Returns why `actor` may not perform `action`, or `None` if it may.
 fn denial_reason(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     let rights = &actor.rights;
     if !rights.allows(action, scope) {
@@ -232,7 +217,7 @@ fn denial_reason(actor: &Actor, action: Action, scope: &Scope) -> Option<String>
     }
 }
 
-/// What a token hears that is for some clusters, about another one or the console; none when that is not why.
+/// Returns the denial message for a token that is used outside its clusters, or `None` if that is not the cause.
 fn token_scope_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     let (AuthMethod::Token { name, .. }, Some(token)) = (&actor.auth_method, actor.rights.token.as_ref()) else {
         return None;
@@ -262,7 +247,8 @@ pub(crate) fn account_denial(actor: &Actor) -> Option<String> {
     }
 }
 
-/// What rules for keys allow instead; none when they have no say. The key that was asked for is not repeated.
+/// Returns a denial message that lists the prefixes which key rules allow, or `None` if they do not apply. The
+/// requested key is not included.
 fn key_rule_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<String> {
     let (Scope::Cluster(cluster) | Scope::Keys(cluster, _)) = scope else { return None };
     if !keys::is_key_action(action) || !actor.rights.can_see(cluster) || !actor.rights.has_key_rules_in(cluster) {
@@ -288,7 +274,7 @@ fn key_rule_denial(actor: &Actor, action: Action, scope: &Scope) -> Option<Strin
     })
 }
 
-/// An action as rows of refusals say it.
+/// Returns the audit action name for a denied permit.
 pub(crate) fn action_name(action: Action) -> String {
     match serde_json::to_value(action) {
         Ok(serde_json::Value::String(name)) => format!("permit.{name}"),

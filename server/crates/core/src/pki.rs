@@ -28,7 +28,6 @@ use secrecy::ExposeSecret;
 const MAX_COMMON_NAME_CHARS: usize = 64;
 
 area! {
-    /// CAs and certificates.
     Pki { auth: Auth, hosts: Hosts, clusters: Clusters }
     state {}
 }
@@ -62,17 +61,11 @@ impl Pki {
     }
 
     /// The CAs and certificates that are stored for the permit's cluster, without keys.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn cluster_pki(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterPki, CoreError> {
         self.stored(&self.clusters.record_of(permit.cluster()?).await?.id).await
     }
 
-    /// Stores a CA with its key. No host changes.
-    ///
-    /// # Errors
-    /// `Invalid` at `certificate`, `key` or `rotation`; `Conflict` during an operation; `Reauthenticate`.
+    /// Stores a CA with its key, without changing any host.
     pub async fn import_ca(&self, permit: &Permit<act::RunDangerous>, ca: ImportCa) -> Result<ClusterPki, CoreError> {
         let (record, audit) = self.authorize(permit, "ca.import").await?;
         let authority = Authority::import(&ca.certificate, &ca.key, self.now())?;
@@ -105,9 +98,6 @@ impl Pki {
     }
 
     /// Stores a certificate with its key for a present or future member. Operations check its names and install it.
-    ///
-    /// # Errors
-    /// `Invalid` at `member`, `certificate` or `key`; `Conflict` during an operation; `Reauthenticate`.
     pub async fn supply_certificate(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -133,9 +123,6 @@ impl Pki {
     }
 
     /// Deletes an uploaded certificate from the console. The member keeps its files.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` during an operation.
     pub async fn delete_supplied_certificate(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -150,9 +137,6 @@ impl Pki {
     }
 
     /// Switches the automatic renewal of the permit's cluster on or off.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_auto_renew(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -166,9 +150,6 @@ impl Pki {
     }
 
     /// Issues a client certificate. Its key is not stored. Also works during an operation.
-    ///
-    /// # Errors
-    /// `Invalid` at `name` or `user`; `Conflict` without a valid CA; `Reauthenticate`.
     pub async fn issue_client_certificate(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -191,7 +172,7 @@ impl Pki {
         let mut tx = self.store.begin().await?;
         audit.detail(&format!("{}, SHA-256 {}", info.subject, info.fingerprint)).write(&mut tx, self.now()).await?;
         tx.commit().await?;
-        // With their chains, because clients that use OpenSSL need a root.
+        // Include the chains, because clients that use OpenSSL need a root.
         let cluster_cas = pki.current.iter().chain(&pki.next).map(|ca| ca.pem.as_str());
         Ok(ClientCertificate {
             ca: bundle(cluster_cas.chain([pki.console_trust.as_str()])),

@@ -2,17 +2,16 @@
 
 use sha2::{Digest, Sha256};
 
-/// Small letters and digits without those that look alike.
+/// Lowercase letters and digits, without those that look alike.
 const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 
-/// `N` random bytes.
 pub(crate) fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     rand::Rng::fill(&mut rand::rng(), &mut bytes[..]);
     bytes
 }
 
-/// A one-time code that can be typed: four groups of four, 80 bits.
+/// Generates a one-time code that is easy to type: four groups of four characters, 80 bits.
 pub(crate) fn code() -> String {
     let mut text = String::with_capacity(19);
     for (i, byte) in bytes::<16>().into_iter().enumerate() {
@@ -24,14 +23,13 @@ pub(crate) fn code() -> String {
     text
 }
 
-/// What is stored of a code: its hash, blind to case, spaces and hyphens.
+/// Hashes a code for storage, ignoring case, spaces and hyphens.
 pub(crate) fn code_hash(code: &str) -> String {
     let normalized: String =
         code.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).take(64).collect();
     sha256_hex(&normalized)
 }
 
-/// SHA-256 in hex.
 pub(crate) fn sha256_hex(text: &str) -> String {
     hex::encode(Sha256::digest(text.as_bytes()))
 }

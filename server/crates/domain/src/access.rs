@@ -1,19 +1,19 @@
-//! Who may do what: the one table. Invariant: nothing else decides about roles; the server asks it to make a
-//! `Permit`, the page asks it to hide a button, a test holds it complete against the API. What roles in single clusters make
-//! of it is in `rights`, what a user's rules for keys make of it is reckoned in `keys`.
+//! The permission table. No other code maps roles to actions: the server uses it to issue a `Permit`, the UI uses it to
+//! hide buttons, and a test checks that it covers the API. Per-cluster roles are applied in `rights`, and key access
+//! rules in `keys`.
 //!
-//! What an action is about says which role counts:
-//! - About one cluster, its keys, its operations, its snapshots and their drills ([`Scope::Cluster`], [`Scope::Keys`]): the
-//!   role in that cluster. Where that is `none`, the cluster is not there: it, and all that belongs to it, is left out of
-//!   every list and stream, and is not found.
-//! - About the whole console ([`Scope::Global`]): the role in the console. Such are hosts, vaults, users, tokens, the audit
-//!   trail, snapshots of clusters the console never had, and operations that make a cluster.
-//! - An operation takes its class in each cluster that it is about, and for every host that carries no member of its
-//!   cluster also in the console, because hosts are the console's. Snapshots that it restores take `ReadSnapshots`. What was
-//!   started is its cluster's: to go on, undo or cancel takes the role there alone, because hosts that are left in the middle
-//!   are worse than hosts that are not.
-//! - A token has at most the role it was given, everywhere. If it was given clusters, others are not there for it, and in the
-//!   console it is a viewer at most.
+//! The scope of an action determines which role applies:
+//! - A cluster and its keys, operations, snapshots and drills ([`Scope::Cluster`], [`Scope::Keys`]) use the cluster
+//!   role. With the role `none`, they are omitted from all lists and streams, and requests for them return "not found".
+//! - Console-wide resources ([`Scope::Global`]) use the console role: hosts, vaults, users, tokens, the audit log,
+//!   snapshots of clusters that the console never managed, and operations that create a cluster.
+//! - Starting an operation requires the permission for its class in each affected cluster. Hosts belong to the console,
+//!   so a host without a member of that cluster also requires it in the console. Restoring a snapshot requires
+//!   `ReadSnapshots`.
+//! - Continuing, rolling back or cancelling an operation requires only the cluster role, so that hosts are not left
+//!   half changed.
+//! - A token never exceeds its own role. A token that is limited to specific clusters cannot see other clusters, and is
+//!   at most a viewer in the console.
 
 mod rights;
 
@@ -41,7 +41,6 @@ impl Role {
     /// All roles, weakest first.
     pub const ALL: [Role; 3] = [Role::Viewer, Role::Operator, Role::Admin];
 
-    /// The word stored and shown.
     pub fn as_str(self) -> &'static str {
         match self {
             Role::Viewer => "viewer",
@@ -129,7 +128,6 @@ pub enum Action {
 }
 
 impl Action {
-    /// Every action, for tests and pages that list them.
     pub const ALL: [Action; 25] = [
         Action::ViewClusters,
         Action::ViewHosts,
@@ -158,7 +156,7 @@ impl Action {
         Action::ManageNotifications,
     ];
 
-    /// The weakest role that may do it.
+    /// Returns the weakest role that is allowed this action.
     pub fn min_role(self) -> Role {
         match self {
             Action::ViewClusters
@@ -203,7 +201,7 @@ pub enum Scope {
     Keys(ClusterId, Vec<u8>),
 }
 
-/// Whether `role` may do `action` where it is somebody's role, for somebody without rules for keys.
+/// Whether `role` allows `action`, ignoring key access rules.
 pub fn allows(role: Role, action: Action) -> bool {
     role >= action.min_role()
 }

@@ -1,5 +1,5 @@
-//! What adopting a cluster is asked with. Invariant: nothing is changed by it, on hosts or in the cluster; what is found is
-//! said in the plan's checks, and what was given to get in is a sealed secret of which only the id is here.
+//! Parameters for adopting a cluster. Adoption changes nothing on the hosts or in the cluster, and reports its findings
+//! as plan checks. Credentials are stored encrypted and referenced by ID.
 
 use crate::{
     cluster::{ConnectionMode, Scheme},
@@ -34,7 +34,6 @@ pub struct AdoptParams {
 }
 
 impl AdoptParams {
-    /// What cannot be right.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut check = |field: &str, result: Result<(), String>| {

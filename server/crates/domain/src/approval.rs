@@ -1,10 +1,11 @@
-//! The two-person rule: in a cluster that has it, what can destroy is asked for by one person and approved by another. Invariant:
-//! a request is decided once, and never by whoever made it; a token counts as the person behind it, and a program approves nothing.
-//! What the rule covers are starts ([`covers`]); what is done with an operation that runs or rests (retry, skip, undo, cancel,
-//! proceed, hand over) is part of what was approved. Who may decide is asked in `core::approvals`.
+//! The two-person rule: a destructive operation is requested by one user and approved by another. A request is decided
+//! once, and never by the requester. A token counts as its owner, and a service account cannot approve.
 //!
-//! It keeps one person from a mistake and says in the trail who did what. It does not keep a global admin from making a second
-//! account: who manages users can, and the trail says so. An account that is younger than a request does not count for it.
+//! The rule covers only the start of an operation. Later actions (retry, skip, roll back, cancel, continue, finish
+//! manually) are part of the approval. `core` checks who may decide.
+//!
+//! The rule prevents mistakes and records both users in the audit log. It does not stop a console admin from creating a
+//! second account, although the audit log shows that. An account that was created after a request cannot decide it.
 
 use crate::{
     ids::{ApprovalId, ClusterId, OperationId, UserId},
@@ -13,25 +14,20 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How long a request waits for somebody, in milliseconds: a day.
+/// A request expires after one day.
 pub const REQUEST_TTL_MILLIS: i64 = 86_400_000;
-/// The most characters of a reason.
 const MAX_REASON_CHARS: usize = 300;
-/// The most requests that wait in one cluster.
+/// Limit per cluster.
 pub const MAX_OPEN_REQUESTS: usize = 50;
-/// The kind of a request to switch the rule off; it is no operation.
+/// The `kind` of a request to turn the rule off. It is not an operation kind.
 pub const RULE_OFF_KIND: &str = "two_person_rule_off";
 
-/// Whether the rule covers the start of an operation: of the dangerous class, with a name to be typed, or one that deletes or replaces
-/// keys.
+/// Whether the rule covers an operation: it is dangerous, needs a typed confirmation, or deletes or replaces keys.
 pub fn requires_approval(class: OperationClass, needs_typed_confirmation: bool, deletes_keys: bool) -> bool {
     class == OperationClass::Dangerous || needs_typed_confirmation || deletes_keys
 }
 
-/// A reason as it is kept: one line, trimmed.
-///
-/// # Errors
-/// What is wrong with it, for its field.
+/// Validates and trims a reason, which must be one line.
 pub fn normalize_reason(input: &str) -> Result<String, String> {
     let reason = input.trim();
     if reason.is_empty() {
@@ -63,7 +59,6 @@ pub enum ApprovalState {
 }
 
 impl ApprovalState {
-    /// In a word, for a person.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Open => "open",
@@ -121,7 +116,8 @@ pub struct ApprovalRequest {
 }
 
 impl ApprovalRequest {
-    /// As it is at `now`: one whose time is over waits for nobody, whether that was noted or not.
+    /// Returns the request as of `now`. An open request past its expiry time is expired, even if that is not stored
+    /// yet.
     #[must_use]
     pub fn as_of(mut self, now: Timestamp) -> Self {
         if self.state == ApprovalState::Open && now >= self.expires_at {

@@ -1,6 +1,5 @@
-//! Audit events as pages and the API show them. Invariant: no secret and no value of a key is ever in one;
-//! who writes them lives in `core::audit`. How rows are chained is decided in `store::audit::chain`; here are the words for what
-//! a look through the chain finds.
+//! Audit log entries, filters and integrity check results. An entry never contains a secret or a key's value.
+//! `core::audit` writes the entries, and `store::audit::chain` computes the hash chain.
 
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -19,10 +18,9 @@ pub enum AuditOutcome {
 }
 
 impl AuditOutcome {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Ok, Self::Denied, Self::Failed];
 
-    /// The word that stands in files, queries and on pages.
+    /// Returns the name used in exports, queries and the UI.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -83,7 +81,7 @@ pub struct AuditFilter {
 }
 
 impl AuditFilter {
-    /// What it asks for, in words; empty when it asks for everything.
+    /// Describes the filter; empty if it matches all entries.
     pub fn describe(&self) -> String {
         let text_condition = |name: &str, text: &str| (!text.is_empty()).then(|| format!("{name} {text}"));
         let time_condition = |name: &str, at: Option<Timestamp>| at.map(|at| format!("{name} {}", at.to_utc_text()));
@@ -176,7 +174,6 @@ pub struct AuditVerdict {
 }
 
 impl AuditVerdict {
-    /// Whether nothing is wrong.
     pub fn is_intact(&self) -> bool {
         self.finding == AuditFinding::Intact
     }

@@ -1,6 +1,5 @@
-//! What is known of a cluster right now, and what happened to it. Invariant: a view is whole (never a patch),
-//! carries the moment it was taken, and names every member that is configured, silent ones too.
-//! Gathering it lives in `core::live`; only rules that need no IO are here.
+//! The current state of a cluster, and its events. A view is always complete, has a timestamp, and lists every
+//! configured member, including unreachable ones. `core` collects the data.
 
 mod alarm;
 mod capabilities;
@@ -38,7 +37,6 @@ pub enum Scheme {
 }
 
 impl Scheme {
-    /// As in a URL.
     pub fn as_str(self) -> &'static str {
         match self {
             Scheme::Http => "http",
@@ -71,7 +69,7 @@ pub enum MemberRole {
     Learner,
 }
 
-/// The reason of a member that was not asked yet, since the console looks.
+/// The unreachable reason of a member that has not been polled since the console started.
 pub const NOT_POLLED: &str = "not polled yet";
 
 /// Whether a member responds to polls.
@@ -90,8 +88,8 @@ pub enum Reachability {
     },
 }
 
-/// As it is read: flat, because serde's own reader of tagged enums buffers its input and is compiled anew for each type
-/// inside (8 KiB of the browser's wasm apiece).
+/// A flat form for deserialization. serde buffers the input of tagged enums and compiles that code again for each inner
+/// type, which adds 8 KiB of WebAssembly each time.
 #[derive(Deserialize)]
 struct FlatReachability {
     state: ReachabilityState,
@@ -182,18 +180,19 @@ pub struct MemberView {
 }
 
 impl MemberView {
-    /// Whether its last status reported this alarm for the member itself.
+    /// Whether the member's last status reported this alarm for the member itself.
     pub fn has_alarm(&self, name: &str) -> bool {
         let reported = self.status.iter().flat_map(|status| alarms(&status.errors));
         reported.into_iter().any(|alarm| alarm.member == self.id && alarm.name == name)
     }
 
-    /// Whether it was asked and did not answer.
+    /// Whether the member was polled and did not respond.
     pub fn poll_failed(&self) -> bool {
         matches!(&self.reachability, Reachability::Unreachable { reason, .. } if reason != NOT_POLLED)
     }
 
-    /// Whether it answers and knows a leader: an isolated member still answers, but its vote is not to be had.
+    /// Whether the member responds and has a leader. An isolated member still responds, but does not count towards
+    /// quorum.
     pub fn is_healthy(&self) -> bool {
         self.reachability == Reachability::Answering && self.status.as_ref().is_some_and(|s| s.leader.is_some())
     }
@@ -243,17 +242,17 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// Whether its alarms are silenced: somebody works on it and said so. They are shown all the same.
+    /// Whether a maintenance window silences the cluster's alerts. They are still displayed.
     pub fn is_silenced(&self, now: Timestamp) -> bool {
         self.notes.maintenance.as_ref().is_some_and(|maintenance| maintenance.phase(now) == MaintenancePhase::Active)
     }
 
-    /// The same for what [`Self::health`] says: nobody's work is a reason to be quiet about a host that is not fenced.
+    /// Whether the result of [`Self::health`] is silenced. Maintenance never silences an unfenced host.
     pub fn is_health_silenced(&self, now: Timestamp) -> bool {
         self.is_silenced(now) && self.unfenced.is_empty()
     }
 
-    /// The members as the rules of `quorum` see them.
+    /// Returns the members in the form that the quorum rules use.
     pub fn roster(&self) -> Roster {
         let member_state = |m: &MemberView| MemberState {
             id: m.id,
@@ -269,18 +268,17 @@ impl ClusterView {
         }
     }
 
-    /// Whether anything is known of it: somebody answered since the console looks, or all were waited for in vain.
+    /// Whether there is a poll result: a member has responded since the console started, or all polls have failed.
     pub fn is_polled(&self) -> bool {
         let all_failed = !self.members.is_empty() && self.members.iter().all(MemberView::poll_failed);
         all_failed || self.members.iter().any(|m| m.last_seen.is_some())
     }
 
-    /// The leader's view.
     pub fn leader_member(&self) -> Option<&MemberView> {
         self.members.iter().find(|m| Some(m.id) == self.leader)
     }
 
-    /// Raft entries `member` is behind the leader; none when either is silent.
+    /// Returns how many Raft entries `member` is behind the leader, or `None` if either has no current status.
     pub fn lag(&self, member: &MemberView) -> Option<u64> {
         let leader = self.leader_member()?.status.as_ref()?;
         let status = member.status.as_ref()?;
@@ -387,10 +385,7 @@ pub struct ClusterMemberRecord {
 }
 
 impl ClusterMemberRecord {
-    /// Whether its host can be laid to rest here: its etcd stopped for good, its data set aside.
-    ///
-    /// # Errors
-    /// Why not, in words.
+    /// Checks that the console can retire this member's host: stop etcd permanently and move its data aside.
     pub fn check_can_retire(&self) -> Result<(), String> {
         self.layout.check_controllable()?;
         if self.data_dir.is_empty() { Err("its data directory is unknown".into()) } else { Ok(()) }

@@ -1,6 +1,7 @@
-//! What lies on the hosts of a cluster, and where it differs from what is expected. Invariant: what a member must have of its own
-//! (name, addresses, who its peers are) is expected from the cluster as it confirms itself; what all share is expected as most
-//! members have it, so that clusters nobody here installed are judged the same way.
+//! Configuration drift: the files on a cluster's hosts, and how they differ from the expected configuration.
+//!
+//! Member-specific settings (name, URLs, peers) are compared with the cluster's confirmed membership. Shared settings
+//! are compared with the value that a majority of members has, so adopted clusters are evaluated in the same way.
 
 use crate::{
     ids::{HostId, MemberId},
@@ -56,7 +57,8 @@ pub struct MemberConfig {
     #[serde(default)]
     #[serde(rename = "not_here")]
     pub unmanaged_reason: String,
-    /// The configuration file or environment files, the unit and its drop-ins. The values of private variables are hidden.
+    /// The configuration file or environment files, the unit and its drop-ins. The values of private variables are
+    /// hidden.
     pub files: Vec<ObservedFile>,
     /// Settings in the unit that etcd ignores because it is started with `--config-file`.
     #[serde(rename = "dead")]
@@ -68,24 +70,21 @@ pub struct MemberConfig {
 /// A member's effective settings, by etcd's flag names.
 pub type Settings = BTreeMap<String, String>;
 
-/// Whether members can have different values for a setting. That includes paths, such as certificates that are named after their
-/// host, and the bootstrap method, which differs for a member that joined later.
+/// Whether members can have different values for a setting. That includes paths, such as certificates that are named
+/// after their host, and the bootstrap method, which differs for a member that joined later.
 fn is_member_specific(name: &str) -> bool {
     ["name", "initial-cluster", "initial-cluster-state"].contains(&name)
         || name.starts_with("discovery")
         || ["-urls", "-dir", "-file"].iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// What a member's own settings have to be.
+/// The expected values of the member-specific settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpectedIdentity {
-    /// Name.
     pub name: String,
-    /// Peer URL.
     pub peer_url: String,
-    /// Client URL.
     pub client_url: String,
-    /// `name=peer URL` of all members, by commas; `None` if the member uses a discovery service.
+    /// Comma-separated `name=peer URL` of all members; `None` if the member uses a discovery service.
     pub initial_cluster: Option<String>,
 }
 
@@ -126,13 +125,13 @@ pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Se
         expect(key, majority_value, &|value| value == majority_value);
     }
     for (key, value) in settings.iter().filter(|(key, _)| !is_member_specific(key) && !shared.contains_key(*key)) {
-        // Most members do without it: a person decides which of them is right.
+        // Most members do not have this setting, so the user must decide which configuration is correct.
         drift.push(Drift { subject: key.clone(), found: value.clone(), expected: String::new(), repairable: false });
     }
     drift
 }
 
-/// The difference of versions, if there is one.
+/// Returns the drift if the installed version is not the expected version.
 pub fn version_drift(installed: Option<Version>, expected: Version) -> Option<Drift> {
     (installed != Some(expected)).then(|| Drift {
         subject: "version".into(),

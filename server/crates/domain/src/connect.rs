@@ -72,7 +72,8 @@ impl Connection<'_> {
     }
 }
 
-/// A double-quoted YAML scalar in ASCII. JSON quoting is not enough, because YAML parsers reject some characters that JSON allows.
+/// A double-quoted YAML scalar in ASCII. JSON quoting is not enough, because YAML parsers reject some characters that
+/// JSON allows.
 fn yaml_string(text: &str) -> String {
     let escape = |c: char| match c {
         '"' | '\\' => format!("\\{c}"),

@@ -1,5 +1,5 @@
-//! Copies of the console's own database: when they are made, which there are, how they stand. Invariant: pure; overdue is a copy that
-//! the schedule wanted, an hour after it was due. The master key is in none of them.
+//! Backups of the console's own database: schedule, records and status. A scheduled backup is overdue one hour after it
+//! was due. Backups never contain the master key.
 
 use crate::{
     ids::{ConsoleBackupId, VaultId},
@@ -27,11 +27,10 @@ pub struct NewConsoleSchedule {
     pub enabled: bool,
 }
 
-/// The most copies that are kept.
 pub const MAX_KEPT_BACKUPS: u32 = 1000;
 
 impl NewConsoleSchedule {
-    /// What is wrong with it besides its cron line and its time zone, field by field.
+    /// Validates all fields except the cron expression and the time zone.
     pub fn validate(&self) -> Vec<FieldError> {
         if (1..=MAX_KEPT_BACKUPS).contains(&self.keep) {
             return Vec::new();
@@ -79,14 +78,13 @@ pub struct ConsoleBackup {
     pub problem: String,
 }
 
-/// What lies beside a copy in its vault.
+/// The manifest that is stored next to a backup in its vault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsoleBackupManifest {
-    /// The copy.
     pub backup: ConsoleBackup,
-    /// The release that made it.
+    /// The console release that created the backup.
     pub release: String,
-    /// The newest migration of the database: the release that restores it must know it.
+    /// The database's latest migration. The release that restores the backup must include it.
     pub schema: i64,
 }
 
@@ -104,11 +102,11 @@ pub struct ConsoleBackupHealth {
     pub scheduled: bool,
 }
 
-/// How late a copy may be before it is an alarm.
+/// How late a backup can be before it is overdue.
 const GRACE_MILLIS: u64 = 3_600_000;
 
 impl ConsoleBackupHealth {
-    /// By the schedule, the newest good copy, and the newest one that ended whatever became of it.
+    /// Derives the status from the schedule, the latest successful backup and the latest finished attempt.
     pub fn new(
         schedule: Option<&ConsoleSchedule>,
         last_successful: Option<&ConsoleBackup>,
@@ -127,7 +125,7 @@ impl ConsoleBackupHealth {
         }
     }
 
-    /// Since when there should be a newer one; none if nothing is overdue at `now`.
+    /// Returns the due time of the earliest missed backup, or `None` if no backup is overdue at `now`.
     pub fn overdue_since(&self, now: Timestamp) -> Option<Timestamp> {
         let missed = self.due.iter().filter(|due| now.since(**due) > GRACE_MILLIS);
         missed.filter(|due| self.last_good.is_none_or(|last_success| last_success < **due)).min().copied()

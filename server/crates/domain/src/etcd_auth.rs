@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub const ROOT: &str = "root";
 /// The user that the console creates for itself.
 pub const CONSOLE_USER: &str = "quorate";
-/// bcrypt's limit.
+/// bcrypt accepts at most 72 bytes.
 const PASSWORD_MAX_BYTES: usize = 72;
 const NAME_MAX_BYTES: usize = 128;
 
@@ -87,7 +87,6 @@ pub enum EtcdAccess {
 }
 
 impl EtcdAccess {
-    /// All values.
     pub const ALL: [Self; 3] = [Self::ReadWrite, Self::Read, Self::Write];
 
     /// The name in etcdctl and the API.
@@ -101,7 +100,7 @@ impl EtcdAccess {
 }
 
 impl EtcdPermission {
-    /// Reads etcd's key and range end.
+    /// Builds a permission from etcd's key and range end.
     pub fn from_range(key: &[u8], end: &[u8], access: EtcdAccess) -> Self {
         let prefix = Self {
             key: Key(if key == [0] && end == [0] { Vec::new() } else { key.to_vec() }),
@@ -117,7 +116,7 @@ impl EtcdPermission {
         (key, self.range_end.clone().or_else(|| self.key.prefix_end()).map_or_else(|| vec![0], |end| end.0))
     }
 
-    /// The keys, for display.
+    /// Describes the key range for display.
     pub fn keys(&self) -> String {
         let key = &self.key;
         match self.range_end.as_ref().map(|end| (end, end.as_bytes())) {
@@ -149,12 +148,10 @@ impl EtcdUser {
 }
 
 impl EtcdAuth {
-    /// The user with this name.
     pub fn user(&self, name: &str) -> Option<&EtcdUser> {
         self.users.iter().find(|user| user.name == name)
     }
 
-    /// The role with this name.
     pub fn role(&self, name: &str) -> Option<&EtcdRole> {
         self.roles.iter().find(|role| role.name == name)
     }

@@ -1,16 +1,14 @@
-//! The files of the layout that the console installs: `/etc/etcd/etcd.conf`, the unit and its drop-in. Existing files are read
-//! and edited by `operations::config`, whose YAML library stays out of WebAssembly.
+//! The files of the layout that the console installs: `/etc/etcd/etcd.conf`, the unit and its drop-in. Existing files
+//! are read and edited by `operations::config`, whose YAML library stays out of WebAssembly.
 
-/// The path of the configuration (guide).
 pub const CONF_PATH: &str = "/etc/etcd/etcd.conf";
-/// The path of the unit (guide).
 pub const UNIT_PATH: &str = "/usr/lib/systemd/system/etcd.service";
-/// Where the unit goes when the guide's place is a package's: systemd reads it first, and no upgrade replaces it.
+/// The unit's path if a package owns [`UNIT_PATH`]. systemd prefers this path, and package upgrades do not replace it.
 pub const LOCAL_UNIT_PATH: &str = "/etc/systemd/system/etcd.service";
-/// The console's drop-in beside the guide's untouched unit.
+/// The console's drop-in, which leaves the unit itself unchanged.
 pub const DROP_IN_PATH: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
 
-/// The guide's unit file, letter by letter.
+/// The content of the standard unit file.
 pub const UNIT: &str = "[Unit]
 Description=\"etcd service\"
 After=network.target
@@ -25,8 +23,8 @@ Group=etcd
 WantedBy=multi-user.target
 ";
 
-/// What the guide's unit leaves open: order after the network, an endless restart at a calm pace, and no start
-/// time-out, because a member of a new cluster waits for its peers (etcd sends READY only with quorum).
+/// Adds to the standard unit: start after the network is online, restart indefinitely with a delay, and use no start
+/// timeout. A member of a new cluster waits for its peers, because etcd sends READY only when it has quorum.
 pub const DROP_IN: &str = "# Written by Quorate; the unit itself is untouched.
 [Unit]
 Wants=network-online.target
@@ -42,44 +40,37 @@ TimeoutStartSec=infinity
 pub enum InitialState {
     /// Bootstraps a new cluster together with the others.
     New,
-    /// Joins what is there; also written after a bootstrap, so that a wiped member cannot bootstrap alone.
+    /// Joins an existing cluster. Also written after bootstrap, so that a wiped member cannot bootstrap alone.
     Existing,
 }
 
 /// One member's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdConf {
-    /// Member name.
     pub name: String,
-    /// Data directory.
     pub data_dir: String,
-    /// new or existing.
     pub state: InitialState,
     /// `initial-cluster-token`.
     pub token: String,
-    /// All members: (name, peer URL).
+    /// The name and peer URL of every member.
     pub initial_cluster: Vec<(String, String)>,
-    /// Own peer URL.
     pub peer_url: String,
-    /// Own client URL.
     pub client_url: String,
     /// The client URL on loopback (`http://localhost:2379`).
     pub local_client_url: String,
-    /// Further settings, already in etcd's names; numbers and words stand unquoted.
+    /// Additional settings, by etcd's flag names.
     pub settings: Vec<(String, Setting)>,
 }
 
 /// A setting's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
-    /// A number.
     Number(u64),
-    /// Text.
     Text(String),
 }
 
 impl EtcdConf {
-    /// The YAML text: the guide's nine keys in its order, then the further settings.
+    /// Renders the YAML file: the nine standard keys in a fixed order, then the additional settings.
     pub fn render(&self) -> String {
         let state = match self.state {
             InitialState::New => "new",

@@ -1,4 +1,5 @@
-//! etcd's server settings under their flag names: which releases have them, which values they accept, and what replaces them.
+//! etcd's server settings under their flag names: which releases have them, which values they accept, and what replaces
+//! them.
 
 mod table;
 mod translate;
@@ -13,27 +14,26 @@ use table::{GATES, SETTINGS};
 /// The setting that switches features on and off from etcd 3.6 on.
 pub const FEATURE_GATES: &str = "feature-gates";
 
-/// One setting.
+/// An etcd server setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     /// The flag name without dashes. A final `*` stands for all remaining names with that prefix.
     pub name: &'static str,
-    /// The values that it accepts.
     pub value: Value,
     /// Whether etcd reads it from a YAML file under this name.
     pub in_yaml: bool,
     since: Version,
-    /// The minor number of the last line that has it.
+    /// The last minor version that has this setting.
     last_minor: u16,
     successor: Successor,
 }
 
-/// What takes the place of a setting that a later line removes.
+/// The replacement for a setting that a later minor version removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Successor {
-    /// Nothing, so the user is warned.
+    /// No replacement, so the user is warned.
     None,
-    /// Nothing, and a running member behaves the same without it.
+    /// No replacement is needed: a running member behaves the same without the setting.
     Obsolete,
     Renamed(&'static str),
     Gate(&'static str),
@@ -66,10 +66,7 @@ pub fn feature_gates(version: Version) -> impl Iterator<Item = &'static str> {
     GATES.into_iter().filter(move |(_, first_minor)| *first_minor <= version.minor).map(|(gate, _)| gate)
 }
 
-/// Checks a change by `edit_settings`. An empty value removes the setting, which also works for one that `version` no longer has.
-///
-/// # Errors
-/// The setting is unknown, belongs to another operation or release, or does not accept the value.
+/// Validates a change by `edit_settings`. An empty value removes the setting, even if `version` no longer has it.
 pub fn check(name: &str, value: &str, version: Version) -> Result<(), String> {
     let setting = find(name).ok_or_else(|| format!("Unknown etcd setting “{name}”. Use a flag name without “--”"))?;
     if let Value::Managed(advice) = setting.value {

@@ -1,4 +1,5 @@
-//! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules produce.
+//! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules
+//! produce.
 
 mod incidents;
 mod resources;
@@ -51,7 +52,6 @@ macro_rules! codes {
         }
 
         impl FindingCode {
-            /// All codes.
             pub const ALL: &[Self] = &[$(Self::$code),+];
 
             /// The name in the API and in `/metrics`.
@@ -95,7 +95,7 @@ codes! {
 }
 
 impl FindingCode {
-    /// Whether a user can dismiss it: the condition can be a deliberate choice.
+    /// Whether a user can dismiss this code, because the condition can be a deliberate choice.
     pub fn dismissible(self) -> bool {
         matches!(self, Self::NotRestorable | Self::NoBackup | Self::Fragmentation | Self::Drift | Self::VersionIssues)
     }
@@ -123,7 +123,7 @@ impl Finding {
         Self { code, severity, subject: String::new(), evidence: evidence.into(), fix: None }
     }
 
-    /// The same finding about `subject`.
+    /// Sets the subject.
     pub fn with_subject(self, subject: impl Into<String>) -> Self {
         Self { subject: subject.into(), ..self }
     }
@@ -156,7 +156,7 @@ pub struct FindingStatus {
 }
 
 impl FindingStatus {
-    /// Whether it is a warning or critical, and not dismissed.
+    /// Whether the finding is a warning or critical, and not dismissed.
     pub fn needs_attention(&self) -> bool {
         self.finding.severity > Severity::Advice && !self.dismissed
     }

@@ -1,5 +1,5 @@
-//! What people note about clusters and hosts so that many of them stay manageable: labels, maintenance, and filters over both.
-//! Invariant: pure; a note never changes what is said of a cluster's health, it says who knows of it.
+//! Labels, maintenance windows and filters for managing many clusters and hosts. None of them changes a cluster's
+//! reported health.
 
 mod filter;
 mod hosts;
@@ -11,9 +11,9 @@ pub use maintenance::{Maintenance, MaintenancePhase, NewMaintenance};
 
 use serde::{Deserialize, Serialize};
 
-/// The most labels that one thing carries.
+/// Limit per cluster or host.
 const MAX_LABELS: usize = 20;
-/// The most characters of a label's key, and of its value.
+/// Maximum length of a label's key, and of its value.
 const MAX_LABEL_PART_CHARS: usize = 63;
 
 /// The labels, maintenance window and approval settings of a cluster.
@@ -35,10 +35,7 @@ pub struct ClusterNotes {
     pub requests: u32,
 }
 
-/// Labels as they are kept: tidy and in order.
-///
-/// # Errors
-/// What is wrong with which one, for the field `labels`.
+/// Validates, trims and sorts labels.
 pub fn normalize_labels(input: &[String]) -> Result<Vec<String>, String> {
     let mut labels: Vec<(&str, &str)> = Vec::with_capacity(input.len());
     for label in input.iter().map(|label| label.trim()).filter(|label| !label.is_empty()) {

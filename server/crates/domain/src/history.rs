@@ -49,9 +49,9 @@ impl Metric {
 /// The metrics of one member at one time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// When it was taken, or the start of the interval that it summarizes.
+    /// The sample time, or the start of the interval that the sample summarizes.
     pub at: Timestamp,
-    /// The member's name, which outlasts a restore, unlike its ID.
+    /// The member's name. Unlike the ID, the name survives a restore.
     pub member: String,
     /// One value for each of [`Metric::ALL`].
     pub values: [Option<f64>; Metric::ALL.len()],
@@ -167,7 +167,6 @@ pub struct RecentMetrics {
 /// A summary of a member's latest samples. Each latency is the median of the per-minute p99 over five minutes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecentMemberMetrics {
-    /// The member.
     pub id: MemberId,
     /// WAL fsync duration in microseconds.
     pub fsync_micros: Option<u32>,

@@ -1,5 +1,5 @@
-//! Hosts as pages and the API see them. Invariant: facts are what a probe found at `taken_at`, verdicts on them are
-//! made in `preflight`; nothing here can hold a password.
+//! Hosts, their trust state and their facts. Facts are probe results as of `taken_at`, and `preflight` evaluates them.
+//! No type here can contain a password.
 
 use crate::{
     etcd_conf::{LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
@@ -13,9 +13,9 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The data directory that a host is looked at for before any install names another (the guide's).
+/// The data directory that is checked on a host unless an installation specifies another.
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/etcd";
-/// The ports, for clients and for peers, that it is looked at for (the guide's).
+/// The client and peer ports that are checked on a host by default.
 pub const DEFAULT_PORTS: [u16; 2] = [2379, 2380];
 
 /// How the SSH login becomes root.
@@ -71,8 +71,8 @@ pub enum Trust {
     },
 }
 
-/// As it is read: flat, because serde's own reader of tagged enums buffers its input and is compiled anew for each type
-/// inside (8 KiB of the browser's wasm apiece).
+/// A flat form for deserialization. serde buffers the input of tagged enums and compiles that code again for each inner
+/// type, which adds 8 KiB of WebAssembly each time.
 #[derive(Deserialize)]
 struct FlatTrust {
     state: TrustState,
@@ -125,7 +125,7 @@ pub enum Contact {
     },
 }
 
-/// As it is read; see `FlatTrust`.
+/// A flat form for deserialization; see `FlatTrust`.
 #[derive(Deserialize)]
 struct FlatContact {
     state: ContactState,
@@ -195,12 +195,12 @@ pub struct HostSummary {
 }
 
 impl HostSummary {
-    /// `user@address:port`.
+    /// Returns the SSH target as `user@address:port`.
     pub fn target(&self) -> String {
         format!("{}@{}:{}", self.user, crate::names::url_host(&self.address), self.port)
     }
 
-    /// The verdict on its last facts; empty before the first look at it.
+    /// Evaluates the host's last facts; empty if none have been collected.
     pub fn checks(&self) -> Vec<Check> {
         self.facts.as_ref().map_or_else(Vec::new, |facts| preflight::host_checks(self, facts))
     }
@@ -309,8 +309,8 @@ pub struct EtcdFacts {
 }
 
 impl EtcdFacts {
-    /// Where the console's unit is or goes, and what is there: at the guide's place, unless something in /etc would hide it or a
-    /// package keeps its own there.
+    /// Returns the path for the console's unit and that file's current content. The path is [`UNIT_PATH`], unless a
+    /// unit in /etc would override it or a package has its own unit there.
     pub fn unit_file(&self) -> (&'static str, Option<&str>) {
         let is_console_unit = self.unit.as_deref() == Some(UNIT);
         if self.local_unit.is_some() || (self.packaged && !is_console_unit) {
@@ -351,7 +351,7 @@ fn default_data_dir() -> String {
 }
 
 impl DiskLatency {
-    /// Whether it says something about `data_dir`: that directory or one below it.
+    /// Whether the measurement applies to `data_dir`: the measured directory or a subdirectory.
     pub fn applies_to(&self, data_dir: &str) -> bool {
         data_dir.strip_prefix(self.dir.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
@@ -374,7 +374,7 @@ pub enum PortReachability {
 }
 
 impl PortReachability {
-    /// Whether a member that listens there would be reached.
+    /// Whether a member that listens on the port would be reachable.
     pub fn is_reachable(self) -> bool {
         matches!(self, Self::Open | Self::Refused)
     }

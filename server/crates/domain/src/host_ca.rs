@@ -1,6 +1,5 @@
-//! What hosts are trusted by without a person comparing each: authorities that sign host keys, and pasted known_hosts lines.
-//! Invariant: only public keys are here. Which lines name a host is answered in `remote::known_hosts`; what a certificate is worth
-//! is decided by ssh, at every connection.
+//! Host trust without manual fingerprint comparison: SSH host CAs and imported known_hosts entries. Contains only
+//! public keys. `remote::known_hosts` matches entries to hosts, and ssh validates certificates on every connection.
 
 use crate::{ids::HostCaId, ssh_key::SshPublicKey, time::Timestamp};
 use serde::{Deserialize, Serialize};
@@ -64,10 +63,7 @@ pub struct KnownHostsImportResult {
     pub host_cas: Vec<String>,
 }
 
-/// Patterns as known_hosts has them: one text without spaces.
-///
-/// # Errors
-/// What is wrong with them, for a person.
+/// Validates address patterns and joins them with commas, as in known_hosts.
 pub fn normalize_patterns(text: &str) -> Result<String, String> {
     let parts: Vec<&str> = text.split([',', ' ', '\t', '\n', '\r']).filter(|part| !part.is_empty()).collect();
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._:-*?[]".contains(c);

@@ -1,5 +1,5 @@
-//! What happened to a host over the years. Invariant: pure; only what somebody would want to read months later is an event: what was
-//! decided about it, when it was lost and found, and what of the machine changed. Load and free space are none.
+//! The event history of a host. Records only changes of lasting interest: trust and settings, reachability, hardware
+//! and software. Load and free space are not recorded.
 
 use crate::{
     host::{Contact, Elevation, HostFacts, HostSummary, Trust},
@@ -66,19 +66,19 @@ pub struct HostEvent {
     pub state: Option<OperationState>,
 }
 
-/// A place in a history that is made of events and operations: moments alone would lose one of two that share theirs.
+/// A pagination cursor for the merged list of events and operations. A timestamp alone would skip entries that share
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HistoryCursor {
-    /// When.
     pub at: Timestamp,
-    /// Whether it is an operation's.
+    /// Whether the entry is an operation rather than an event.
     pub is_operation: bool,
-    /// Its number among its like.
+    /// The sequence number among entries of the same type.
     pub seq: i64,
 }
 
 impl HistoryCursor {
-    /// After everything.
+    /// Sorts after every entry.
     pub const END: Self = Self { at: Timestamp(i64::MAX), is_operation: true, seq: i64::MAX };
 }
 
@@ -106,7 +106,7 @@ impl FromStr for HistoryCursor {
     }
 }
 
-/// What a change of a host's row tells. `ways` say in words how it was and is reached.
+/// Returns the events for a change to a host. `routes` describes the connection before and after the change.
 pub fn change_events(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> Vec<(HostEventKind, String)> {
     let mut events = vec![(HostEventKind::Edited, edit_change(before, after, routes))];
     if before.labels != after.labels {
@@ -122,7 +122,7 @@ pub fn change_events(before: &HostSummary, after: &HostSummary, routes: [&str; 2
     events
 }
 
-/// What a change of trust tells; none where nothing was decided and nothing is wrong.
+/// Returns the event for a change of trust state, if there is one.
 fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)> {
     match (before, after) {
         (Trust::Changed { .. }, Trust::Changed { .. }) => None,
@@ -132,7 +132,7 @@ fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)
         (Trust::Changed { pinned, .. }, Trust::Trusted { keys, .. }) if pinned == keys => {
             Some((HostEventKind::KeyBack, "Host presents the trusted key again".into()))
         }
-        // The keys of a host that an authority vouches for may change.
+        // A host that is trusted through a CA may change its keys.
         (Trust::Trusted { keys: pinned, ca: old_ca }, Trust::Trusted { keys, ca })
             if old_ca == ca && (ca.is_some() || pinned == keys) =>
         {
@@ -142,7 +142,7 @@ fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)
             Some((HostEventKind::Trusted, "Host trusted through a CA certificate".into()))
         }
         (_, Trust::Trusted { keys, .. }) => {
-            // The first is the one that ssh prefers; the audit trail has all of them.
+            // ssh prefers the first key. The audit log lists all keys.
             let first = keys.first().map_or("none", |key| key.fingerprint.as_str());
             let more = if keys.len() > 1 { format!(" and {} more", keys.len() - 1) } else { String::new() };
             Some((HostEventKind::Trusted, format!("Host key trusted: {first}{more}")))
@@ -154,7 +154,7 @@ fn trust_change(before: &Trust, after: &Trust) -> Option<(HostEventKind, String)
     }
 }
 
-/// What a contact tells: only that it was lost, and that it is back.
+/// Returns an event only if the host became unreachable or reachable again.
 fn contact_change(before: &Contact, after: &Contact) -> Option<(HostEventKind, String)> {
     match (before, after) {
         (Contact::Failed { .. }, Contact::Failed { .. }) => None,
@@ -164,7 +164,7 @@ fn contact_change(before: &Contact, after: &Contact) -> Option<(HostEventKind, S
     }
 }
 
-/// What an edit changed; empty when nothing.
+/// Describes changes to the name and connection settings; empty if there are none.
 fn edit_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> String {
     let mut parts = Vec::new();
     if before.name != after.name {
@@ -187,18 +187,17 @@ fn edit_change(before: &HostSummary, after: &HostSummary, routes: [&str; 2]) -> 
     sentence(&parts)
 }
 
-/// What labels were changed to.
 fn label_change(after: &[String]) -> String {
     if after.is_empty() { "All labels removed".into() } else { format!("Labels: {}", after.join(", ")) }
 }
 
-/// Sizes that are a few percent apart are the same machine's: kernels keep more or less for themselves, and some file systems share
-/// their room. A size of 0 is not known.
+/// Whether a size changed by more than a few percent. Small differences are noise: kernels reserve varying amounts of
+/// memory, and some file systems share space. A size of 0 means unknown.
 fn resized(before: u64, after: u64) -> bool {
     before != 0 && after != 0 && before.abs_diff(after) > before / 16
 }
 
-/// What of the machine and its system is another than before; empty when nothing is.
+/// Describes hardware and operating system changes; empty if there are none.
 fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
     let mut parts = Vec::new();
     let mut compare = |label: &str, other: &str, to: &str| {
@@ -228,7 +227,7 @@ fn machine_change(before: &HostFacts, after: &HostFacts) -> String {
     sentence(&parts)
 }
 
-/// What of its etcd is another than before; empty when nothing is.
+/// Describes a change of the installed etcd version; empty if there is none.
 fn etcd_change(before: &HostFacts, after: &HostFacts) -> String {
     match (before.etcd.binary_version, after.etcd.binary_version) {
         (old, new) if old == new => String::new(),
@@ -239,7 +238,7 @@ fn etcd_change(before: &HostFacts, after: &HostFacts) -> String {
     }
 }
 
-/// Parts as one sentence, which begins with a capital.
+/// Joins `parts` into one capitalized sentence.
 fn sentence(parts: &[String]) -> String {
     let text = parts.join("; ");
     let mut letters = text.chars();

@@ -1,5 +1,5 @@
-//! What is still to be done on a host that was not reached when a member on it was removed, or not any more. Invariant: a task is of
-//! one removal and names what lies there by then; whether that still lies there is looked at before anything is done.
+//! Pending cleanup of a host that was unreachable when its member was removed. A task belongs to one removal and
+//! records the host's layout at that time. The host is inspected again before the task changes anything.
 
 use crate::{
     cluster::Layout,

@@ -1,5 +1,5 @@
-//! Typed ids. Invariant: an id is opaque text that is safe in a URL path, a unit name and a file name
-//! (`[a-z0-9-]`, at most 40 characters); who makes them lives in `core`, which injects the randomness.
+//! Typed IDs. An ID is opaque text that is safe in a URL path, a unit name and a file name: `[a-z0-9-]`, at most 40
+//! characters. `core` generates IDs and supplies the randomness.
 
 use crate::json_u64::TextOrNumber;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -14,15 +14,13 @@ macro_rules! text_id {
         pub struct $name(String);
 
         impl $name {
-            /// What every id of this type starts with.
             pub const PREFIX: &'static str = $prefix;
 
-            /// Builds an id from 10 random bytes (80 bits: collisions are out of the question on one console).
+            /// Builds an ID from 80 random bits, which makes collisions within one console negligible.
             pub fn from_random(bytes: [u8; 10]) -> Self {
                 Self(format!("{}{}", $prefix, base32(bytes)))
             }
 
-            /// The id as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -73,7 +71,7 @@ text_id!(/** ID of a console backup. */ ConsoleBackupId, "cb-");
 text_id!(/** ID of a notification channel. */ ChannelId, "nc-");
 text_id!(/** ID of an encrypted secret. Operation parameters contain this ID, never the secret. */ SecretId, "s-");
 
-/// The text is not an id of the wanted type.
+/// The text is not a valid ID of the expected type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidId;
 
@@ -101,7 +99,8 @@ fn base32(bytes: [u8; 10]) -> String {
     text
 }
 
-/// Hexadecimal takes precedence. Decimal, which `etcdctl -w json` prints, is recognized by having too many digits for that.
+/// Parses an ID as hexadecimal. Decimal, which `etcdctl -w json` prints, is used only if the text is too long for
+/// hexadecimal.
 fn parse_etcd_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).or_else(|_| text.parse()).ok()
 }
@@ -118,7 +117,7 @@ pub(crate) fn lease_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Res
     Ok(Option::<Lenient>::deserialize(deserializer)?.map(|id| LeaseId(id.0)))
 }
 
-/// Ids that etcd makes: 64 bits, written in hex without a prefix, as etcdctl prints them.
+/// Defines a 64-bit etcd ID, written in hexadecimal without a prefix, as etcdctl prints it.
 macro_rules! hex_id {
     ($(#[$doc:meta])* $name:ident, $schema:literal) => {
         $(#[$doc])*

@@ -1,6 +1,5 @@
-//! What an install of a cluster is asked to do, with its defaults and its rules. Invariant: `validate` is the one
-//! judge, in the browser while typing and on the server before planning; the steps themselves are made in
-//! `operations::kinds::install_cluster`.
+//! Parameters, defaults and validation for installing a cluster. The browser and the server both call `validate`.
+//! `operations::kinds::install_cluster` plans the steps.
 
 use crate::{
     cluster::{ConnectionMode, DEFAULT_UNIT, Scheme},
@@ -32,23 +31,21 @@ pub enum BinarySource {
 }
 
 impl BinarySource {
-    /// Whether a release's archive is brought to the hosts.
+    /// Whether the binaries come from a release archive.
     pub fn uses_archive(&self) -> bool {
         matches!(self, Self::Download | Self::Push)
     }
 }
 
-/// Where an install and the distribution packages put etcd's binaries.
+/// The directory of etcd's binaries, for the console's installations and for distribution packages.
 pub const BIN_DIR: &str = "/usr/bin";
 
 /// The paths and names that a new member occupies on its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Footprint {
-    /// The data directory.
     pub data_dir: String,
     /// The directory of etcd, etcdctl and etcdutl.
     pub bin_dir: String,
-    /// The systemd unit.
     pub unit: String,
     /// The user that etcd runs as.
     pub user: String,
@@ -57,7 +54,7 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// The footprint of an install, with its data in `data_dir`.
+    /// Returns the standard paths and names, with the data in `data_dir`.
     pub fn new(data_dir: &str) -> Self {
         Self {
             data_dir: data_dir.into(),
@@ -166,7 +163,7 @@ fn default_election() -> u32 {
 }
 
 impl InstallParams {
-    /// The defaults for a cluster `name` on `members`.
+    /// Returns the default parameters for a cluster.
     pub fn new(name: impl Into<String>, members: Vec<InstallMember>) -> Self {
         Self {
             name: name.into(),
@@ -189,7 +186,7 @@ impl InstallParams {
         }
     }
 
-    /// Everything that is wrong as far as it can be told without looking at a host; empty when fine.
+    /// Returns the errors that can be found without contacting a host.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut check = |field: &str, result: Result<(), String>| {
@@ -256,8 +253,8 @@ pub(crate) fn check_members(members: &[InstallMember]) -> Result<(), String> {
     Ok(())
 }
 
-/// A member listens on its address, and etcd listens on IP addresses only; unspecified and loopback ones would be
-/// advertised to peers that cannot use them.
+/// Requires an IP address, because etcd cannot listen on a host name. Rejects wildcard and loopback addresses, which
+/// peers cannot use.
 pub(crate) fn check_member_address(address: &str) -> Result<(), String> {
     match address.parse::<std::net::IpAddr>() {
         Ok(ip) if ip.is_unspecified() || ip.is_loopback() => {
@@ -298,7 +295,8 @@ pub(crate) fn check_range(value: u64, min: u64, max: u64, description: &str) -> 
     if (min..=max).contains(&value) { Ok(()) } else { Err(format!("Use {description}")) }
 }
 
-/// Checks the pair of heartbeat and election timeout, which etcd judges at every start (`Validate` in its embed package).
+/// Checks the ratio of election timeout to heartbeat interval. etcd enforces it at every start (`Validate` in its embed
+/// package).
 pub(crate) fn check_raft_timing(heartbeat_millis: u32, election_millis: u32) -> Result<(), String> {
     if election_millis < heartbeat_millis.saturating_mul(5) {
         return Err(

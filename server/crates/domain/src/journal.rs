@@ -1,6 +1,5 @@
-//! What members write to their hosts' journals, as pages and the API see it. Invariant: a line is text from a host and
-//! never markup; what it means (`Explanation`) is the console's own words. Reading journald lives in `remote`, etcd's own
-//! format and what its messages mean in `etcd`.
+//! Lines from a member's systemd journal. A line is untrusted text from a host and is never rendered as markup; an
+//! `Explanation` is the console's own text. `remote` reads the journal, and `etcd` parses and explains the messages.
 
 use crate::{ids::HostId, time::Timestamp};
 use serde::{Deserialize, Serialize};
@@ -21,10 +20,9 @@ pub enum LineLevel {
 }
 
 impl LineLevel {
-    /// All, mildest first.
+    /// All levels, least severe first.
     pub const ALL: [LineLevel; 4] = [LineLevel::Debug, LineLevel::Info, LineLevel::Warn, LineLevel::Error];
 
-    /// As shown, and as in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             LineLevel::Debug => "debug",

@@ -1,5 +1,5 @@
-//! 64-bit numbers on the wire. Invariant: they are decimal strings in JSON, because a browser's numbers lose
-//! precision above 2^53 and revisions must be exact.
+//! 64-bit numbers in JSON. They are decimal strings, because JavaScript numbers lose precision above 2^53 and revisions
+//! must be exact.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;

@@ -1,13 +1,13 @@
-//! Hosts that are the way to others. Invariant: pure; a way has an end at a host that the console dials itself, and is at most
-//! `MOST` hosts long, so whoever follows one can stop there. Following it with ssh is `remote`'s business.
+//! Jump host chains. A chain ends at a host that the console connects to directly, and has at most `MAX_JUMP_HOSTS`
+//! hosts. `remote` makes the SSH connections.
 
 use crate::{host::HostSummary, ids::HostId};
 
-/// How many hosts may stand between the console and a host.
+/// Maximum number of jump hosts between the console and a host.
 pub const MAX_JUMP_HOSTS: usize = 3;
 
-/// The hosts on the way to `host`, from the one beside it to the one that the console dials. A circle ends after
-/// `MOST` + 1.
+/// Returns the jump hosts of `host`, from its own jump host to the one that the console connects to. A cycle is cut off
+/// after `MAX_JUMP_HOSTS` + 1 hosts.
 pub fn jump_chain<'a>(hosts: &'a [HostSummary], host: &HostSummary) -> Vec<&'a HostSummary> {
     let find = |id: &HostId| hosts.iter().find(|h| h.id == *id);
     let mut chain: Vec<&HostSummary> = Vec::new();
@@ -22,16 +22,12 @@ pub fn jump_chain<'a>(hosts: &'a [HostSummary], host: &HostSummary) -> Vec<&'a H
     chain
 }
 
-/// The hosts that are reached through `id`, directly or through others.
+/// Returns the hosts that are reached through `id`, directly or indirectly.
 pub fn hosts_behind<'a>(hosts: &'a [HostSummary], id: &HostId) -> Vec<&'a HostSummary> {
     hosts.iter().filter(|host| jump_chain(hosts, host).iter().any(|jump| jump.id == *id)).collect()
 }
 
-/// Whether `host` may be reached as it says it is. `hosts` are all that are registered; its own row there, if it has
-/// one, does not count.
-///
-/// # Errors
-/// Why not, for a person who chose the way.
+/// Validates the jump host of `host`. `hosts` are all registered hosts; a stored entry for `host` itself is ignored.
 pub fn check_jump_host(hosts: &[HostSummary], host: &HostSummary) -> Result<(), String> {
     let Some(jump) = &host.jump else { return Ok(()) };
     if *jump == host.id {
@@ -59,7 +55,7 @@ pub fn check_jump_host(hosts: &[HostSummary], host: &HostSummary) -> Result<(), 
     }
 }
 
-/// Why `host` cannot be forgotten while others are reached through it; none when no host is.
+/// Returns the reason why `host` cannot be removed, if other hosts use it as their jump host.
 pub fn removal_blocker(hosts: &[HostSummary], host: &HostSummary) -> Option<String> {
     let dependents: Vec<&str> =
         hosts.iter().filter(|other| other.jump.as_ref() == Some(&host.id)).map(|other| other.name.as_str()).collect();
@@ -82,7 +78,7 @@ mod tests {
         HostSummary { id: id(n), name: format!("lab{n}"), jump: jump.map(id), ..sample::host() }
     }
 
-    /// 4 is reached through 3, that through 2, that through 1; 5 directly.
+    /// Host 4 is reached through 3, 3 through 2, and 2 through 1. Host 5 is reached directly.
     fn chained_hosts() -> Vec<HostSummary> {
         vec![host(1, None), host(2, Some(1)), host(3, Some(2)), host(4, Some(3)), host(5, None)]
     }

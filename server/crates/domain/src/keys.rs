@@ -1,6 +1,6 @@
-//! Keys of a cluster as pages and the API see them. Invariant: keys and values are bytes, and no form of either loses one;
-//! 64-bit numbers are strings; a value goes only where its reader may see values. How keys are found lives in the crate
-//! `keys`, who may in `core::keys`.
+//! Request and response types for keys. Keys and values are bytes, and their text forms are lossless. 64-bit numbers
+//! are strings. Values are sent only to callers who may read them. The `keys` crate finds keys, and `core::keys`
+//! authorizes access.
 
 mod bulk;
 mod edit;
@@ -26,7 +26,6 @@ use serde::{Deserialize, Serialize};
 /// The default `--etcd-prefix` of kube-apiserver.
 pub const KUBERNETES_PREFIX: &str = "/registry/";
 
-/// The most entries that one page has.
 pub const MAX_PAGE_SIZE: u32 = 1000;
 
 /// A request for a page of keys.
@@ -119,7 +118,7 @@ pub struct KeyMeta {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IndexPhase {
-    /// There is no index. `why` can give the reason.
+    /// There is no index. `reason` can give the reason.
     #[default]
     Off,
     /// The index is being built.
@@ -173,10 +172,9 @@ pub enum MatchMode {
 }
 
 impl MatchMode {
-    /// All, as offered.
+    /// All modes, in menu order.
     pub const ALL: [MatchMode; 4] = [MatchMode::Substring, MatchMode::Prefix, MatchMode::Glob, MatchMode::Regex];
 
-    /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             MatchMode::Prefix => "prefix",

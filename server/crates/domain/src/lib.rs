@@ -1,8 +1,7 @@
-//! The vocabulary that every part of Quorate shares: ids, roles, health, quorum, plans, operations, and the wire
-//! types of `/rpc`, `/events` and `/api`.
+//! The types and rules that all of Quorate shares: IDs, roles, health, quorum, plans, operations, and the wire types of
+//! `/rpc`, `/events` and `/api`.
 //!
-//! Invariant: everything here is pure and compiles to wasm; there is no IO, no clock and no randomness. Whatever
-//! reads a clock or a socket lives in `store`, `etcd`, `remote`, `operations` or `core`.
+//! The crate is pure and compiles to WebAssembly. It has no I/O, clock or randomness.
 
 pub mod access;
 pub mod adopt;

@@ -1,5 +1,5 @@
-//! What the one event stream of a tab carries. Invariant: a message is whole in itself; a client that missed some
-//! is right again after the next of each kind. Only operation output is replayed (by `seq`).
+//! Messages on a browser tab's event stream. Each message is self-contained, so a client that missed some is up to date
+//! after the next message of each type. Only operation output is replayed, by `seq`.
 
 use crate::{
     approval::ApprovalRequest,

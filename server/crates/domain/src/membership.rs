@@ -1,6 +1,6 @@
-//! What changes of a cluster's members are asked to do. Invariant: everything but the cluster and whom it is about has a
-//! default, and a plan answers with all of it filled in; whether a change is safe is `quorum`'s to say, the steps are made in
-//! `operations::kinds`.
+//! Parameters of membership and settings operations. Only the cluster and the affected members are required, and a plan
+//! returns the parameters with all defaults filled in. `quorum` decides whether a change is safe, and
+//! `operations::kinds` plans the steps.
 
 mod urls;
 
@@ -27,8 +27,8 @@ pub struct AddMemberParams {
     pub cluster: ClusterId,
     /// The new members, added one at a time in this order.
     pub members: Vec<InstallMember>,
-    /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version, otherwise
-    /// binaries of that version already on the host, otherwise a download.
+    /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version,
+    /// otherwise binaries of that version already on the host, otherwise a download.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub source: Option<BinarySource>,
@@ -87,8 +87,8 @@ pub struct ReplaceMemberParams {
     pub member: MemberId,
     /// The host and name of the new member.
     pub replacement: InstallMember,
-    /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version, otherwise
-    /// binaries of that version already on the host, otherwise a download.
+    /// Source of the binaries. If omitted: the package if the other members use it and the host offers that version,
+    /// otherwise binaries of that version already on the host, otherwise a download.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub source: Option<BinarySource>,
@@ -148,14 +148,14 @@ pub struct ClusterSettings {
     /// `log-level`: debug, info, warn, error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_level: Option<String>,
-    /// Any other settings of the cluster's etcd version, by flag name and in flag syntax: `{"max-request-bytes": "10485760"}`.
-    /// An empty value removes the setting.
+    /// Any other settings of the cluster's etcd version, by flag name and in flag syntax: `{"max-request-bytes":
+    /// "10485760"}`. An empty value removes the setting.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub flags: BTreeMap<String, String>,
 }
 
 impl ClusterSettings {
-    /// Everything that is wrong as far as it can be told without looking.
+    /// Returns the errors that can be found without contacting the cluster.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut check = |field: &str, result: Result<(), String>| {
@@ -199,13 +199,10 @@ impl ClusterSettings {
         errors
     }
 
-    /// Checks heartbeat and election timeout where only one of them changes: the other keeps its value in `current`,
-    /// and etcd judges the pair.
-    ///
-    /// # Errors
-    /// The member would not start again; at the field that changes.
+    /// Checks a change to only one of heartbeat interval and election timeout against the member's `current` value of
+    /// the other. etcd does not start with an invalid pair.
     pub fn check_raft_timing_for(&self, member: &str, current: &BTreeMap<String, String>) -> Result<(), FieldError> {
-        // Or else etcd's own default.
+        // A missing setting has etcd's default value.
         let current_or =
             |key: &str, default: u32| current.get(key).and_then(|value| value.parse().ok()).unwrap_or(default);
         let heartbeat = self.heartbeat_millis.unwrap_or_else(|| current_or("heartbeat-interval", 100));
@@ -234,17 +231,17 @@ impl ClusterSettings {
         changes
     }
 
-    /// The problems of [`Self::flags`] on a cluster that runs `version`.
+    /// Validates [`Self::flags`] for a cluster that runs `version`.
     pub fn check_flags(&self, version: Version) -> Vec<FieldError> {
         let problems = self.flags.iter().filter_map(|(name, value)| etcd_settings::check(name, value, version).err());
         problems.map(|message| FieldError { field: "flags".into(), message }).collect()
     }
 
-    /// The settings that have a field of their own.
+    /// Returns the settings that have a dedicated field, by flag name.
     fn named_settings(&self) -> Vec<(&'static str, String)> {
         let number = |key, value: Option<u64>| value.map(|n| (key, n.to_string()));
         let text = |key, value: Option<&str>| value.map(|t| (key, t.to_owned()));
-        // Off is a retention of 0 whatever the mode.
+        // A retention of 0 disables auto-compaction in any mode.
         let hours = self.auto_compaction_hours.map(|h| if h == 0 { "0".to_owned() } else { format!("{h}h") });
         [
             number("quota-backend-bytes", self.quota.map(|q| q.0)),
@@ -302,7 +299,7 @@ pub struct UninstallParams {
     pub token: String,
 }
 
-/// What is wrong with new members as far as it can be told without looking.
+/// Returns the errors in new members that can be found without contacting their hosts.
 pub fn check_new_members(members: &[InstallMember], download_url: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut check = |field: String, result: Result<(), String>| {
@@ -326,7 +323,7 @@ pub fn check_new_members(members: &[InstallMember], download_url: &str) -> Vec<F
 }
 
 impl AddMemberParams {
-    /// One new member on `host`, with every default.
+    /// Returns the default parameters for one new member on each of `hosts`.
     pub fn new(cluster: ClusterId, hosts: impl IntoIterator<Item = HostId>) -> Self {
         let member = |host| InstallMember { host, name: String::new(), address: String::new() };
         Self {
@@ -340,10 +337,10 @@ impl AddMemberParams {
         }
     }
 
-    /// Everything that is wrong as far as it can be told without looking.
+    /// Returns the errors that can be found without contacting the hosts.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = check_new_members(&self.members, &self.download_url);
-        // `quorum` refuses a learner beside another one, so the second would never be added.
+        // `quorum` allows only one learner at a time, so the second member could never be added.
         if self.leave_as_learner && self.members.len() > 1 {
             errors.push(FieldError {
                 field: "members".into(),
@@ -388,7 +385,7 @@ mod tests {
         };
         let (heartbeat_field, election_field) =
             (Some("heartbeat_millis".to_owned()), Some("election_millis".to_owned()));
-        // What the file does not say is 100 and 1000.
+        // The defaults are 100 ms and 1000 ms.
         assert_eq!(
             (error_field(&times(None, Some(499)), &[]), error_field(&times(None, Some(500)), &[])),
             (election_field.clone(), None)

@@ -1,12 +1,13 @@
-//! Names, addresses and paths that people type. Invariant: a value that passed here is safe as an argument, in a
-//! config file, in a unit name and in a URL; nothing is quoted later to make it safe.
+//! Validation of names, addresses and paths from user input. A valid value is safe without quoting in a command
+//! argument, a configuration file, a unit name and a URL.
 
 use std::net::IpAddr;
 
-/// Longest cluster or member name.
+/// Maximum length of a cluster or member name.
 pub const MAX_NAME_CHARS: usize = 63;
 
-/// Checks a cluster's, member's or host's name: 1–63 of `a-z A-Z 0-9 . _ -`, starting and ending with a letter or digit.
+/// Checks a cluster's, member's or host's name: 1–63 of `a-z A-Z 0-9 . _ -`, starting and ending with a letter or
+/// digit.
 ///
 /// # Errors
 /// A sentence for the field.
@@ -37,10 +38,7 @@ fn describe_char(c: char) -> String {
     }
 }
 
-/// Checks an absolute path on a host: normalised, no spaces or quotes, not a system directory itself.
-///
-/// # Errors
-/// A sentence for the field.
+/// Checks a data directory path: absolute, normalized, without spaces or quotes, and not a system directory.
 pub fn check_data_dir(path: &str) -> Result<(), String> {
     if !path.starts_with('/') || path.len() > 200 {
         return Err("Enter an absolute path of at most 200 characters, such as /var/lib/etcd".into());
@@ -54,7 +52,7 @@ pub fn check_data_dir(path: &str) -> Result<(), String> {
     }
     const SYSTEM_DIRS: [&str; 12] =
         ["bin", "boot", "dev", "etc", "lib", "lib64", "proc", "root", "run", "sbin", "sys", "usr"];
-    // What stands right below these is shared or somebody's home: it would become etcd's alone.
+    // A direct child of /var or /home is shared or is a home directory, and etcd would take ownership of it.
     let shared = matches!(parts[0], "var" | "home") && parts.len() == 2;
     if parts.len() < 2 || SYSTEM_DIRS.contains(&parts[0]) || shared {
         return Err(format!("{path} is a system location; use a dedicated directory, such as /var/lib/etcd"));
@@ -95,14 +93,14 @@ pub fn check_login(user: &str) -> Result<(), String> {
     if ok { Ok(()) } else { Err("Use a login name such as root or first.last: letters, digits and . _ -".into()) }
 }
 
-/// Where SSH connects to: `user@address:port`.
+/// An SSH destination: `user@address:port`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SshTarget {
-    /// Login name; `root` when it was left out.
+    /// Login name; `root` if omitted.
     pub user: String,
     /// Host name or IP address.
     pub address: String,
-    /// Port; 22 when it was left out.
+    /// Port; 22 if omitted.
     pub port: u16,
 }
 
@@ -142,15 +140,12 @@ pub(crate) fn split_port(text: &str) -> Result<(&str, Option<u16>), String> {
     Ok((address, Some(port.ok_or("The port must be a number from 1 to 65535")?)))
 }
 
-/// `address` as it stands in a URL's authority: IPv6 in brackets.
+/// Formats `address` for a URL, with brackets around an IPv6 address.
 pub fn url_host(address: &str) -> String {
     if address.contains(':') { format!("[{address}]") } else { address.to_owned() }
 }
 
-/// Address and port of a client or peer URL, the address without brackets.
-///
-/// # Errors
-/// It is not such a URL, in words.
+/// Splits a client or peer URL into its address, without brackets, and its port.
 pub fn split_url(url: &str) -> Result<(String, u16), String> {
     let error = || format!("{url} is not a URL with a port");
     let rest = url.split_once("://").ok_or_else(error)?.1;
@@ -158,7 +153,7 @@ pub fn split_url(url: &str) -> Result<(String, u16), String> {
     Ok((address.trim_matches(['[', ']']).to_owned(), port.parse().map_err(|_| error())?))
 }
 
-/// Whether `host`, a name or an address, is the one that every machine has for itself.
+/// Whether `host` is `localhost` or a loopback address.
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }

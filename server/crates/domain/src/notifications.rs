@@ -25,7 +25,6 @@ pub enum ChannelKind {
 }
 
 impl ChannelKind {
-    /// All kinds.
     pub const ALL: [Self; 4] = [Self::Webhook, Self::Slack, Self::Smtp, Self::Alertmanager];
 
     /// The name in the UI.
@@ -48,8 +47,8 @@ pub struct ChannelRequest {
     pub name: String,
     /// Protocol and message format.
     pub kind: ChannelKind,
-    /// The webhook URL, Alertmanager's base URL, `smtp://HOST[:587]` (STARTTLS) or `smtps://HOST[:465]`. Stored encrypted.
-    /// Required for a new channel; omit it in an update to keep the stored URL.
+    /// The webhook URL, Alertmanager's base URL, `smtp://HOST[:587]` (STARTTLS) or `smtps://HOST[:465]`. Stored
+    /// encrypted. Required for a new channel; omit it in an update to keep the stored URL.
     pub url: Option<String>,
     /// Send only alerts of clusters that have all of these `key=value` labels. Default: all alerts.
     #[serde(default)]
@@ -62,7 +61,8 @@ pub struct ChannelRequest {
     /// The user's password or, without `user`, an HTTP bearer token. Omit it to keep the stored value. An empty string
     /// deletes it.
     pub password: Option<String>,
-    /// The key for a webhook's `Quorate-Signature` header. Omit it to keep the stored value. An empty string deletes it.
+    /// The key for a webhook's `Quorate-Signature` header. Omit it to keep the stored value. An empty string deletes
+    /// it.
     pub signing_secret: Option<String>,
     /// CA certificates (PEM) to trust instead of the system's.
     #[serde(default)]
@@ -112,7 +112,7 @@ pub struct ChannelSettings {
 }
 
 impl ChannelSettings {
-    /// Whether the channel's filters let the alert through.
+    /// Whether the alert matches the channel's filters.
     pub fn accepts(&self, alert: &Alert) -> bool {
         self.min_severity.is_none_or(|min| alert.finding.severity >= min)
             && self.labels.iter().all(|label| alert.labels.contains(label))

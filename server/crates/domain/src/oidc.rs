@@ -1,6 +1,5 @@
-//! Single sign-on as an admin sets it up and as pages show it, and what groups make of somebody. Invariant: nothing here can hold
-//! the client's secret; the strongest role of all groups that match counts, and who has none and no role by default stays out.
-//! How a provider is spoken to lives in `core::oidc`.
+//! Single sign-on settings and the mapping from groups to roles. No type here can contain the client secret. `core`
+//! implements the OpenID Connect protocol.
 
 use crate::access::Role;
 use serde::{Deserialize, Serialize};
@@ -74,7 +73,7 @@ impl Default for OidcSettings {
 }
 
 impl OidcSettings {
-    /// What somebody in these groups is in the console; none stays out.
+    /// Returns the strongest role of the matching groups, or else the default role. `None` denies access.
     pub fn role_for(&self, groups: &[String]) -> Option<Role> {
         let matching = self.roles.iter().filter(|mapping| groups.contains(&mapping.group)).map(|mapping| mapping.role);
         matching.max().or(self.default_role)
@@ -107,15 +106,12 @@ pub struct OidcTestResult {
     pub notes: Vec<String>,
 }
 
-/// Group and role as a line: `etcd admins = admin`.
+/// Formats each mapping as a line, such as `etcd admins = admin`.
 pub fn format_role_lines(roles: &[GroupRole]) -> String {
     roles.iter().map(|mapping| format!("{} = {}\n", mapping.group, mapping.role)).collect()
 }
 
-/// Reads such lines; empty ones count for nothing. A group may have `=` in its name: the last one of a line parts.
-///
-/// # Errors
-/// A sentence that names the first line that cannot be read.
+/// Parses `group = role` lines and skips empty lines. A group name can contain `=`, so the last `=` is the separator.
 pub fn parse_role_lines(text: &str) -> Result<Vec<GroupRole>, String> {
     let mut roles = Vec::new();
     for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {

@@ -1,5 +1,5 @@
-//! An operation's life: states, the log's entries and which order of them is legal. Invariant: state follows from
-//! the log alone (`progress`); the column in the database is a cache of it. Running lives in `operations`.
+//! The lifecycle of an operation: states, log entries and their valid order. The state is derived only from the log
+//! (see `progress`); the database column is a cache. The `operations` crate runs operations.
 
 mod kind;
 mod progress;
@@ -43,12 +43,12 @@ pub enum OperationState {
 }
 
 impl OperationState {
-    /// Whether claims are held.
+    /// Whether the operation has not ended, and therefore still holds its claims on the cluster and hosts.
     pub fn is_unfinished(self) -> bool {
         !matches!(self, Self::Done | Self::RolledBack | Self::FinishedManually)
     }
 
-    /// Whether the runner works on it.
+    /// Whether the engine is running steps or rollback actions.
     pub fn is_active(self) -> bool {
         matches!(self, Self::Running | Self::Cancelling | Self::Undoing)
     }
@@ -67,7 +67,7 @@ impl OperationState {
         }
     }
 
-    /// The stored value.
+    /// Returns the name that is stored in the database.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -81,7 +81,6 @@ impl OperationState {
         }
     }
 
-    /// Reads the stored word.
     pub fn parse(name: &str) -> Option<Self> {
         [
             Self::Running,
@@ -137,7 +136,6 @@ pub enum LogKind {
 }
 
 impl LogKind {
-    /// The word stored.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Started => "started",
@@ -158,7 +156,6 @@ impl LogKind {
         }
     }
 
-    /// Reads the stored word.
     pub fn parse(name: &str) -> Option<Self> {
         [
             Self::Started,
@@ -246,7 +243,6 @@ pub enum OperationAction {
 }
 
 impl OperationAction {
-    /// All choices.
     pub const ALL: [OperationAction; 6] = [
         OperationAction::Proceed,
         OperationAction::Retry,
@@ -256,7 +252,7 @@ impl OperationAction {
         OperationAction::FinishManually,
     ];
 
-    /// As it stands in the URL.
+    /// Returns the name used in URL paths.
     pub fn as_str(self) -> &'static str {
         match self {
             OperationAction::Proceed => "proceed",
@@ -268,7 +264,7 @@ impl OperationAction {
         }
     }
 
-    /// Reads the URL's word.
+    /// Parses the name used in URL paths.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|c| c.as_str() == name)
     }

@@ -1,5 +1,5 @@
-//! etcd as a host's package manager has it: which packages make which release. Invariant: pure; a package counts as a release only
-//! when its version says so. Asking a host is `remote::packages`, installing is `operations::steps::packages`.
+//! Maps a package manager's etcd packages to etcd releases. A package counts as a release only if its version names
+//! that release. `remote::packages` queries a host, and `operations::steps::packages` installs.
 
 use crate::version::Version;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ pub enum PackageManager {
 }
 
 impl PackageManager {
-    /// Its command.
+    /// Returns the package manager's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Apt => "apt",
@@ -24,7 +24,7 @@ impl PackageManager {
         }
     }
 
-    /// How a person has it look for packages anew.
+    /// Returns the command that refreshes the package index.
     pub fn refresh_command(self) -> &'static str {
         match self {
             Self::Apt => "apt-get update",
@@ -32,7 +32,7 @@ impl PackageManager {
         }
     }
 
-    /// Names of packages that together are etcd; the first that are offered are taken.
+    /// Returns the alternative sets of packages that provide etcd, in order of preference.
     fn package_sets(self) -> &'static [&'static [&'static str]] {
         match self {
             Self::Apt => &[&["etcd-server", "etcd-client"], &["etcd"]],
@@ -67,21 +67,20 @@ pub struct Package {
     pub offered: Vec<String>,
 }
 
-/// A package in the one version that an install wants.
+/// A package pinned to the version to install.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinnedPackage {
-    /// Its name.
     pub name: String,
-    /// The version, as the manager writes it.
+    /// The version to install, in the package manager's format.
     pub version: String,
-    /// The version that is installed.
+    /// The currently installed version.
     pub installed: Option<String>,
-    /// It is held at that one.
+    /// Whether the package is held at the installed version.
     pub held: bool,
 }
 
 impl Packages {
-    /// The packages that make the release `wanted`; none when they are not offered.
+    /// Returns the packages that provide `etcd_version`, or `None` if they are not available.
     pub fn for_release(&self, etcd_version: Version) -> Option<Vec<PinnedPackage>> {
         let pinned = |name: &&str| {
             let package = self.packages.iter().find(|package| package.name == **name)?;
@@ -96,7 +95,7 @@ impl Packages {
         self.manager.package_sets().iter().find_map(|names| names.iter().map(pinned).collect())
     }
 
-    /// The releases that can be installed from it, newest first.
+    /// Returns the installable etcd releases, newest first.
     pub fn releases(&self) -> Vec<Version> {
         let versions = self.packages.iter().flat_map(|package| package.installed.iter().chain(&package.offered));
         let mut releases: Vec<Version> = versions.filter_map(|version| parse_release(version)).collect();
@@ -107,7 +106,7 @@ impl Packages {
     }
 }
 
-/// The releases that every one of these hosts can install, newest first.
+/// Returns the releases that all of these hosts can install, newest first.
 pub fn shared_releases<'a>(hosts: impl IntoIterator<Item = Option<&'a Packages>>) -> Vec<Version> {
     let releases_of = |packages: Option<&Packages>| packages.map(Packages::releases).unwrap_or_default();
     let mut hosts = hosts.into_iter();
@@ -119,8 +118,8 @@ pub fn shared_releases<'a>(hosts: impl IntoIterator<Item = Option<&'a Packages>>
     shared
 }
 
-/// The release that a package's version names: `2:3.5.16+dfsg-4` is 3.5.16, and what comes before or beside a release
-/// (`3.6.0~rc1`) is none.
+/// Parses the etcd release from a package version: `2:3.5.16+dfsg-4` is 3.5.16. Pre-releases and snapshots, such as
+/// `3.6.0~rc1`, return `None`.
 fn parse_release(version: &str) -> Option<Version> {
     let upstream = version.split_once(':').map_or(version, |(_, upstream)| upstream);
     upstream.split(['-', '+']).next()?.parse().ok()

@@ -1,7 +1,8 @@
-//! Patroni, the commonest client of etcd: who of it uses a cluster, and what a gap in writes means to it. Invariant: pure;
-//! read from etcd elsewhere (`quorate_etcd::patroni`). Patroni's primary steps down when it could not renew its leader key
-//! for `retry_timeout` (Patroni's documentation, "Dynamic Configuration Settings"), unless `failsafe_mode` is on and it
-//! reaches all its replicas ("DCS Failsafe Mode").
+//! Patroni clusters that use etcd, and the effect of a write outage on them. `quorate_etcd::patroni` reads their state.
+//!
+//! Patroni demotes its primary if it cannot renew the leader key for `retry_timeout` (see "Dynamic Configuration
+//! Settings" in Patroni's documentation), unless `failsafe_mode` is on and it reaches all replicas ("DCS Failsafe
+//! Mode").
 
 use crate::version::Version;
 use serde::{Deserialize, Serialize};
@@ -31,14 +32,14 @@ pub struct PatroniScope {
 /// A running Patroni node, as it registers itself in its scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatroniNode {
-    /// Node name.
     pub name: String,
-    /// The Patroni version that it reports.
+    /// The Patroni version that the node reports.
     pub version: Option<Version>,
 }
 
 impl PatroniNode {
-    /// Whether it lists members and renews leases without logging in, which Patroni did before 3.3.9, 4.0.8 and 4.1.1.
+    /// Whether the node lists members and renews leases without logging in, as Patroni did before 3.3.9, 4.0.8 and
+    /// 4.1.1.
     pub fn skips_login(&self) -> bool {
         self.version.is_some_and(|version| match (version.major, version.minor) {
             (4, 0) => version.patch < 8,
@@ -51,7 +52,7 @@ impl PatroniNode {
 /// The advice for a node that [skips the login](PatroniNode::skips_login).
 pub const LOGIN_FIX: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
 
-/// The names of `nodes` with their versions.
+/// Lists the names of `nodes` with their versions.
 pub fn describe_nodes<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
     let describe = |PatroniNode { name, version }: &PatroniNode| match version {
         Some(version) => format!("{name} (Patroni {version})"),
@@ -69,17 +70,16 @@ pub fn etcd_requires_login(etcd: Version) -> bool {
     }
 }
 
-/// For how long writes of a cluster may stop.
+/// The maximum time for which a cluster rejects writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteOutage {
-    /// Seconds, as a client has to reckon with.
     Seconds(u32),
-    /// They do not come back.
+    /// Writes never resume.
     Permanent,
 }
 
 impl WriteOutage {
-    /// Another member takes the lead: an election timeout at most, and what a slow disk adds.
+    /// A leadership transfer: at most one election timeout, plus a margin for a slow disk.
     pub const LEADER_TRANSFER: Self = Self::Seconds(2);
 }
 
@@ -89,13 +89,13 @@ impl PatroniScope {
         self.group.map_or_else(|| self.scope.clone(), |group| format!("{} (Citus group {group})", self.scope))
     }
 
-    /// The prefix of its keys.
+    /// Returns the scope's key prefix.
     pub fn prefix(&self) -> String {
         let group = self.group.map(|group| format!("{group}/")).unwrap_or_default();
         format!("{}{}/{group}", self.namespace, self.scope)
     }
 
-    /// What it makes of a gap in writes of so many seconds; none if it does not notice.
+    /// Returns a warning if a write outage of `seconds` would affect this scope.
     pub fn outage_warning(&self, seconds: u32) -> Option<String> {
         let Self { scope, retry_timeout, failsafe_mode, .. } = self;
         if seconds < *retry_timeout {
@@ -114,7 +114,7 @@ impl PatroniScope {
     }
 }
 
-/// What one has to know before writes of a cluster stop for `gap`.
+/// Returns the warnings to show before a write outage.
 pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<String> {
     match outage {
         WriteOutage::Seconds(outage) => scopes.iter().filter_map(|scope| scope.outage_warning(outage)).collect(),

@@ -1,10 +1,11 @@
-//! The public side of a cluster's certificates. Only the request and response types for one transfer contain keys.
+//! Public information about a cluster's certificates. Only the import and issuance requests and responses contain
+//! private keys.
 
 use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A certificate is reported as expiring this many days before its end.
+/// A certificate is reported as expiring this many days before it expires.
 pub const WARNING_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 86_400_000;
 

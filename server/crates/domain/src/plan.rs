@@ -1,5 +1,5 @@
-//! A plan as it is reviewed: steps, exact effects, checks, warnings. Invariant: what is shown here is rendered from
-//! the very data that the executor runs (`operations::effect`); two equal digests mean equal reviews.
+//! A plan as the user reviews it: steps, effects, checks and warnings. It is rendered from the same data that the
+//! executor runs (`operations::effect`), so equal digests mean equal reviewed content.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// A check; advice is for what is not fine, so a passed one has none.
+    /// Creates a check. The advice is dropped if the check passed.
     pub fn new(
         name: impl Into<String>,
         subject: impl Into<String>,
@@ -103,8 +103,8 @@ pub enum EffectView {
     },
 }
 
-/// As it is read: flat, because serde's own reader of tagged enums buffers its input and is compiled anew for each type
-/// inside (8 KiB of the browser's wasm apiece).
+/// A flat form for deserialization. serde buffers the input of tagged enums and compiles that code again for each inner
+/// type, which adds 8 KiB of WebAssembly each time.
 #[derive(Deserialize)]
 struct FlatEffect {
     effect: EffectKind,
@@ -265,7 +265,7 @@ pub struct PlanView {
 }
 
 impl OperationClass {
-    /// The permission that planning and starting need.
+    /// Returns the permission that is required to plan and start an operation of this class.
     pub fn action(self) -> crate::Action {
         match self {
             Self::Guarded => crate::Action::RunGuarded,
@@ -275,7 +275,7 @@ impl OperationClass {
 }
 
 impl PlanView {
-    /// Whether it may be started as far as checks go.
+    /// Whether no check has failed.
     pub fn can_start(&self) -> bool {
         self.checks.iter().all(|check| check.verdict != Verdict::Fail)
     }
@@ -306,7 +306,7 @@ pub struct StartRequest {
     /// The confirmation name, if the plan requires one.
     #[serde(default)]
     pub confirm: Option<String>,
-    /// A one-line reason for the approver. Required only if the plan has `second_person` set.
+    /// A one-line reason for the approver. Required only if the plan has `needs_approval` set.
     #[serde(default)]
     pub reason: Option<String>,
 }

@@ -1,16 +1,16 @@
-//! Numbers in sentences, as a person reads them. Invariant: pure; one of a thing is never many.
+//! Formats counts and sizes for messages, with correct singular and plural forms.
 
-/// `1 revision`, `2 revisions`.
+/// Formats a count with its noun: `1 revision`, `2 revisions`.
 pub fn pluralize(n: u64, noun: &str) -> String {
     if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
 }
 
-/// Who stops where all `members` do: `All 3 members stop`.
+/// Returns `All 3 members stop`, or the singular form for one member.
 pub fn all_members_stop(members: usize) -> String {
     if members == 1 { "The only member stops".to_owned() } else { format!("All {members} members stop") }
 }
 
-/// Bytes in binary units: `410 KiB`, `1.5 GiB`.
+/// Formats a size in binary units: `410 KiB`, `1.5 GiB`.
 pub fn format_bytes(value: u64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
     let mut unit = 0;

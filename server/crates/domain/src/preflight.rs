@@ -1,6 +1,5 @@
-//! The verdict on hosts before an install, in words with what to do. Invariant: pure; facts and wishes in, checks
-//! out. Gathering facts lives in `remote::facts`, pairwise ports in `remote::ports`. What lies and listens where an etcd
-//! would go is judged in `place`, the wishes of an install in `install`, the network in `reach`.
+//! Preflight checks of hosts before an installation: pure functions from facts and parameters to checks.
+//! `remote::facts` collects the facts, and `remote::ports` probes ports between hosts.
 
 mod conflicts;
 mod connectivity;
@@ -18,13 +17,14 @@ use crate::{
     plan::{Check, Verdict},
 };
 
-/// Least free bytes in the data directory's file system.
+/// Minimum free space in the data directory's file system.
 pub const MIN_DATA_FREE_BYTES: u64 = 1 << 30;
-/// Least free bytes where binaries go (three binaries of ≤ 30 MB and the archive beside them).
+/// Minimum free space in the binary directory, for three binaries of up to 30 MB and the archive.
 pub const MIN_BIN_FREE_BYTES: u64 = 200 << 20;
-/// etcd warns when clocks differ by more than a second (rafthttp's probing); half of it leaves room.
+/// etcd's peer prober (rafthttp) warns when clocks differ by more than one second. Half of that leaves a margin.
 pub const MAX_CLOCK_OFFSET_MILLIS: i64 = 500;
-/// etcd's hardware guide wants the 99th percentile of WAL fsync below 10 ms; a mean above it is slow for sure.
+/// etcd's hardware recommendations require a WAL fsync p99 below 10 ms. A disk whose mean is above that is certainly
+/// too slow.
 pub const DISK_SLOW_MICROS: u32 = 10_000;
 
 fn check(name: &str, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Check {
@@ -35,9 +35,8 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
     if ok { Verdict::Pass } else { otherwise }
 }
 
-/// Checks of a host by itself, as its page shows them: no wish for an install is known yet, so a free host is looked at
-/// for the usual directory and ports. What lies and listens on a host that carries a cluster, or that an operation works
-/// on, is the console's own.
+/// Returns the checks for a host's page. A free host is also checked for conflicts with the default data directory and
+/// ports. On a host with a cluster or an operation, the existing etcd belongs to the console and is not a conflict.
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts);
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));
@@ -47,7 +46,7 @@ pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     checks
 }
 
-/// What holds of the machine, whatever is to lie on it.
+/// Returns the checks that do not depend on installation parameters.
 fn machine_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let name = host.name.as_str();
     let trusted = matches!(host.trust, Trust::Trusted { .. });
@@ -124,7 +123,7 @@ fn selinux_check(name: &str, facts: &HostFacts) -> Check {
 }
 
 fn disk_check(name: &str, disk: &DiskLatency) -> Check {
-    // Without floats: writing them takes 10 KiB of the browser's wasm.
+    // Avoid floats: formatting them adds 10 KiB of WebAssembly.
     let ms = |micros: u32| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
     check(
         "disk_latency",

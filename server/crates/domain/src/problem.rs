@@ -1,5 +1,5 @@
-//! The one error that reaches a person or a script. Invariant: the text says what happened and what to do; the
-//! cause chain is logged at the boundary and never sent. Mapping from each layer's errors lives in `core::error`.
+//! The error type that users and scripts receive. Its text says what failed and what to do. The cause chain is logged,
+//! never sent. `core::error` maps each layer's errors to this type.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -32,7 +32,6 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// The HTTP status code of this kind.
     pub fn status(self) -> u16 {
         match self {
             Self::Invalid => 422,
@@ -75,19 +74,18 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem with a title only.
     pub fn new(kind: ProblemKind, title: impl Into<String>) -> Self {
         Self { kind, title: title.into(), detail: String::new(), fields: Vec::new() }
     }
 
-    /// Adds what to do about it.
+    /// Adds the suggested fix or further details.
     #[must_use]
     pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
         self.detail = detail.into();
         self
     }
 
-    /// Input with one wrong field.
+    /// Creates a validation error for one field.
     pub fn field(field: impl Into<String>, message: impl Into<String>) -> Self {
         let message = message.into();
         Self {
@@ -98,7 +96,7 @@ impl Problem {
         }
     }
 
-    /// Input with several wrong fields; `fields` must not be empty.
+    /// Creates a validation error for several fields. `fields` must not be empty.
     pub fn invalid(fields: Vec<FieldError>) -> Self {
         let title = fields.first().map_or_else(|| "Invalid input".to_owned(), |f| f.message.clone());
         Self { kind: ProblemKind::Invalid, title, detail: String::new(), fields }

@@ -1,5 +1,5 @@
-//! Quorum arithmetic and the verdict in words. Invariant: pure, and the only place that counts votes; health is an
-//! argument ("as observed now"), never looked up here. Rules for steps that change membership are in `change`.
+//! Quorum arithmetic. This is the only code that counts votes, and the caller supplies the observed health. `change`
+//! has the rules for membership changes.
 
 mod change;
 
@@ -7,7 +7,7 @@ pub use change::{MemberState, MembershipChange, QuorumVerdict, Roster};
 
 use serde::{Deserialize, Serialize};
 
-/// How many voters must agree in a cluster of `voters` (raft: more than half). 0 voters need 1.
+/// Returns the quorum size: more than half of `voters`. The result for 0 voters is 1.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
@@ -25,7 +25,6 @@ pub struct Tolerance {
 }
 
 impl Tolerance {
-    /// Of `voters` configured, `healthy` answer.
     pub fn new(voters: usize, healthy: usize) -> Self {
         Self { voters, healthy: healthy.min(voters), quorum: quorum(voters) }
     }
@@ -40,7 +39,7 @@ impl Tolerance {
         self.healthy.saturating_sub(self.quorum)
     }
 
-    /// What an install of `voters` members is worth saying about: even counts and fewer than three.
+    /// Returns advice for a cluster size that is even, below three or above seven.
     pub fn size_advice(voters: usize) -> Option<String> {
         match voters {
             0 => Some("A cluster needs at least one member".into()),

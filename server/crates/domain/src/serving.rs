@@ -1,4 +1,4 @@
-//! How the console is reached, as its settings page and the API show it. Invariant: nothing of a private key is in it.
+//! The console's public URL and TLS certificate, for the settings page and the API. Contains no private key material.
 
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};

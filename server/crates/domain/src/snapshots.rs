@@ -1,5 +1,5 @@
-//! Snapshots and where they are kept. Invariant: nothing here holds a secret or a key's value; what is good is said by
-//! `Snapshot::state` alone. Which ones are kept is reckoned in `retention`, and what a restore asks for stands in `restore`.
+//! Snapshots, restore drills and backup storage. No type here contains a secret or a key's value. Only
+//! `Snapshot::state` says whether a snapshot is intact.
 
 mod cursor;
 mod health;
@@ -52,7 +52,6 @@ pub enum SnapshotState {
 }
 
 impl SnapshotState {
-    /// The word stored and shown.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Taking => "taking",
@@ -61,7 +60,6 @@ impl SnapshotState {
         }
     }
 
-    /// Reads the stored word.
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Taking, Self::Good, Self::Failed].into_iter().find(|state| state.as_str() == name)
     }
@@ -112,8 +110,8 @@ pub struct Snapshot {
     pub vault: VaultId,
     /// The source cluster, while the console manages it; null for an upload without a cluster.
     pub cluster: Option<ClusterId>,
-    /// The cluster whose roles count while `cluster` is none: the one it was of until that was forgotten, or that it is uploaded for while
-    /// it comes. The server alone knows it.
+    /// The cluster whose roles apply while `cluster` is `None`: the source cluster after its removal from the console,
+    /// or the target of an upload in progress. Known only to the server.
     #[serde(skip)]
     pub roles_of: Option<ClusterId>,
     /// Name of the source cluster.
@@ -172,17 +170,17 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// The cluster in which one needs a role to see it or to do something with it; none where the role in the console counts.
+    /// Returns the cluster whose role controls access to the snapshot, or `None` if the console role applies.
     pub fn owning_cluster(&self) -> Option<&ClusterId> {
         self.cluster.as_ref().or(self.roles_of.as_ref())
     }
 
-    /// Whether it is whole. What is in it may still be of no use: see [`Self::unusable`].
+    /// Whether the snapshot is intact. It may still be impossible to restore; see [`Self::unusable_reason`].
     pub fn is_good(&self) -> bool {
         self.state == SnapshotState::Good
     }
 
-    /// Why the console cannot read what is in it, in words; none if it can.
+    /// Returns the reason why the console cannot read the snapshot's content, if any.
     pub fn unreadable_reason(&self) -> Option<String> {
         match self.is_good() {
             true => self.locked.then(|| NO_IDENTITY_ERROR.to_owned()),
@@ -191,18 +189,18 @@ impl Snapshot {
         }
     }
 
-    /// Why nothing is restored from it, in words; none if it can be.
+    /// Returns the reason why the snapshot cannot be restored, if any.
     pub fn unusable_reason(&self) -> Option<String> {
         self.unreadable_reason().or_else(|| self.rejected_by_etcd.then(|| self.problem.clone()))
     }
 
-    /// Which etcd it is of, for people: `3.5.16`, or `3.6` where only the line is known. None where nothing is.
+    /// Returns the etcd version for display: `3.5.16`, or `3.6` if only the minor version is known.
     pub fn version_label(&self) -> Option<String> {
         let version = self.version?;
         Some(if version.patch > 0 { version.to_string() } else { format!("{}.{}", version.major, version.minor) })
     }
 
-    /// What is lost by it, for people: everything that was written `after 2026-11-23 18:17:02 UTC`.
+    /// Describes which writes a restore loses, such as `after 2026-11-23 18:17:02 UTC`.
     pub fn lost_after(&self) -> String {
         match (self.taken_at(), self.revision) {
             (Some(at), _) => format!("after {}", at.to_utc_text()),
@@ -211,13 +209,13 @@ impl Snapshot {
         }
     }
 
-    /// When it was taken; none of a file that somebody brought, whose `at` only says when that came.
+    /// Returns when the snapshot was taken. `None` for an upload, whose `at` is only the upload time.
     pub fn taken_at(&self) -> Option<Timestamp> {
         (self.origin != SnapshotOrigin::Upload).then_some(self.at)
     }
 }
 
-/// Why nothing but a download becomes of an encrypted one.
+/// The error for an encrypted snapshot that can only be downloaded.
 const NO_IDENTITY_ERROR: &str = "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
      backup storage first";
 

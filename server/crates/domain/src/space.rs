@@ -6,7 +6,7 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The history that `compact` keeps by default, so that watchers which lag a little are not canceled.
+/// The number of revisions that `compact` keeps by default, so that slightly lagging watchers are not cancelled.
 pub const DEFAULT_KEEP_REVISIONS: u64 = 1000;
 
 /// Parameters of `compact`.
@@ -52,7 +52,8 @@ pub struct ReclaimSpaceParams {
 pub struct RepairCorruptionParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The members to rebuild. If empty: those whose hash differs from the majority's, or else those that the alarm names.
+    /// The members to rebuild. If empty: those whose hash differs from the majority's, or else those that the alarm
+    /// names.
     #[serde(default)]
     pub members: Vec<MemberId>,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
@@ -66,7 +67,8 @@ pub fn fragmentation(size: u64, in_use: u64) -> u8 {
     u8::try_from(percent).unwrap_or(100)
 }
 
-/// The database size below which a NOSPACE alarm is disarmed. Closer to the quota, clients would raise it again at once.
+/// The database size below which a NOSPACE alarm is disarmed. Closer to the quota, clients would raise it again at
+/// once.
 pub fn headroom_limit(quota: u64) -> u64 {
     quota / 10 * 9
 }

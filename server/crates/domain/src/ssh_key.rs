@@ -1,5 +1,5 @@
-//! Keys that hosts are entered with, beside the console's own, and how that one is changed for another. Invariant: only public
-//! halves are here; a private half is sealed in the store, or is with an agent that the console asks for signatures.
+//! Additional SSH keys for logging in to hosts, and rotation of the console's own key. Contains only public keys. A
+//! private key is encrypted in the store or held by an SSH agent.
 
 use crate::{ids::SshKeyId, time::Timestamp};
 use serde::{Deserialize, Serialize};
@@ -49,10 +49,7 @@ pub struct RotateSshKeyParams {
     pub finish: bool,
 }
 
-/// Whether this can be the socket of an agent: ssh expands some characters of such a path and splits at others.
-///
-/// # Errors
-/// What is wrong with it, for a person.
+/// Checks the path of an SSH agent socket. ssh expands some characters in this path and splits it at others.
 pub fn check_socket(path: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
     if !path.starts_with('/') || path.len() > 107 || !path.chars().all(is_allowed) {

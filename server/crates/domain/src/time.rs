@@ -1,4 +1,4 @@
-//! Points in time. Invariant: milliseconds since the Unix epoch, UTC; the clock itself is injected by `core::clock`.
+//! Timestamps in milliseconds since the Unix epoch, in UTC. `core::clock` supplies the current time.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,29 +9,29 @@ use serde::{Deserialize, Serialize};
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
-    /// Milliseconds from `earlier` to `self`; 0 if `earlier` is later (two clocks never make an age negative).
+    /// Returns the milliseconds from `earlier` to `self`. Returns 0 if `earlier` is later, so clock skew never gives a
+    /// negative age.
     pub fn since(self, earlier: Timestamp) -> u64 {
         u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0)
     }
 
-    /// The moment `millis` later.
     pub fn plus_millis(self, millis: i64) -> Timestamp {
         Timestamp(self.0.saturating_add(millis))
     }
 
-    /// `2026-11-23 18:17:02 UTC`, the exact form shown on hover and in audit rows.
+    /// Formats as `2026-11-23 18:17:02 UTC`.
     pub fn to_utc_text(self) -> String {
         let (y, m, d) = civil_date(self.0.div_euclid(86_400_000));
         let second = self.0.rem_euclid(86_400_000) / 1000;
         format!("{y:04}-{m:02}-{d:02} {:02}:{:02}:{:02} UTC", second / 3600, second / 60 % 60, second % 60)
     }
 
-    /// `2026-11-23T18:17:02Z`, for `<time datetime>` and the API's readable form.
+    /// Formats as `2026-11-23T18:17:02Z`.
     pub fn to_rfc3339(self) -> String {
         self.to_utc_text().replacen(' ', "T", 1).replace(" UTC", "Z")
     }
 
-    /// The beginning of a day by UTC that is written as `2026-11-23`; none when it is no day between 1970 and 9999.
+    /// Parses a date such as `2026-11-23` as midnight UTC. Returns `None` unless it is a valid date from 1970 to 9999.
     pub fn from_utc_date(text: &str) -> Option<Timestamp> {
         let mut parts = text.split('-');
         let mut part = |digits: usize| {
@@ -42,11 +42,11 @@ impl Timestamp {
             return None;
         }
         let days = days_from_civil(year, month, day);
-        // What is no day of the calendar comes back as another one.
+        // An invalid date, such as February 30, converts back to a different date.
         (civil_date(days) == (year, month, day)).then_some(Timestamp(days * 86_400_000))
     }
 
-    /// `20261123-181702`, for names of set-aside directories.
+    /// Formats as `20261123-181702`, for file and directory names.
     pub fn to_compact(self) -> String {
         let text = self.to_utc_text();
         text.chars().filter(char::is_ascii_digit).enumerate().fold(String::new(), |mut out, (i, c)| {
@@ -59,8 +59,8 @@ impl Timestamp {
     }
 }
 
-/// Days since the epoch to (year, month, day) in the proleptic Gregorian calendar
-/// (the era arithmetic of the public "days from civil" algorithm).
+/// Converts days since the epoch to (year, month, day) in the proleptic Gregorian calendar, with the public "days from
+/// civil" algorithm.
 fn civil_date(days: i64) -> (i64, i64, i64) {
     let shifted_days = days + 719_468;
     let era = shifted_days.div_euclid(146_097);
@@ -72,7 +72,7 @@ fn civil_date(days: i64) -> (i64, i64, i64) {
     (year_of_era + era * 400 + i64::from(month <= 2), month, day_of_year - (153 * month_from_march + 2) / 5 + 1)
 }
 
-/// The way back, by the same public algorithm.
+/// The inverse of `civil_date`.
 fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     let year = year - i64::from(month <= 2);
     let era = year.div_euclid(400);

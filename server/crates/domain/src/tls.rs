@@ -30,8 +30,8 @@ pub struct RenewParams {
     pub token: String,
 }
 
-/// Whether automatic renewal replaces `certificate` now. No certificate outlives its CA, so renewing one that ends with `ca`
-/// would gain nothing.
+/// Whether automatic renewal replaces `certificate` now. No certificate outlives its CA, so renewing one that expires
+/// with `ca` would gain nothing.
 pub fn is_renewal_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: Timestamp) -> bool {
     let (remaining, lifetime) = (certificate.not_after.since(now), certificate.not_after.since(certificate.not_before));
     certificate.issued_by_console && remaining <= lifetime / 3 && ca.not_after > certificate.not_after

@@ -1,5 +1,5 @@
-//! API tokens as pages and the API see them: what one is asked for with, how long it is good, how it stands. Invariant: nothing
-//! here can hold a token. What one may is reckoned in `access`; who may make one is `core::tokens`' to say.
+//! API token requests, expiry and status. No type here can contain a token's secret. `access` calculates a token's
+//! permissions, and `core` decides who may create one.
 
 use crate::{
     access::Role,
@@ -9,13 +9,11 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
-/// For how many days a token is good unless it is said otherwise.
 pub const DEFAULT_LIFETIME_DAYS: u32 = 90;
-/// For how many days a token is good at most that is not good for ever.
+/// Maximum lifetime of a token that expires.
 pub const MAX_LIFETIME_DAYS: u32 = 3650;
-/// For how many clusters one token can be at most.
 pub const MAX_CLUSTERS_PER_TOKEN: usize = 100;
-/// A token that ends within this time ends soon, in milliseconds: a week.
+/// A token is reported as expiring during its last week.
 pub const EXPIRY_WARNING_MILLIS: u64 = 7 * 86_400_000;
 
 const DAY_MILLIS: i64 = 86_400_000;
@@ -40,10 +38,8 @@ impl Default for TokenExpiry {
 }
 
 impl TokenExpiry {
-    /// The moment for a token that is made `now`; none for never.
-    ///
-    /// # Errors
-    /// A sentence for the field, when it is not after now or more than [`DAYS_MAX`] days away.
+    /// Returns the expiry time of a token created at `now`, or `None` if it never expires. The time must be in the
+    /// future and within [`MAX_LIFETIME_DAYS`].
     pub fn expires_at(self, now: Timestamp) -> Result<Option<Timestamp>, String> {
         let end = match self {
             Self::Never => return Ok(None),
@@ -65,7 +61,7 @@ impl TokenExpiry {
 impl FromStr for TokenExpiry {
     type Err = String;
 
-    /// `never`, `90d`, or the last day as `2027-02-28`, by UTC.
+    /// Parses `never`, `90d`, or the last valid day in UTC, such as `2027-02-28`.
     fn from_str(text: &str) -> Result<Self, String> {
         let days = || text.strip_suffix('d')?.parse().ok().map(Self::Days);
         let day = || Timestamp::from_utc_date(text).map(|day| Self::At(day.plus_millis(DAY_MILLIS - 1)));
@@ -100,7 +96,8 @@ pub struct CreateToken {
 }
 
 impl CreateToken {
-    /// An own one that is good for the usual time, in all clusters, and destroys nothing.
+    /// Returns a request for a non-destructive token of the caller, with the default lifetime and access to all
+    /// clusters.
     pub fn new(name: impl Into<String>, role: Role) -> Self {
         let name = name.into();
         Self { name, role, destructive: false, clusters: Vec::new(), expires: TokenExpiry::default(), owner: None }
@@ -136,19 +133,17 @@ pub struct TokenSummary {
     pub last_source: String,
 }
 
-/// How far a token is from its end.
+/// The expiry status of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenStatus {
-    /// It is good for more than a week, or for ever.
+    /// Valid for more than a week, or without expiry.
     Valid,
-    /// It ends within a week.
+    /// Expires within a week.
     ExpiringSoon,
-    /// It is over.
     Expired,
 }
 
 impl TokenSummary {
-    /// How it stands.
     pub fn status(&self, now: Timestamp) -> TokenStatus {
         match self.expires_at {
             Some(end) if end <= now => TokenStatus::Expired,

@@ -1,5 +1,5 @@
-//! The last hour of a cluster in numbers. Invariant: pure; a point is what was known in its step, and nothing where nothing was:
-//! a gap is never drawn over. Gathering them is `core::live`'s.
+//! A cluster's metrics for the last hour. An interval without data is `None` and is never interpolated. `core` collects
+//! the samples.
 
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The oldest release from which the console upgrades.
 pub const OLDEST_UPGRADABLE: Version = Version::new(3, 4, 0);
 
-/// The release that etcd's upgrade guides require on a line before the upgrade to the next line.
+/// The minimum patch release that etcd's upgrade guides require before an upgrade to the next minor version.
 const REQUIRED_PATCHES: [Version; 2] = [Version::new(3, 5, 32), Version::new(3, 6, 11)];
 
 /// Parameters of `upgrade_cluster` and `downgrade_cluster`. Only `cluster` and `version` are required.
@@ -50,12 +50,10 @@ impl UpgradeParams {
     }
 }
 
-/// The intermediate releases between two versions, in order. Each stands for itself or a later release of its line.
+/// Returns the required intermediate releases between two versions, in order. A later patch of the same minor version
+/// can replace each.
 ///
-/// etcd changes one minor version at a time. A downgrade passes the same gates as the upgrade that it reverses.
-///
-/// # Errors
-/// The console cannot make this change.
+/// etcd changes one minor version at a time. A downgrade needs the same releases as the upgrade that it reverses.
 pub fn intermediate_releases(from: Version, to: Version) -> Result<Vec<Version>, String> {
     let (low, high) = (from.min(to), from.max(to));
     if !to.is_installable() {
@@ -77,10 +75,8 @@ pub fn intermediate_releases(from: Version, to: Version) -> Result<Vec<Version>,
     Ok(releases)
 }
 
-/// The releases that the members run after `from`, in order: those of `via` that lie between the two versions, then `to`.
-///
-/// # Errors
-/// `via` is out of order or omits a required release.
+/// Returns the releases to install after `from`, in order: those in `via` that are between the two versions, then `to`.
+/// Fails if `via` is out of order or omits a required release.
 pub fn upgrade_path(from: Version, via: &[Version], to: Version) -> Result<Vec<Version>, String> {
     let between = |version: &Version| from.min(to) < *version && *version < from.max(to);
     let path: Vec<Version> = via.iter().copied().filter(between).chain([to]).collect();

@@ -1,5 +1,5 @@
-//! Users and the session as pages and the API see them. Invariant: nothing here can hold a password or a code except the
-//! types whose name says so; those have no `Debug`. API tokens are in `tokens`.
+//! Users, sessions and login settings. Only types whose name says so can contain a password or code, and those do not
+//! implement `Debug`. API tokens are in `tokens`.
 
 use crate::{
     access::{Rights, Role, RoleAssignment},
@@ -9,9 +9,8 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The least number of characters of a password (OWASP ASVS 6.2.1 asks for 8 and advises more; we ask for 12).
+/// OWASP ASVS 6.2.1 requires 8 characters and recommends more.
 pub const MIN_PASSWORD_CHARS: usize = 12;
-/// The greatest number of characters of a password.
 pub const MAX_PASSWORD_CHARS: usize = 256;
 
 /// The logged-in user.
@@ -106,14 +105,14 @@ pub enum TwoFactorRequirement {
 }
 
 impl UserKind {
-    /// Whether such a user logs in, where its state lets it.
+    /// Whether this type of account can log in, if its state allows it.
     pub fn can_log_in(self) -> bool {
         self == Self::Person
     }
 }
 
 impl TwoFactorRequirement {
-    /// Whether it is asked of somebody with these rights.
+    /// Whether a user with these rights must use two-factor authentication.
     pub fn applies_to(self, rights: &Rights) -> bool {
         match self {
             TwoFactorRequirement::Nobody => false,
@@ -133,47 +132,47 @@ pub struct LoginPolicy {
     pub second_factor: TwoFactorRequirement,
 }
 
-/// Where a login stands once the password was right.
+/// The next step of a login after the password was verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LoginStep {
     /// Logged in.
     Done,
-    /// A code of the second factor is missing.
+    /// The user must enter a two-factor code.
     Code,
-    /// A second factor has to be made first.
+    /// The user must set up two-factor authentication first.
     Enrol,
 }
 
-/// How the own second factor stands.
+/// The caller's two-factor authentication status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TwoFactorStatus {
-    /// Since when it is asked for; none without.
+    /// When two-factor authentication was enabled; `None` if it is disabled.
     pub since: Option<Timestamp>,
-    /// How many recovery codes are left.
+    /// Number of unused recovery codes.
     pub recovery_codes: u32,
-    /// Whether the console asks for one.
+    /// Whether the login policy requires two-factor authentication for this user.
     pub required: bool,
 }
 
-/// A second factor to be, for the app that makes its codes. No `Debug`: it is a secret.
+/// A new TOTP secret for an authenticator app. It does not implement `Debug`, because it is secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TotpEnrolment {
-    /// The key to type, in groups of four.
+    /// The secret for manual entry, in groups of four characters.
     pub key: String,
-    /// The same for the app on this machine (`otpauth://`).
+    /// The `otpauth://` URI, for an app on the same device.
     pub uri: String,
-    /// The same as a picture: the path of an SVG's dark modules.
+    /// The URI as a QR code: the SVG path of its dark modules.
     #[serde(rename = "picture")]
     pub qr_path: String,
-    /// How many modules the picture is wide and high, its quiet zone with it.
+    /// Width and height of the QR code in modules, including the quiet zone.
     pub width: u32,
 }
 
-/// Fresh recovery codes; shown once and never again. No `Debug`.
+/// New recovery codes, which are shown only once. Does not implement `Debug`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryCodes {
-    /// Each is good for one login in place of a code.
+    /// Each code replaces a two-factor code for one login.
     pub codes: Vec<String>,
 }
 
@@ -211,7 +210,7 @@ pub struct OneTimeCode {
     pub expires_at: Timestamp,
 }
 
-/// What the audit trail calls those who are no users; nobody may look like them.
+/// Actor names that the audit log uses for actions without a user. No user may have them.
 const RESERVED_NAMES: [&str; 3] = ["cli", "console", "nobody"];
 
 /// Checks a new user's login name: 2–40 of letters, digits, `.`, `_`, `-`, `@`, starting with a letter or digit.
@@ -228,10 +227,7 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
     if ok { Ok(()) } else { Err("Use 2 to 40 letters, digits or . _ - @, starting with a letter or digit".into()) }
 }
 
-/// Checks a new password's length; whether it is a common one is checked by the server.
-///
-/// # Errors
-/// A sentence for the field.
+/// Checks a new password's length. The server also rejects common passwords.
 pub fn check_password_length(password: &str) -> Result<(), String> {
     match password.chars().count() {
         n if n < MIN_PASSWORD_CHARS => {

@@ -1,17 +1,14 @@
-//! etcd versions as data: which ones exist, what is known against them, what they need. Invariant: rules about a
-//! version stand in this table or in a function that takes a `Version`, never in an `if` elsewhere.
+//! etcd releases, their known issues and their version-dependent behavior. Such rules belong here or in a function that
+//! takes a `Version`, not in scattered comparisons.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{cmp::Reverse, fmt, ops::Range, str::FromStr};
 
-/// An etcd release, `3.5.16`. Ordered by number. A string in JSON.
+/// An etcd release such as `3.5.16`. It is ordered numerically and serialized as a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// 3
     pub major: u16,
-    /// 5
     pub minor: u16,
-    /// 16
     pub patch: u16,
 }
 
@@ -21,32 +18,31 @@ impl Version {
     /// The first release whose etcdutl can bump the revision.
     pub const FIRST_WITH_BUMP: Self = Self::new(3, 5, 10);
 
-    /// Whether it omits a learner's promotion from the v3 store, which 3.6 reads (etcd CHANGELOG-3.5).
+    /// Whether this release omits a learner's promotion from the v3 store, which 3.6 reads (CHANGELOG-3.5).
     pub fn loses_learner_promotions(self) -> bool {
         (Self::new(3, 5, 1)..Self::new(3, 5, 20)).contains(&self)
     }
 
-    /// The version of these numbers.
     pub const fn new(major: u16, minor: u16, patch: u16) -> Self {
         Self { major, minor, patch }
     }
 
-    /// The name of upstream's archive without its ending: `etcd-v3.5.16-linux-amd64`.
+    /// Returns the release archive's name without its extension: `etcd-v3.5.16-linux-amd64`.
     pub fn archive_stem(self, arch: Arch) -> String {
         format!("etcd-v{self}-linux-{}", arch.release_name())
     }
 
-    /// The release line: `(3, 5)` for 3.5.16.
+    /// Returns the major and minor version: `(3, 5)` for 3.5.16.
     pub const fn major_minor(self) -> (u16, u16) {
         (self.major, self.minor)
     }
 
-    /// The newest known release of this line, or `None` for an unknown line.
+    /// Returns the latest known patch release of this minor version, or `None` if the minor version is unknown.
     pub fn latest_patch(self) -> Option<Self> {
         NEWEST.into_iter().find(|newest| newest.major_minor() == self.major_minor())
     }
 
-    /// The known releases of this line, newest first.
+    /// Returns the known releases of this minor version, newest first.
     pub fn patch_releases(self) -> Vec<Self> {
         let patches = self.latest_patch().into_iter().flat_map(|newest| (0..=newest.patch).rev());
         patches.map(|patch| Self { patch, ..self }).collect()
@@ -74,23 +70,24 @@ impl Version {
         self.major_minor() >= (3, 7)
     }
 
-    /// Whether this console installs it (design: 3.5 and later lines of 3; older ones can only be looked at).
+    /// Whether the console can install this release: 3.5 or a later 3.x.
     pub fn is_installable(self) -> bool {
         self.major == 3 && self.minor >= 5
     }
 
-    /// Whether it adds a member only while all voters are connected (fixed in 3.5.30 and 3.6.11; CHANGELOG-3.5).
+    /// Whether this release adds a member only while all voters are connected (fixed in 3.5.30 and 3.6.11;
+    /// CHANGELOG-3.5).
     pub fn add_requires_all_voters(self) -> bool {
         self < Self::new(3, 5, 30) || (self >= Self::new(3, 6, 0) && self < Self::new(3, 6, 11))
     }
 
-    /// Whether a learner's peer URL may be updated: before 3.5.31 and 3.6.12 that silently makes it a voter.
+    /// Whether a learner's peer URL can be updated. Before 3.5.31 and 3.6.12, the update silently promotes the learner.
     pub fn updates_learners_safely(self) -> bool {
         (self >= Self::new(3, 5, 31) && self < Self::new(3, 6, 0)) || self >= Self::new(3, 6, 12)
     }
 
-    /// Whether it says how far it has told a watch only once it has told all of that: before 3.4.25 and 3.5.8 it says so at once
-    /// (CHANGELOG-3.4, CHANGELOG-3.5).
+    /// Whether a watch progress notification is sent only after all earlier events. Before 3.4.25 and 3.5.8, etcd sends
+    /// it immediately (CHANGELOG-3.4, CHANGELOG-3.5).
     pub fn orders_watch_progress(self) -> bool {
         (self >= Self::new(3, 4, 25) && self < Self::new(3, 5, 0)) || self >= Self::new(3, 5, 8)
     }
@@ -157,7 +154,7 @@ pub enum Arch {
 }
 
 impl Arch {
-    /// From `uname -m`; none for one without official etcd releases.
+    /// Parses the output of `uname -m`. Returns `None` for an architecture without official etcd releases.
     pub fn from_uname(machine: &str) -> Option<Self> {
         match machine {
             "x86_64" => Some(Self::Amd64),
@@ -166,7 +163,7 @@ impl Arch {
         }
     }
 
-    /// As it stands in the archive's name.
+    /// Returns the name used in release archives.
     pub fn release_name(self) -> &'static str {
         match self {
             Self::Amd64 => "amd64",
@@ -175,21 +172,20 @@ impl Arch {
     }
 }
 
-/// Something known against a range of versions.
+/// A known issue of a range of releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownIssue {
-    /// How bad.
     pub severity: IssueSeverity,
-    /// What happens, in a sentence.
+    /// A one-sentence description.
     pub text: &'static str,
 }
 
-/// How much a mark weighs.
+/// The severity of a known issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IssueSeverity {
-    /// Good to know.
+    /// Informational.
     Note,
-    /// Choose another unless there is a reason.
+    /// Use another release if possible.
     Avoid,
     /// Data can be lost.
     DataLoss,
@@ -198,7 +194,7 @@ pub enum IssueSeverity {
 /// The date of the etcd changelogs from which [`NEWEST`] and the known issues were taken.
 pub const DATA_DATE: &str = "2026-11-14";
 
-/// The newest known release of each line, oldest line first.
+/// The latest known release of each minor version, oldest first.
 pub const NEWEST: [Version; 4] =
     [Version::new(3, 4, 45), Version::new(3, 5, 36), Version::new(3, 6, 17), Version::new(3, 7, 4)];
 
@@ -274,14 +270,13 @@ pub struct VersionOffer {
 }
 
 impl VersionOffer {
-    /// The offer of `version`.
     pub fn new(version: Version, available: bool) -> Self {
         let known_issues = version.known_issues().iter().map(|issue| issue.text.to_owned()).collect();
         Self { version, available, known_issues, known_issues_date: DATA_DATE.to_owned() }
     }
 }
 
-/// The version to propose among those that a source has: the newest release of the oldest installable line.
+/// Returns the version to suggest among those available: the latest patch of the oldest installable minor version.
 pub fn suggested_version(available: &[Version]) -> Option<Version> {
     available.iter().copied().filter(|v| v.is_installable()).min_by_key(|v| (v.major_minor(), Reverse(v.patch)))
 }

@@ -1,6 +1,7 @@
-//! What a cluster wants from its clients: certificates and a login. Invariant: secrets are never printed; what was given is
-//! checked as far as it can be without a member (readable, the key fits the certificate), and the rest is the handshake's to
-//! say. Which cluster has which access is `core`'s business; only TLS as etcd itself knows it is here, never "trust anybody".
+//! Client credentials for a cluster: TLS certificates and a login.
+//!
+//! Secrets are never printed. Input is validated as far as possible without a member: it must parse, and the key must
+//! match the certificate. The TLS handshake checks the rest. Certificate verification cannot be disabled.
 
 use rustls::{
     ClientConfig, RootCertStore,
@@ -13,29 +14,27 @@ use serde::Deserialize;
 use std::{fmt, sync::Arc};
 use x509_parser::{prelude::FromDer, prelude::X509Certificate};
 
-/// Access as a person gives it, and as it is sealed. Empty texts are what was not given. Has no `Debug`.
+/// Credentials as a user enters them and as they are stored (encrypted). An empty string means "not provided". Does not
+/// implement `Debug`, to keep secrets out of logs.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct RawCredentials {
-    /// PEM: the certificates of the authorities that signed the members' certificates.
+    /// The certificates of the CAs that signed the members' certificates, as PEM.
     pub ca: String,
-    /// PEM: the client certificate, with its chain.
+    /// The client certificate and its chain, as PEM.
     pub certificate: String,
-    /// PEM: its private key.
+    /// The private key of the client certificate, as PEM.
     pub key: SecretString,
-    /// Name of an etcd user.
     pub user: String,
-    /// Its password.
     pub password: SecretString,
 }
 
-/// What is wrong with a [`Material`], at one of its fields.
+/// A validation error in one field of [`RawCredentials`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct InvalidCredentials {
-    /// The field: `ca`, `certificate`, `key`, `user`, `password`.
+    /// One of `ca`, `certificate`, `key`, `user` and `password`.
     pub field: &'static str,
-    /// In words, with what to do.
     pub message: String,
 }
 
@@ -44,14 +43,13 @@ fn invalid(field: &'static str, message: impl Into<String>) -> InvalidCredential
 }
 
 impl RawCredentials {
-    /// Whether nothing was given.
     pub fn is_empty(&self) -> bool {
         [&*self.ca, &*self.certificate, self.key.expose_secret(), &*self.user, self.password.expose_secret()]
             .iter()
             .all(|text| text.trim().is_empty())
     }
 
-    /// As one text to seal; [`Self::read`] is its other half.
+    /// Serializes the credentials for encrypted storage. [`Self::from_text`] is the inverse.
     pub fn to_text(&self) -> SecretString {
         let text = serde_json::json!({
             "ca": self.ca,
@@ -63,18 +61,12 @@ impl RawCredentials {
         SecretString::from(text.to_string())
     }
 
-    /// Reads what [`Self::to_text`] wrote.
-    ///
-    /// # Errors
-    /// The text is another one; its content is not in the message.
+    /// Parses the output of [`Self::to_text`]. The error message never includes the input.
     pub fn from_text(text: &SecretString) -> Result<Self, String> {
         serde_json::from_str(text.expose_secret()).map_err(|_| "the stored cluster credentials are invalid".to_owned())
     }
 
-    /// Checks all of it.
-    ///
-    /// # Errors
-    /// [`BadMaterial`]: not PEM, half of a pair, a key of another certificate, a user without password.
+    /// Validates the credentials and builds the TLS configuration.
     pub fn access(&self) -> Result<Access, InvalidCredentials> {
         let user = self.user.trim();
         let login = match (user.is_empty(), self.password.expose_secret().is_empty()) {
@@ -141,7 +133,7 @@ fn certificates(field: &'static str, pem: &str) -> Result<Vec<CertificateDer<'st
     }
 }
 
-/// The common name of the first certificate: etcd's user of that name, for whoever shows it and does not log in.
+/// Returns the common name of the first certificate. etcd uses it as the user name of a client that does not log in.
 fn common_name(pem: &str) -> Option<Arc<str>> {
     let leaf = certificates("certificate", pem).ok()?.into_iter().next()?;
     let (_, leaf) = X509Certificate::from_der(&leaf).ok()?;
@@ -149,11 +141,11 @@ fn common_name(pem: &str) -> Option<Arc<str>> {
     Some(name).filter(|name| !name.is_empty()).map(Arc::from)
 }
 
-/// A checked access; cheap to clone.
+/// Validated credentials. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Access {
     pub(crate) tls: Option<Arc<ClientConfig>>,
-    /// Whom the client certificate names.
+    /// The common name of the client certificate.
     pub(crate) certificate_user: Option<Arc<str>>,
     pub(crate) login: Option<Arc<Login>>,
 }
@@ -165,25 +157,24 @@ impl fmt::Debug for Access {
 }
 
 impl Access {
-    /// Whether it has certificates.
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// The login alone: for a member that is reached without TLS and without leaving this machine.
+    /// Returns only the login, for a member that is reached locally without TLS.
     #[must_use]
     pub fn without_tls(&self) -> Self {
         Self { tls: None, certificate_user: None, login: self.login.clone() }
     }
 }
 
-/// A user of etcd. Has no `Debug`.
+/// The name and password of an etcd user. Deliberately does not implement `Debug`.
 pub(crate) struct Login {
     pub user: String,
     pub password: SecretString,
 }
 
-/// What a failed handshake means, in words.
+/// Explains a failed TLS handshake.
 pub(crate) fn tls_error_message(error: &rustls::Error) -> Option<String> {
     use rustls::{AlertDescription as Alert, CertificateError, Error};
     let message = match error {

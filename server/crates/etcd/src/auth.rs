@@ -1,4 +1,4 @@
-//! etcd's users, roles and authentication switch. Every change can be repeated.
+//! etcd's users, roles and authentication setting. Every change is idempotent.
 
 use crate::{access::Access, client::MemberClient, error::EtcdError, wire};
 use etcd_client::{Permission, PermissionType, RoleRevokePermissionOptions};
@@ -6,7 +6,7 @@ use quorate_domain::etcd_auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, 
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
 
-/// For all requests of one method. Each of them goes through the raft log, reads too.
+/// The deadline for all requests of one method. Each request goes through the Raft log, including reads.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 impl Access {
@@ -17,23 +17,18 @@ impl Access {
 }
 
 impl MemberClient {
-    /// The user of this client's login; none if it has no password.
+    /// The user that this client logs in as, or `None` if it has no login.
     pub fn login_user(&self) -> Option<&str> {
         self.endpoint().access.login().map(|(user, _)| user)
     }
 
-    /// Whether authentication is enabled.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; while it is enabled, etcd requires the role `root` for this and all other methods here.
+    /// Returns whether authentication is enabled. While it is, etcd requires the `root` role for this and all other
+    /// requests in this module.
     pub async fn auth_enabled(&self) -> Result<bool, EtcdError> {
         self.call_raw(DEADLINE, wire::auth_enabled).await
     }
 
     /// All users and roles.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn auth_state(&self) -> Result<EtcdAuth, EtcdError> {
         let enabled = self.auth_enabled().await?;
         let (users, roles) = self
@@ -58,9 +53,6 @@ impl MemberClient {
     }
 
     /// Enables or disables authentication.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn set_auth_enabled(&self, enabled: bool) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| {
             if enabled {
@@ -74,9 +66,6 @@ impl MemberClient {
     }
 
     /// Adds a user unless it exists, and returns whether it was added.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn add_user(&self, name: &str, password: &SecretString) -> Result<bool, EtcdError> {
         let added = self
             .call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_add(name, password.expose_secret(), None).await?));
@@ -84,9 +73,6 @@ impl MemberClient {
     }
 
     /// Changes a user's password, which ends the user's sessions.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn set_password(&self, name: &str, password: &SecretString) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| {
             etcd.auth_client().user_change_password(name, password.expose_secret()).await?;
@@ -96,26 +82,17 @@ impl MemberClient {
     }
 
     /// Deletes a user if it exists.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn delete_user(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_delete(name).await?)).await;
         ignore_noop(deleted, "user name not found").map(drop)
     }
 
     /// Grants a role to a user.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn grant_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_grant_role(user, role).await?)).await.map(drop)
     }
 
     /// Revokes a role from a user that has it.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         let revoked =
             self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_revoke_role(user, role).await?)).await;
@@ -123,27 +100,19 @@ impl MemberClient {
     }
 
     /// Adds a role unless it exists.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn add_role(&self, name: &str) -> Result<(), EtcdError> {
         let added = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_add(name).await?)).await;
         ignore_noop(added, "role name already exists").map(drop)
     }
 
     /// Deletes a role if it exists; its users lose it.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn delete_role(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_delete(name).await?)).await;
         ignore_noop(deleted, "role name not found").map(drop)
     }
 
-    /// Gives a role exactly these permissions. Grants come first, so that clients keep the access that both lists allow.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Gives a role exactly these permissions. Grants come first, so that clients keep the access that both lists
+    /// allow.
     pub async fn set_permissions(&self, role: &str, desired: &[EtcdPermission]) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| {
             let mut auth = etcd.auth_client();
@@ -169,9 +138,6 @@ impl MemberClient {
     }
 
     /// Makes this client's own login a user with the role `root`. Only while authentication is disabled.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn register_login(&self) -> Result<(), EtcdError> {
         let Some(login) = self.endpoint().access.login.clone() else { return Ok(()) };
         // etcd silently ignores a new password for a user that was added with `--no-password`.
@@ -181,7 +147,7 @@ impl MemberClient {
     }
 }
 
-/// Whether the request changed something; `done` is etcd's error for a change that is not needed.
+/// Returns whether the request changed anything. `noop_error` is etcd's error text for a change that is not needed.
 fn ignore_noop<T>(result: Result<T, EtcdError>, noop_error: &str) -> Result<bool, EtcdError> {
     match result {
         Ok(_) => Ok(true),

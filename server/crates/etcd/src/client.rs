@@ -1,5 +1,7 @@
-//! One member's client. Invariant: one connection to one member; every call ends at its deadline, and a call that ran
-//! out of time leaves its connection behind, so that the next one dials anew instead of waiting for TCP to give up.
+//! A client for a single member.
+//!
+//! Every call has a deadline. After a timeout the connection is discarded, so that the next call reconnects instead of
+//! waiting for TCP to give up.
 
 use crate::{
     connection::Connection,
@@ -19,13 +21,13 @@ use std::{
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-/// Between two looks whether a learner has heard of a login.
+/// How often to retry while a learner has not yet applied a login.
 const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The deadline of a request on a new connection, including the TLS handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Talks to one member. Cheap to clone; clones share the connection.
+/// A client for one member. Cheap to clone; clones share the connection.
 #[derive(Clone)]
 pub struct MemberClient {
     shared: Arc<Shared>,
@@ -40,30 +42,25 @@ struct Shared {
 struct State {
     generation: u64,
     channel: Channel,
-    /// Of the last login; members forget a token that nobody shows them for five minutes (`--auth-token-ttl`).
+    /// The token of the last login. Members expire a token that is unused for five minutes (`--auth-token-ttl`).
     token: Option<HeaderValue>,
 }
 
 impl MemberClient {
-    /// A client that connects at its first call. Must be called within a tokio runtime.
-    ///
-    /// # Errors
-    /// [`EtcdError::BadUrl`] only.
+    /// Creates a client that connects on its first call. Must be called within a Tokio runtime. Fails only with
+    /// [`EtcdError::BadUrl`].
     pub fn connect(endpoint: &MemberEndpoint) -> Result<Self, EtcdError> {
         let transport = endpoint.transport()?;
         let state = Mutex::new(State { generation: 0, channel: endpoint.channel(&transport), token: None });
         Ok(Self { shared: Arc::new(Shared { endpoint: endpoint.clone(), transport, state }) })
     }
 
-    /// Where this client goes.
     pub fn endpoint(&self) -> &MemberEndpoint {
         &self.shared.endpoint
     }
 
-    /// The member's own state. Needs quorum only if etcd requires a login for it; see [`Self::status_without_quorum`].
-    ///
-    /// # Errors
-    /// [`EtcdError`]; dropping the future gives the request up.
+    /// Returns the member's own status. Needs quorum only if etcd requires a login for it; see
+    /// [`Self::status_without_quorum`].
     pub async fn status(&self, deadline: Duration) -> Result<StatusReply, EtcdError> {
         let started = Instant::now();
         self.call(deadline, async |etcd| {
@@ -74,17 +71,17 @@ impl MemberClient {
         .map_err(crate::status::explain_denial)
     }
 
-    /// The same of a learner that wants a login, which etcd does for its status from 3.5.28 and 3.6.0 on. A learner logs nobody in
-    /// ([`EtcdError::is_for_voters`]), and takes what `voter` gives as soon as it has heard of it; this client shows that from then on.
+    /// Returns the status of a learner that requires a login, as etcd does since 3.5.28 and 3.6.0. A learner cannot log
+    /// clients in ([`EtcdError::is_unsupported_by_learner`]), so this logs in through `voter` and keeps the token for
+    /// later calls.
     ///
-    /// # Errors
-    /// [`EtcdError`], of either member; each of them may take as long as `deadline`.
+    /// `deadline` applies to each of the two members separately.
     pub async fn learner_status(&self, voter: &Self, deadline: Duration) -> Result<StatusReply, EtcdError> {
         let channel = voter.state().channel.clone();
         if let Some(token) = with_deadline(deadline, voter.log_in(&channel)).await? {
             self.state().token = Some(token);
         }
-        // The login reaches the learner by the log, and until then it refuses as it did before.
+        // The login reaches the learner through the Raft log. Until then, the learner returns the same error as before.
         let until = Instant::now() + deadline;
         loop {
             match self.status(deadline).await {
@@ -96,10 +93,8 @@ impl MemberClient {
         }
     }
 
-    /// The member list as this member knows it, or as a majority confirms it.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; without quorum a linearizable list ends in `Deadline`, `NoLeader` or `NoMajority`.
+    /// Returns the member list, either this member's local view or one that a quorum confirms. Without quorum, a
+    /// linearizable request fails with `Deadline`, `NoLeader` or `NoMajority`.
     pub async fn members(&self, consistency: Consistency, deadline: Duration) -> Result<MemberList, EtcdError> {
         let linearizable = consistency == Consistency::Linearizable;
         self.call_raw(deadline, async |connection| {
@@ -108,10 +103,8 @@ impl MemberClient {
         .await
     }
 
-    /// Writes `value` at `key`, as the proof that the cluster takes writes through this member.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; after `Deadline`, `NoMajority` and a broken connection the write may still have happened.
+    /// Writes a key to verify that the cluster accepts writes through this member. After `Deadline`, `NoMajority` or a
+    /// broken connection, the write may still have been applied.
     pub async fn canary_put(&self, key: &[u8], value: &[u8], deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.kv_client().put(key, value, None).await?;
@@ -120,10 +113,7 @@ impl MemberClient {
         .await
     }
 
-    /// Reads `key` through this member, confirmed by a majority; none when it is absent.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Reads `key` linearizably through this member. Returns `None` if the key does not exist.
     pub async fn canary_get(&self, key: &[u8], deadline: Duration) -> Result<Option<Vec<u8>>, EtcdError> {
         self.call(deadline, async |etcd| {
             let reply = etcd.kv_client().get(key, None).await?;
@@ -132,19 +122,13 @@ impl MemberClient {
         .await
     }
 
-    /// Removes `key`; whether it was there.
-    ///
-    /// # Errors
-    /// [`EtcdError`], as for [`Self::canary_put`].
+    /// Deletes `key` and returns whether it existed. Fails like [`Self::canary_put`].
     pub async fn canary_delete(&self, key: &[u8], deadline: Duration) -> Result<bool, EtcdError> {
         self.call(deadline, async |etcd| Ok(etcd.kv_client().delete(key, None).await?.deleted() > 0)).await
     }
 
-    /// Any other call of etcd-client on this member's connection, under the same rules. `ask` is asked a second time after
-    /// a login, when etcd did nothing for lack of one.
-    ///
-    /// # Errors
-    /// What `ask` answers, or [`EtcdError::Deadline`].
+    /// Runs any etcd-client request on this member's connection, with a deadline. If etcd rejects the request for lack
+    /// of a login, this logs in and runs `request` again.
     pub async fn call<T>(
         &self,
         deadline: Duration,
@@ -153,16 +137,14 @@ impl MemberClient {
         self.call_raw(deadline, async move |connection| request(client(connection).await?).await).await
     }
 
-    /// What `/health?serializable=true` says: the member's own health without asking the others, and without a login.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Queries `/health?serializable=true`, which needs neither the other members nor a login.
     pub async fn health(&self, deadline: Duration) -> Result<HealthResponse, EtcdError> {
         let body = with_deadline(deadline, http::get(&self.shared.endpoint, "/health?serializable=true")).await?;
         serde_json::from_str(&body).map_err(|e| EtcdError::Malformed(format!("health check: {e}")))
     }
 
-    /// Connects as a new client would. If that fails, the open connection is dropped, so that the next call reports the cause.
+    /// Connects as a new client would. If that fails, the open connection is dropped, so that the next call reports the
+    /// cause.
     pub async fn probe_new_connection(&self) {
         let generation = self.state().generation;
         let result = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/version")).await;
@@ -180,9 +162,6 @@ impl MemberClient {
     }
 
     /// The text of `/metrics`.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn metrics(&self, deadline: Duration) -> Result<String, EtcdError> {
         with_deadline(deadline, http::get(&self.shared.endpoint, "/metrics")).await
     }
@@ -198,7 +177,7 @@ impl MemberClient {
         };
         // Log in only when etcd requires it, because a login needs quorum.
         let result = with_deadline(deadline, async {
-            // On the heap: two calls and what may come between would else lie side by side in every future around this one.
+            // Boxed, because otherwise both requests and the login would be stored inline in every enclosing future.
             match Box::pin(request.clone()(connection.clone())).await {
                 Err(error @ EtcdError::Unreachable { .. }) => {
                     Err(error.or_probe_error(Box::pin(self.shared.endpoint.probe_tls_error()).await))
@@ -220,10 +199,10 @@ impl MemberClient {
         result
     }
 
-    /// A token from etcd; none when this client has no login, or authentication is disabled.
+    /// Logs in and returns the token, or `None` if this client has no login or authentication is disabled.
     async fn log_in(&self, channel: &Channel) -> Result<Option<HeaderValue>, EtcdError> {
         let endpoint = &self.shared.endpoint;
-        // Whoever gave certificates wants the password to travel by TLS only.
+        // If certificates are configured, the password is only sent over TLS.
         let is_plaintext = endpoint.access.has_tls() && !endpoint.url.starts_with("https:");
         let Some(login) = endpoint.access.login.as_ref().filter(|_| !is_plaintext) else { return Ok(None) };
         let etcd = client(Connection { channel: channel.clone(), token: None }).await?;
@@ -242,7 +221,7 @@ impl MemberClient {
         Ok(Some(token))
     }
 
-    /// Leaves the line of `generation` behind; a later one (another call was quicker) stays.
+    /// Replaces the connection of `generation`. Does nothing if another call has already replaced it.
     fn reconnect(&self, generation: u64) {
         let mut state = self.state();
         if state.generation == generation {
@@ -256,7 +235,7 @@ impl MemberClient {
     }
 }
 
-/// etcd-client on a line. Without a user of its own this only wraps the channel; it does not dial.
+/// Wraps a connection in an etcd-client `Client`. Without login options, this does not connect.
 async fn client(connection: Connection) -> Result<etcd_client::Client, EtcdError> {
     Ok(etcd_client::Client::from_channel(connection.into_client_channel(), None).await?)
 }

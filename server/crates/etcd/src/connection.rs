@@ -1,5 +1,4 @@
-//! A connection with the login that goes over it. Invariant: whoever has a token shows it with every request, whatever
-//! library makes the request.
+//! A gRPC channel that adds the auth token to every request, whichever library makes the request.
 
 use etcd_client::Channel as AnyChannel;
 use http::{HeaderValue, Request, Response};
@@ -7,20 +6,18 @@ use std::task::{Context, Poll};
 use tonic::{body::Body, client::GrpcService, transport::Channel};
 use tower::{Service, ServiceExt, util::BoxCloneSyncService};
 
-/// Where etcd looks for a token (`TokenFieldNameGRPC`).
+/// The header in which etcd expects the token (`TokenFieldNameGRPC`).
 const TOKEN_HEADER: &str = "token";
 
-/// One member's connection.
+/// The channel to one member, and the auth token if the client has logged in.
 #[derive(Clone)]
 pub struct Connection {
-    /// The connection.
     pub channel: Channel,
-    /// The token of a login.
     pub token: Option<HeaderValue>,
 }
 
 impl Connection {
-    /// For etcd-client.
+    /// Converts the connection to etcd-client's channel type.
     pub fn into_client_channel(self) -> AnyChannel {
         match self.token {
             None => AnyChannel::Tonic(self.channel),

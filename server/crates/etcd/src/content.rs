@@ -1,6 +1,7 @@
-//! What is in a cluster, as one number: live keys and a digest over all of them (`domain::snapshots::Content`). Invariant: all of it
-//! is read at one revision, and what comes out depends on that alone, not on how large the pages were; two pages are in memory at
-//! most. Pages reach as far as `window` says, because etcd counts all keys of a range each time.
+//! Computes the number of live keys and a digest of all of them (`domain::snapshots::ContentSummary`).
+//!
+//! All keys are read at one revision, and the result does not depend on the page size. At most two pages are in memory.
+//! Each request is bounded by a `window`, because etcd counts all keys of the requested range every time.
 
 use crate::{
     client::MemberClient,
@@ -14,34 +15,26 @@ use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 
-/// How long etcd may take for one page: some megabytes, of a disk that may be busy.
+/// The deadline for one page, which is several megabytes read from a possibly busy disk.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pages large enough that asking costs little beside reading.
+/// Pages are large enough to make the overhead per request negligible.
 const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
-/// What is in a cluster, and at which revision.
+/// The key count and digest of a cluster at a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContentAt {
-    /// The revision that was gone through.
     pub revision: JsonU64,
-    /// What was there.
     pub content: ContentSummary,
 }
 
-/// Goes through all live keys of a member's cluster, at `revision`, or as they are now. It keeps one core busy for some seconds a
-/// gigabyte.
+/// Hashes all live keys at `revision`, or at the current revision. This uses one core for a few seconds per gigabyte.
 ///
-/// # Errors
-/// [`EtcdError`], among them one that [`EtcdError::is_compacted`] and one that [`EtcdError::is_denied`]; dropping the future gives
-/// it up.
+/// Callers can check the error with [`EtcdError::is_compacted`] and [`EtcdError::is_denied`].
 pub async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentAt, EtcdError> {
     content_with_page_size(client, revision, PAGE_SIZE).await
 }
 
-/// The same in pages of another size.
-///
-/// # Errors
-/// As [`content`].
+/// Like [`content`], with a custom page size.
 pub async fn content_with_page_size(
     client: &MemberClient,
     revision: Option<JsonU64>,
@@ -50,7 +43,7 @@ pub async fn content_with_page_size(
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
     let (mut limit, mut end) = (INITIAL_LIMIT, RangeEnd::Last);
     let mut reply = read_page(client, Range { revision, end: end.clone(), ..Range::default() }, &mut limit).await?;
-    // A client that asks for revision 7 is told in which revision the cluster is, and still gets that of 7.
+    // The response header always has the current revision, even if the request was for an older one.
     let revision = if revision == 0 { reply.revision } else { revision };
     let mut window = Window::ALL;
     let mut hasher = ContentHasher::default();
@@ -58,7 +51,7 @@ pub async fn content_with_page_size(
         window.adapt(&reply, limit);
         limit = size.next_limit(&reply.pairs, limit);
         end = window.end(&from);
-        // This member has shown the revision: the others need not be asked about it again.
+        // This member already has the revision, so a serializable read is enough.
         let next = Range { from, end: end.clone(), revision, serializable: true, ..Range::default() };
         let (added, next_reply) = tokio::join!(hasher.add(reply), read_page(client, next, &mut limit));
         (hasher, reply) = (added?, next_reply?);
@@ -69,7 +62,7 @@ pub async fn content_with_page_size(
     })
 }
 
-/// A page of at most `limit` keys, which becomes less when so many are too much for one answer.
+/// Reads a page of at most `limit` keys. Reduces `limit` and retries if the response is too large.
 async fn read_page(client: &MemberClient, mut range: Range, limit: &mut usize) -> Result<RangeReply, EtcdError> {
     loop {
         range.limit = i64::try_from(*limit).unwrap_or(i64::MAX);
@@ -80,7 +73,7 @@ async fn read_page(client: &MemberClient, mut range: Range, limit: &mut usize) -
     }
 }
 
-/// What was gone through so far.
+/// The running key count and digest.
 #[derive(Default)]
 struct ContentHasher {
     keys: u64,
@@ -88,7 +81,7 @@ struct ContentHasher {
 }
 
 impl ContentHasher {
-    /// Off the runtime: a page is some megabytes.
+    /// Hashes a page on a blocking thread, because a page is several megabytes.
     async fn add(mut self, reply: RangeReply) -> Result<Self, EtcdError> {
         let added = spawn_blocking(move || {
             reply.pairs.iter().for_each(|pair| self.add_pair(pair));
@@ -105,7 +98,7 @@ impl ContentHasher {
     }
 
     fn add_bytes(&mut self, bytes: &[u8]) {
-        // etcd takes no message of 4 GiB.
+        // etcd accepts no message of 4 GiB, so the length always fits.
         self.hash.update(u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes());
         self.hash.update(bytes);
     }

@@ -1,5 +1,5 @@
-//! Where a member is and how to get there. Invariant: making a channel never dials; the first call does, and a broken
-//! connection is dialled again by the next call.
+//! A member's address and the transport to it. Creating a channel never connects: the first call does, and the next
+//! call reconnects after a failure.
 
 use crate::{access::Access, error::EtcdError};
 use hyper_util::rt::TokioIo;
@@ -12,29 +12,28 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-/// How long one attempt to connect may take; calls with a shorter deadline end sooner.
+/// The timeout of one connection attempt. Calls with a shorter deadline end sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Pings on a connection that waits for an answer. etcd refuses a client that pings more often than every 5 s.
+/// The keep-alive interval while a request is pending. etcd rejects clients that ping more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The way to a member's client port.
+/// How to connect to a member's client port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Via {
-    /// Straight to the host and port of the URL.
+    /// Directly to the host and port of the URL.
     Direct,
-    /// Through a Unix socket that something (an SSH connection) forwards to the member; the URL then only names it.
+    /// Through a Unix socket that is forwarded to the member, for example over SSH. The URL then only identifies the
+    /// member.
     Unix(PathBuf),
 }
 
 /// One member's client port.
 #[derive(Clone, Debug)]
 pub struct MemberEndpoint {
-    /// The client URL, `http://10.0.0.1:2379` or with `https`.
+    /// The client URL, such as `http://10.0.0.1:2379`.
     pub url: String,
-    /// How to get there.
     pub via: Via,
-    /// What the cluster wants from its clients.
     pub access: Access,
 }
 
@@ -49,20 +48,19 @@ impl MemberEndpoint {
         Self { url: url.into(), via: Via::Unix(path.into()), access: Access::default() }
     }
 
-    /// The same, with what the cluster wants from its clients.
     #[must_use]
     pub fn with_access(mut self, access: Access) -> Self {
         self.access = access;
         self
     }
 
-    /// The user that etcd takes this client for, where it knows users: that of the login, or else whom the client certificate names.
+    /// The user that etcd authenticates this client as: the login's user, or else the client certificate's common name.
     pub(crate) fn user(&self) -> Option<&str> {
         let certificate_user = self.access.certificate_user.as_deref().filter(|_| self.url.starts_with("https:"));
         self.access.login.as_ref().map(|login| login.user.as_str()).or(certificate_user)
     }
 
-    /// The URL, checked.
+    /// Parses and validates the URL.
     fn uri(&self) -> Result<Uri, EtcdError> {
         let invalid = |reason: &str| EtcdError::BadUrl { url: self.url.clone(), reason: reason.to_owned() };
         let uri: Uri = self.url.parse().map_err(|_| invalid("the syntax is invalid"))?;
@@ -80,13 +78,10 @@ impl MemberEndpoint {
         Ok(uri)
     }
 
-    /// The transport with its limits, checked but not connected.
-    ///
-    /// # Errors
-    /// [`EtcdError::BadUrl`] for what is no http URL with a host.
+    /// Validates the URL and configures the transport and its timeouts, without connecting.
     pub(crate) fn transport(&self) -> Result<Endpoint, EtcdError> {
         let uri = self.uri()?;
-        // The connector speaks TLS itself; tonic would insist on doing it for `https`.
+        // The connector handles TLS itself; tonic would insist on doing so for `https`.
         let plain: Uri = match self.url.strip_prefix("https://") {
             Some(rest) => format!("http://{rest}").parse().unwrap_or_else(|_| uri.clone()),
             None => uri.clone(),
@@ -98,7 +93,7 @@ impl MemberEndpoint {
             .keep_alive_timeout(PING_TIMEOUT))
     }
 
-    /// A fresh channel that connects at its first call. Needs a tokio runtime around it.
+    /// Creates a channel that connects on its first call. Requires a Tokio runtime.
     pub(crate) fn channel(&self, transport: &Endpoint) -> Channel {
         if self.via == Via::Direct && !self.url.starts_with("https:") {
             return transport.connect_lazy();
@@ -110,8 +105,8 @@ impl MemberEndpoint {
         }))
     }
 
-    /// Why a member that speaks TLS closes the connection; none when it does not. In TLS 1.3 a member tells what it thinks
-    /// of the client's certificate after the handshake, where a gRPC client only sees that the connection is gone.
+    /// Probes why a member closes TLS connections. Returns `None` if it does not. In TLS 1.3, a server rejects the
+    /// client certificate after the handshake, and a gRPC client then sees only a closed connection.
     pub(crate) async fn probe_tls_error(&self) -> Option<EtcdError> {
         if !self.url.starts_with("https:") {
             return None;
@@ -127,7 +122,7 @@ impl MemberEndpoint {
         probe.await.err()
     }
 
-    /// A connection that speaks `protocol` (ALPN's name; without TLS nobody asks).
+    /// Opens a connection. `protocol` is the ALPN name, and is ignored without TLS.
     pub(crate) async fn stream(&self, protocol: &[u8]) -> Result<Box<dyn Stream>, EtcdError> {
         let uri = self.uri()?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
@@ -137,7 +132,8 @@ impl MemberEndpoint {
             Via::Direct => {
                 let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
                 let connected = TcpStream::connect((host.as_str(), port)).await;
-                // As tonic's own connector does: a request's second frame would else wait until the first is acknowledged.
+                // Disable Nagle's algorithm, as tonic's connector does. Otherwise a request's second frame waits until
+                // the first is acknowledged.
                 connected.and_then(|s| s.set_nodelay(true).map(|()| Box::new(s) as Box<dyn Stream>))
             }
         };
@@ -162,7 +158,7 @@ impl MemberEndpoint {
     }
 }
 
-/// A connection of either kind.
+/// A TCP, Unix socket or TLS connection.
 pub(crate) trait Stream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send {}
 impl<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send> Stream for T {}
 

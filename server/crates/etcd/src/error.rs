@@ -1,65 +1,48 @@
-//! Why a member did not do what was asked, in words an operator can act on. Invariant: a text names the cause, not the
-//! library; the library's own error is the `source`.
+//! Errors of requests to a member. Messages name the cause in terms that an operator can act on; the library's own
+//! error is the `source`.
 
 use crate::access::tls_error_message;
 use std::{error::Error, io, time::Duration};
 use tonic::{Code, Status};
 
-/// What went wrong when talking to one member.
+/// An error of a request to one member.
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {
-    /// The URL cannot be dialled; nothing was tried.
+    /// The URL is invalid, so no connection was attempted.
     #[error("invalid client URL {url:?}: {reason}")]
-    BadUrl {
-        /// As given.
-        url: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// There is no connection; whether the request arrived is unknown only for a connection that broke midway.
+    BadUrl { url: String, reason: String },
+    /// The connection failed. If it broke midway, the request may have arrived.
     #[error("{reason}")]
     Unreachable {
-        /// "connection refused", "no route to the host", …
+        /// For example "connection refused" or "no route to host".
         reason: String,
-        /// The transport's error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
-    /// The answer did not come in time. A write may still have happened.
+    /// The request timed out. A write may still have been applied.
     #[error("timed out after {}", format_deadline(*deadline))]
-    Deadline {
-        /// What was allowed.
-        deadline: Duration,
-    },
-    /// The member answers and follows no leader: it cannot write or read linearizably.
+    Deadline { deadline: Duration },
+    /// The member responds but has no leader, so it cannot write or read linearizably.
     #[error("the member has no leader")]
     NoLeader,
-    /// The member answers and waited in vain for a majority of the voters. A write may still happen.
+    /// The member timed out waiting for a quorum. A write may still be applied.
     #[error("the member could not reach a quorum: {message}")]
-    NoMajority {
-        /// In etcd's words.
-        message: String,
-    },
-    /// etcd said no.
+    NoMajority { message: String },
+    /// etcd rejected the request.
     #[error("etcd rejected the request: {message}")]
-    Refused {
-        /// gRPC's code.
-        code: Code,
-        /// In etcd's words.
-        message: String,
-    },
-    /// The answer lacks what it must have; not an etcd, or one from the future.
+    Refused { code: Code, message: String },
+    /// The response is invalid. The server is not etcd, or is an unsupported newer version.
     #[error("invalid response from etcd: {0}")]
     Malformed(String),
 }
 
 impl EtcdError {
-    /// Whether the member itself could not be talked to, so that dialling anew may help.
+    /// Whether the member did not respond, so that reconnecting may help.
     pub fn is_unresponsive(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Deadline { .. })
     }
 
-    /// Whether a change that ended so may still have been done: the answer was lost, and not the request refused.
+    /// Whether the request may have been applied although its response was lost.
     pub fn may_have_happened(&self) -> bool {
         match self {
             Self::Unreachable { reason, .. } => !NEVER_SENT.contains(&reason.as_str()),
@@ -68,12 +51,13 @@ impl EtcdError {
         }
     }
 
-    /// Whether the revision that was asked for is compacted away.
+    /// Whether the requested revision has been compacted.
     pub fn is_compacted(&self) -> bool {
         self.is_refused_with("required revision has been compacted")
     }
 
-    /// Whether the cluster has not come to the revision that was asked for; after a restore it may be one that it had.
+    /// Whether the requested revision is in the future. After a restore, this can be a revision that the cluster once
+    /// had.
     pub fn is_future_revision(&self) -> bool {
         self.is_refused_with("required revision is a future revision")
     }
@@ -83,12 +67,11 @@ impl EtcdError {
         self.is_refused_with("database space exceeded")
     }
 
-    /// Whether the user may not.
     pub fn is_denied(&self) -> bool {
         self.is_refused_with("permission denied")
     }
 
-    /// Whether a login is missing, is not taken, or may not do what was asked.
+    /// Whether the login is missing, invalid or lacks permission.
     pub fn is_auth_error(&self) -> bool {
         let patterns = [
             "user name is empty",
@@ -105,54 +88,55 @@ impl EtcdError {
         self.is_refused_with("authentication failed")
     }
 
-    /// Whether a learner was asked for what only voters do. It tells its status and what it has itself, and logs nobody in.
+    /// Whether a learner received a request that only voters serve. A learner serves only its status and serializable
+    /// reads, and cannot log clients in.
     pub fn is_unsupported_by_learner(&self) -> bool {
         self.is_refused_with("rpc not supported for learner")
     }
 
-    /// Whether there is no user of the name that was asked for.
     pub(crate) fn is_user_not_found(&self) -> bool {
         self.is_refused_with("user name not found")
     }
 
-    /// Whether the member's release does not know the request.
+    /// Whether the member's version does not implement the request.
     pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Refused { code: Code::Unimplemented, .. })
     }
 
-    /// Whether the request is larger than the member takes (`--max-request-bytes`).
+    /// Whether the request exceeds the member's `--max-request-bytes`.
     pub fn is_too_large(&self) -> bool {
         // Beyond 512 KiB over the limit, gRPC rejects the message before etcd sees it.
         self.is_refused_with("request is too large") || self.is_refused_with("message larger than max")
     }
 
-    /// Whether the lease that was named has ended or never was.
+    /// Whether the lease has expired or never existed.
     pub fn is_lease_not_found(&self) -> bool {
         self.is_refused_with("requested lease not found")
     }
 
-    /// Whether etcd said no with these words (`api/v3rpc/rpctypes/error.go`).
+    /// Whether etcd rejected the request with this error text (see `api/v3rpc/rpctypes/error.go`).
     fn is_refused_with(&self, text: &str) -> bool {
         matches!(self, Self::Refused { message, .. } if message.contains(text))
     }
 
-    /// A watch that etcd ended, in its words.
+    /// The error for a watch that etcd canceled.
     pub(crate) fn watch_canceled(message: String) -> Self {
         Self::Refused { code: Code::Cancelled, message }
     }
 
-    /// Whether a login is missing or has run out; such a request had no effect.
+    /// Whether the login is missing or has expired. Such a request had no effect.
     pub(crate) fn needs_login(&self, logged_in: bool) -> bool {
         let Self::Refused { message, .. } = self else { return false };
         let contains_any = |patterns: &[&str]| patterns.iter().any(|w| message.contains(w));
-        // etcd's words in `api/v3rpc/rpctypes/error.go`, and for a snapshot those of `server/auth/store.go`; whoever is logged in and may
-        // not is told so.
+        // The texts come from etcd's `api/v3rpc/rpctypes/error.go` and, for snapshots, `server/auth/store.go`. A client
+        // that is already logged in but lacks permission gets the error instead of a new login.
         contains_any(&["user name is empty", "invalid auth token", "revision of auth store is old"])
-            // Without a login, the name in the client's certificate counts as one, and need not be a user's.
+            // Without a login, etcd uses the certificate's common name as the user, and that user may not exist.
             || (!logged_in && contains_any(&["permission denied", "user name not found", "auth: user not found"]))
     }
 
-    /// This error, or what dialling anew `told`, which may say more: never that nothing was sent when something was.
+    /// Prefers the more specific error of a probe connection, unless it would report a possibly applied request as
+    /// never sent.
     pub(crate) fn or_probe_error(self, probe_error: Option<Self>) -> Self {
         probe_error.filter(|probe_error| probe_error.may_have_happened() || !self.may_have_happened()).unwrap_or(self)
     }
@@ -170,9 +154,10 @@ impl From<Status> for EtcdError {
             return Self::unreachable(Box::new(status));
         }
         match message.as_str() {
-            // What waited while the leader changed was not done (etcdserver/v3_server.go, `linearizableReadLoop`).
+            // A request that was waiting during a leader change was not applied (etcdserver/v3_server.go,
+            // `linearizableReadLoop`).
             "etcdserver: no leader" | "etcdserver: leader changed" => Self::NoLeader,
-            // A member that stops says so to whoever waits, also of what it has proposed already.
+            // A stopping member returns this for all pending requests, including those that it has already proposed.
             "etcdserver: server stopped" => {
                 Self::Unreachable { reason: "the member was stopped".to_owned(), source: Box::new(status) }
             }
@@ -194,14 +179,14 @@ impl From<etcd_client::Error> for EtcdError {
     }
 }
 
-/// The innermost cause that says something, in words.
+/// Describes the innermost meaningful cause of an error.
 fn root_cause_message(error: &(dyn Error + 'static)) -> String {
     let mut last = error.to_string();
     let mut cause = Some(error);
     while let Some(e) = cause {
         last = e.to_string();
         if let Some(io) = e.downcast_ref::<io::Error>() {
-            // An io::Error shows its own inside by `get_ref` only.
+            // `io::Error` exposes its inner error only through `get_ref`.
             let tls = io.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
             if let Some(message) = tls.and_then(tls_error_message) {
                 return message;
@@ -223,7 +208,7 @@ fn root_cause_message(error: &(dyn Error + 'static)) -> String {
     }
 }
 
-/// Reasons of [`EtcdError::Unreachable`] with which nothing was sent.
+/// Reasons of [`EtcdError::Unreachable`] that mean that the request was never sent.
 const NEVER_SENT: [&str; 4] = [REFUSED, NO_ROUTE, NO_CONNECTION, NO_TUNNEL];
 const REFUSED: &str = "connection refused";
 const NO_ROUTE: &str = "no route to host";

@@ -1,5 +1,5 @@
-//! The plain-HTTP answers of the client port (`/health`, `/metrics`), over the same way as gRPC. Invariant: bodies are
-//! capped; the caller sets the deadline.
+//! Plain HTTP requests to the client port (`/health`, `/metrics`), over the same transport as gRPC. The body size is
+//! limited, and the caller sets the deadline.
 
 use crate::{endpoint::MemberEndpoint, error::EtcdError};
 use http::{Request, header::HOST};
@@ -8,28 +8,27 @@ use hyper::{body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 
-/// A member's metrics are some 150 KiB; more than this is not an etcd.
+/// A member's metrics are about 150 KiB, so a body of this size does not come from etcd.
 const MAX_BODY_BYTES: usize = 4 << 20;
 
-/// The answer of `/health`.
+/// The response of `/health`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct HealthResponse {
-    /// `"true"` or `"false"`: etcd writes it as text.
+    /// etcd sends the string `"true"` or `"false"`.
     health: String,
-    /// Why not, in etcd's words; etcd tells it from 3.5 on.
+    /// Why the member is unhealthy. Sent by etcd 3.5 and later.
     #[serde(default)]
     pub reason: String,
 }
 
 impl HealthResponse {
-    /// Whether the member calls itself healthy.
     pub fn healthy(&self) -> bool {
         self.health == "true"
     }
 }
 
-/// The body at `path`. etcd answers an unhealthy `/health` with 503 and the same body, so the code is not judged unless
-/// there is nothing to read.
+/// Returns the response body of `path`. An unhealthy member responds to `/health` with 503 and a normal body, so only
+/// an empty body, a redirect or a 404 is an error.
 pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String, EtcdError> {
     let to_error = |e: hyper::Error| EtcdError::unreachable(Box::new(e));
     let stream = endpoint.stream(b"http/1.1").await?;
@@ -49,7 +48,7 @@ pub(crate) async fn get(endpoint: &MemberEndpoint, path: &str) -> Result<String,
         }
         Ok(String::from_utf8_lossy(&body).into_owned())
     };
-    // The connection must be driven for the answer to come, and ends with it.
+    // The connection must be polled for the response to arrive. It is dropped afterwards.
     let drive = async {
         match connection.await {
             Ok(()) => std::future::pending().await,

@@ -1,5 +1,5 @@
-//! A watch over keys of one member. Invariant: news come in the order of their revisions and none is left out; a watch
-//! that cannot go on ends with the reason, and whoever holds it takes it up again at the last revision it heard of.
+//! A key watch on one member. Events arrive in revision order, without gaps. A watch that cannot continue ends with the
+//! reason, and the caller resumes it at the last revision that it received.
 
 use crate::{
     client::MemberClient,
@@ -9,46 +9,42 @@ use crate::{
 use etcd_client::{EventType, WatchOptions, WatchStream};
 use std::time::Duration;
 
-/// What a watch wants to hear.
+/// The keys and options of a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WatchRange {
-    /// The first key.
     pub from: Vec<u8>,
-    /// Where it ends.
     pub end: RangeEnd,
-    /// From this revision on; 0 for what comes next.
+    /// The start revision, or 0 for future changes only.
     pub start: i64,
-    /// With what was there before each change.
+    /// Whether events include the previous key-value pair.
     pub with_previous: bool,
 }
 
-/// One change that was heard of.
+/// A put or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchedEvent {
-    /// The key with its value; of a deleted one only the key and the revision (as `mod_revision`).
+    /// For a delete, only the key and `mod_revision` are set.
     pub pair: Pair,
-    /// Whether it was deleted.
     pub deleted: bool,
-    /// What was there before, where that was asked for and is still known.
+    /// The previous key-value pair, if it was requested and is not compacted.
     pub previous: Option<Pair>,
 }
 
-/// What came at once.
+/// The events of one watch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchBatch {
-    /// That of the last change, or without changes the one up to which all was told. Large answers come in parts, so that
-    /// more changes of this revision may follow: a watch is taken up again at it, not after it.
+    /// The revision of the last event or, without events, of the progress notification. Large responses are fragmented,
+    /// so more events of this revision may follow: resume a watch at this revision, not after it.
     pub revision: i64,
-    /// The changes.
     pub events: Vec<WatchedEvent>,
 }
 
 /// Why a watch ended.
 #[derive(Debug)]
 pub enum WatchEnd {
-    /// The revision that it should start from is compacted away; this is the first one that is not.
+    /// The start revision has been compacted. Contains the oldest available revision.
     Compacted(i64),
-    /// The connection or etcd.
+    /// The connection failed, or etcd canceled the watch.
     Broken(EtcdError),
 }
 
@@ -58,10 +54,7 @@ pub struct KeyWatch {
 }
 
 impl MemberClient {
-    /// Begins to watch. The deadline is for the beginning alone.
-    ///
-    /// # Errors
-    /// [`WatchEnd`].
+    /// Starts a watch. The deadline applies only to its creation.
     pub async fn watch(&self, range: &WatchRange, deadline: Duration) -> Result<KeyWatch, WatchEnd> {
         let started = self.call(deadline, async |etcd| {
             let mut options =
@@ -93,10 +86,7 @@ impl MemberClient {
 }
 
 impl KeyWatch {
-    /// What comes next. Dropping the future loses nothing.
-    ///
-    /// # Errors
-    /// [`WatchEnd`]; the watch is over then.
+    /// Waits for the next batch of events. Cancel-safe. After an error, the watch has ended.
     pub async fn next(&mut self) -> Result<WatchBatch, WatchEnd> {
         let message = self.stream.message().await.map_err(|e| WatchEnd::Broken(e.into()))?;
         let Some(response) = message else {
@@ -121,10 +111,7 @@ impl KeyWatch {
         Ok(WatchBatch { revision, events })
     }
 
-    /// Asks the member to say how far it has told; comes as [`News`] without changes, and not before all earlier ones.
-    ///
-    /// # Errors
-    /// The stream is broken.
+    /// Requests a progress notification. It arrives as a [`WatchBatch`] without events, after all earlier events.
     pub async fn request_progress(&mut self) -> Result<(), EtcdError> {
         Ok(self.stream.request_progress().await?)
     }

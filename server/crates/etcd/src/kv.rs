@@ -1,6 +1,5 @@
-//! Keys and values of one member. Invariant: a range says the revision that it shows, and a change is one transaction
-//! that is done whole, or not at all because a key is not as its author saw it. Which member is asked, and how much is
-//! asked at once, is `keys`' and `core`'s business.
+//! Key-value requests to one member. A range reports the revision that it was read at. A change is one transaction,
+//! which is applied only if no guarded key was modified. `keys` and `core` choose the member and the page size.
 
 use crate::{client::MemberClient, error::EtcdError};
 use etcd_client::{
@@ -10,23 +9,20 @@ use etcd_client::{
 use quorate_domain::version::Version;
 use std::time::Duration;
 
-/// The largest answer that is taken. tonic's own limit of 4 MiB is less than what etcd sends.
+/// The maximum response size. tonic's default of 4 MiB is less than etcd may send.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// A key with what etcd knows of it.
+/// A key-value pair with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Pair {
-    /// The key.
     pub key: Vec<u8>,
-    /// The value; empty where only keys were asked for.
+    /// Empty in a keys-only response.
     pub value: Vec<u8>,
-    /// The revision that made it.
     pub create_revision: i64,
-    /// The revision that changed it last.
     pub mod_revision: i64,
-    /// How often it was written since it was made.
+    /// The number of writes since the key was created.
     pub version: i64,
-    /// Its lease; 0 for none.
+    /// The lease ID, or 0 for none.
     pub lease: i64,
 }
 
@@ -39,39 +35,35 @@ impl From<KeyValue> for Pair {
     }
 }
 
-/// Which keys: from `from` on, up to but without `end`.
+/// A range request for the keys from `from` (inclusive) to `end` (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Range {
-    /// The first key; empty means the very first.
+    /// The first key. Empty means the start of the keyspace.
     pub from: Vec<u8>,
-    /// Where it ends.
     pub end: RangeEnd,
-    /// At most so many; 0 for all.
+    /// The maximum number of keys, or 0 for no limit.
     pub limit: i64,
-    /// As they were at this revision; 0 for now.
+    /// The revision to read at, or 0 for the current one.
     pub revision: i64,
-    /// Without values.
     pub keys_only: bool,
-    /// Only how many there are.
     pub count_only: bool,
-    /// As this member knows it, without asking the others; can be stale.
+    /// Reads the member's local data, which can be stale.
     pub serializable: bool,
 }
 
 /// Where a range ends.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub enum RangeEnd {
-    /// It is `from` alone.
+    /// The range contains only the key `from`.
     #[default]
     Single,
-    /// Before this key.
+    /// Before this key (exclusive).
     Before(Vec<u8>),
-    /// At the last key there is.
+    /// At the end of the keyspace.
     Last,
 }
 
 impl Range {
-    /// One key.
     pub fn single(key: impl Into<Vec<u8>>) -> Self {
         Self { from: key.into(), ..Self::default() }
     }
@@ -83,7 +75,7 @@ impl Range {
             RangeEnd::Single => {}
             end => {
                 options = options.with_range(end.to_wire());
-                // etcd refuses an empty key; the smallest one is a zero byte.
+                // etcd rejects an empty key; the smallest key is a zero byte.
                 if from.is_empty() {
                     from.push(0);
                 }
@@ -103,7 +95,7 @@ impl Range {
 }
 
 impl RangeEnd {
-    /// As etcd's `range_end`: a zero byte means the last key there is.
+    /// Encodes etcd's `range_end`, where a zero byte means the end of the keyspace.
     pub(crate) fn to_wire(&self) -> Vec<u8> {
         match self {
             Self::Single => Vec::new(),
@@ -112,79 +104,61 @@ impl RangeEnd {
         }
     }
 
-    /// Where the keys that start with `prefix` end; an empty prefix is every key's.
+    /// The end of the range of keys that start with `prefix`. An empty prefix matches all keys.
     pub fn of_prefix(prefix: &[u8]) -> Self {
         quorate_domain::keys::Key(prefix.to_vec()).prefix_end().map_or(Self::Last, |end| Self::Before(end.0))
     }
 }
 
-/// What was there.
+/// The response to a range request.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct RangeReply {
-    /// etcd's number of the cluster.
     pub cluster_id: u64,
-    /// The member's revision when it answered.
+    /// The member's current revision.
     pub revision: i64,
-    /// The keys in order.
+    /// Sorted by key.
     pub pairs: Vec<Pair>,
-    /// How many keys the range has, limit or not.
+    /// The number of keys in the range, regardless of the limit.
     pub count: u64,
-    /// Whether the limit left some out.
+    /// Whether the limit cut off further keys.
     pub more: bool,
 }
 
-/// One change of a transaction.
+/// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Writes a key.
-    Put {
-        /// The key.
-        key: Vec<u8>,
-        /// Its value.
-        value: Vec<u8>,
-        /// Its lease.
-        lease: PutLease,
-    },
-    /// Takes a key away.
-    Delete {
-        /// The key.
-        key: Vec<u8>,
-    },
+    Put { key: Vec<u8>, value: Vec<u8>, lease: PutLease },
+    Delete { key: Vec<u8> },
 }
 
 /// The lease of a key that is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum PutLease {
-    /// None.
     #[default]
     None,
-    /// The one that the key has; etcd refuses it for a key that is not there.
+    /// Keeps the key's current lease. etcd rejects this if the key does not exist.
     Keep,
-    /// This one.
     Id(i64),
 }
 
-/// A transaction: `writes` if every guard holds.
+/// A transaction that applies `writes` only if all guards hold.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct GuardedTxn {
-    /// Keys with the `mod_revision` that was seen; 0 for one that is not there.
+    /// Keys with their expected `mod_revision`, which is 0 for a key that must not exist.
     pub guards: Vec<(Vec<u8>, i64)>,
-    /// What is done then.
     pub writes: Vec<Write>,
 }
 
-/// What became of a [`Change`].
+/// The result of a [`GuardedTxn`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOutcome {
-    /// Whether it was done.
     pub succeeded: bool,
-    /// The member's revision: that of the change, or the one at which it was not done.
+    /// The revision of the write, or the revision at which a guard failed.
     pub revision: i64,
-    /// What there was under the guarded keys when it was not done; those that are there, in the order of the guards.
+    /// If a guard failed, the guarded keys that exist, in the order of the guards.
     pub current: Vec<Pair>,
 }
 
-/// The revision in a header.
 pub(crate) fn header_revision(header: Option<&ResponseHeader>) -> Result<i64, EtcdError> {
     Ok(header.ok_or_else(|| EtcdError::Malformed("missing response header".into()))?.revision())
 }
@@ -204,10 +178,7 @@ fn range_reply(mut response: GetResponse) -> Result<RangeReply, EtcdError> {
 }
 
 impl MemberClient {
-    /// The keys of a range.
-    ///
-    /// # Errors
-    /// [`EtcdError`], among them one that [`EtcdError::is_compacted`]; dropping the future gives the request up.
+    /// Reads a range. Callers can check the error with [`EtcdError::is_compacted`].
     pub async fn range(&self, range: &Range, deadline: Duration) -> Result<RangeReply, EtcdError> {
         self.call(deadline, async |etcd| {
             let (from, options) = range.options();
@@ -223,9 +194,6 @@ impl MemberClient {
     }
 
     /// Adds the leases to `page`, the reply to the keys-only `range`.
-    ///
-    /// # Errors
-    /// As [`Self::range`].
     pub async fn add_leases(&self, range: &Range, page: &mut RangeReply, deadline: Duration) -> Result<(), EtcdError> {
         let (Some(first), Some(last)) = (page.pairs.first(), page.pairs.last()) else { return Ok(()) };
         let same_keys = Range {
@@ -246,11 +214,8 @@ impl MemberClient {
         Ok(())
     }
 
-    /// Several keys as they are at one moment; those that are there, in the order of `keys`. At most 128 (etcd's default
-    /// `--max-txn-ops`).
-    ///
-    /// # Errors
-    /// [`EtcdError`]; dropping the future gives the request up.
+    /// Reads several keys in one transaction and returns those that exist, in the order of `keys`. At most 128 keys are
+    /// allowed (etcd's default `--max-txn-ops`).
     pub async fn get_many(&self, keys: &[&[u8]], deadline: Duration) -> Result<Vec<Pair>, EtcdError> {
         self.call(deadline, async |etcd| {
             let reads = keys.iter().map(|key| TxnOp::get(*key, None)).collect::<Vec<_>>();
@@ -265,11 +230,8 @@ impl MemberClient {
         .await
     }
 
-    /// Does a change if all is as its author saw it. Never repeated by itself, except when etcd did nothing for lack of a
-    /// login.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; after one that [`EtcdError::may_have_happened`] the change may have been done.
+    /// Runs a guarded transaction. It is retried only if etcd rejected it for lack of a login. After an error, check
+    /// [`EtcdError::may_have_happened`].
     pub async fn guarded_txn(&self, change: &GuardedTxn, deadline: Duration) -> Result<TxnOutcome, EtcdError> {
         self.call(deadline, async |etcd| {
             let guards = change
@@ -294,10 +256,7 @@ impl MemberClient {
         .await
     }
 
-    /// Takes a whole range away at once; how many keys went, and the revision.
-    ///
-    /// # Errors
-    /// As [`Self::change`].
+    /// Deletes a range atomically. Returns the number of deleted keys and the revision.
     pub async fn delete_range(&self, from: &[u8], end: &RangeEnd, deadline: Duration) -> Result<(u64, i64), EtcdError> {
         self.call(deadline, async |etcd| {
             let mut options = DeleteOptions::new();

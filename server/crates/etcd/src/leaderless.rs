@@ -9,9 +9,6 @@ use tokio::time::{Instant, sleep};
 impl MemberClient {
     /// Like [`Self::status`], but a member that has no leader also responds if the login cannot succeed. Such a reply
     /// has 0 as its cluster ID and Raft term, which the metrics do not contain.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn status_without_quorum(&self, deadline: Duration) -> Result<StatusReply, EtcdError> {
         let from_metrics = async {
             if self.endpoint().access.login.is_some() {
@@ -32,7 +29,7 @@ impl MemberClient {
     }
 }
 
-/// The status in the text of `/metrics`, if the member has no leader.
+/// Builds a status from the text of `/metrics`, if the member has no leader.
 fn leaderless_status(metrics: &str, latency: Duration) -> Option<StatusReply> {
     let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
     let number = |name: &str| Some(JsonU64(after(&format!("{name} "))?.parse::<f64>().ok()? as u64));

@@ -1,28 +1,23 @@
-//! Leases, as one member answers for all. Invariant: a lease is known by its id, which is never 0; -1 seconds left means
-//! that it has ended.
+//! Lease requests. Any member responds for the whole cluster. A lease ID is never 0, and a TTL of -1 means that the
+//! lease has expired.
 
 use crate::{client::MemberClient, error::EtcdError};
 use etcd_client::LeaseTimeToLiveOptions;
 use std::time::Duration;
 
-/// A lease and how long it lives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseReply {
-    /// Its id.
     pub id: i64,
-    /// Seconds left; -1 when it has ended or never was.
+    /// The remaining seconds, or -1 if the lease has expired or never existed.
     pub ttl: i64,
-    /// Seconds that each keep-alive gives it.
+    /// The TTL in seconds that each keep-alive restores.
     pub granted: i64,
-    /// Its keys, where they were asked for.
+    /// The attached keys, if requested.
     pub keys: Vec<Vec<u8>>,
 }
 
 impl MemberClient {
-    /// The ids of all leases.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// The IDs of all leases.
     pub async fn leases(&self, deadline: Duration) -> Result<Vec<i64>, EtcdError> {
         self.call(deadline, async |etcd| {
             let response = etcd.lease_client().leases().await?;
@@ -31,10 +26,7 @@ impl MemberClient {
         .await
     }
 
-    /// How long a lease lives, and with `keys` what hangs on it. etcd without quorum does not answer.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Returns a lease's TTL and, if `keys` is set, its attached keys. Requires quorum.
     pub async fn lease(&self, id: i64, keys: bool, deadline: Duration) -> Result<LeaseReply, EtcdError> {
         self.call(deadline, async |etcd| {
             let options = keys.then(|| LeaseTimeToLiveOptions::new().with_keys());
@@ -45,22 +37,17 @@ impl MemberClient {
         .await
     }
 
-    /// Makes a lease; its id.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; after one that [`EtcdError::may_have_happened`] there may be a lease that ends by itself.
+    /// Grants a lease and returns its ID. If the error [`EtcdError::may_have_happened`], a lease may exist until it
+    /// expires.
     pub async fn grant_lease(&self, ttl: i64, deadline: Duration) -> Result<i64, EtcdError> {
         self.call(deadline, async |etcd| Ok(etcd.lease_client().grant(ttl, None).await?.id())).await
     }
 
-    /// Lets a lease begin anew once; the seconds it has now, 0 or less when it had ended.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Renews a lease once. Returns the new TTL in seconds, which is 0 or less if the lease had expired.
     pub async fn keep_lease_alive(&self, id: i64, deadline: Duration) -> Result<i64, EtcdError> {
         self.call(deadline, async |etcd| {
             let (mut keeper, mut responses) = match etcd.lease_client().keep_alive(id).await {
-                // etcd-client reads the first answer itself and says so of one that has no seconds.
+                // etcd-client reads the first response itself, and returns this error if its TTL is not positive.
                 Err(etcd_client::Error::LeaseKeepAliveError(message)) if message.contains("lease not found") => {
                     return Ok(0);
                 }
@@ -73,10 +60,7 @@ impl MemberClient {
         .await
     }
 
-    /// Ends a lease; its keys go with it.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; as for every change the end may have happened.
+    /// Revokes a lease, which deletes its keys. After an error, the lease may still have been revoked.
     pub async fn revoke_lease(&self, id: i64, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.lease_client().revoke(id).await?;

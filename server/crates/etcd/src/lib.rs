@@ -1,8 +1,7 @@
-//! Everything that speaks to etcd's client port: gRPC, and the few plain-HTTP answers beside it.
+//! A client for etcd's client port: gRPC and a few plain HTTP endpoints.
 //!
-//! Invariant: a client talks to ONE member and never balances over several, so an answer is always that member's own;
-//! every call ends at its deadline. How a host is reached (tunnels) is `remote`'s and `core`'s business; what the
-//! answers of several members mean together is `core::live`'s.
+//! A client talks to exactly one member and never balances between members, so every response is that member's own.
+//! Every call has a deadline. `remote` and `core` set up tunnels, and `core` combines the responses of several members.
 
 mod access;
 mod auth;

@@ -1,29 +1,24 @@
-//! etcd's log lines: its JSON format, and what the messages mean that people search the web for at night. Invariant: pure;
-//! any line is survived and shown, an unknown one without an explanation. The phrases were checked against the binaries
-//! of 3.4.23, 3.5.16 and 3.5.30. Reading the journal lives in `remote`.
+//! Parses etcd's log lines and explains well-known messages. Parsing never fails; an unknown line has no explanation.
+//! The phrases were checked against the binaries of 3.4.23, 3.5.16 and 3.5.30.
 
 use quorate_domain::journal::{Explanation, LineLevel, Remedy};
 use serde_json::{Map, Value};
 use std::fmt::Write;
 
-/// So much of a message and of its fields is kept; a request that took too long is logged whole by etcd.
+/// The message and the fields are truncated to this length, because etcd logs slow requests in full.
 const MAX_CHARS: usize = 2000;
 
-/// One line, read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLine {
-    /// How grave it is.
     pub level: LineLevel,
-    /// The message.
     pub text: String,
-    /// The rest as `name=value` pairs.
+    /// The other fields, as `name=value` pairs.
     pub fields: String,
-    /// What it means.
     pub explanation: Option<Explanation>,
 }
 
 impl LogLine {
-    /// Reads what etcd or systemd wrote; `priority` is syslog's, for lines that name no level of their own.
+    /// Parses a line from etcd or systemd. `priority` is the syslog priority, used if the line has no level of its own.
     pub fn parse(raw: &str, priority: u8) -> Self {
         let explanation = explain(raw);
         match serde_json::from_str::<Value>(raw) {
@@ -59,7 +54,6 @@ fn format_fields(object: &Map<String, Value>) -> String {
         let value = value_text(value);
         let separator = if text.is_empty() { "" } else { " " };
         let quote = if value.contains(char::is_whitespace) { "\"" } else { "" };
-        // Writing to a String cannot fail.
         let _ = write!(text, "{separator}{name}={quote}{value}{quote}");
     }
     text
@@ -91,7 +85,7 @@ fn level_from_priority(priority: u8) -> LineLevel {
     }
 }
 
-/// 3.4's usual format: `2026-11-25 08:00:00.123456 W | rafthttp: …`.
+/// Parses the default format of etcd 3.4: `2026-11-25 08:00:00.123456 W | rafthttp: …`.
 fn parse_capnslog(raw: &str) -> Option<(LineLevel, &str)> {
     let (head, text) = raw.split_once(" | ")?;
     let level = match head.rsplit_once(' ')?.1 {
@@ -104,7 +98,7 @@ fn parse_capnslog(raw: &str) -> Option<(LineLevel, &str)> {
     Some((level, text))
 }
 
-/// A phrase of etcd's or the kernel's, and what it means.
+/// A phrase in a message from etcd or the kernel, with its explanation.
 struct KnownMessage {
     phrase: &'static str,
     cause: &'static str,
@@ -112,7 +106,7 @@ struct KnownMessage {
     remedy: Option<Remedy>,
 }
 
-/// The first phrase that a line contains counts, so the narrower ones come first.
+/// The first matching phrase wins, so more specific phrases come first.
 const KNOWN_MESSAGES: [KnownMessage; 19] = [
     KnownMessage {
         phrase: "request sent was ignored",

@@ -21,9 +21,6 @@ pub struct KvHash {
 
 impl MemberClient {
     /// Hashes this member's history up to `revision`, or up to its current revision. This reads the whole database.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn hash_kv(&self, revision: Option<JsonU64>, deadline: Duration) -> Result<KvHash, EtcdError> {
         let unsigned = |value: i64| JsonU64(u64::try_from(value).unwrap_or(0));
         let hash_revision = revision.map_or(0, |revision| i64::try_from(revision.0).unwrap_or(i64::MAX));
@@ -34,10 +31,8 @@ impl MemberClient {
         Ok(KvHash { hash: reply.hash(), compact_revision, revision: revision.unwrap_or(current) })
     }
 
-    /// Whether the history before `revision` is compacted. The read is linearizable, so this member has caught up afterwards.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Whether the history before `revision` is compacted. The read is linearizable, so this member has caught up
+    /// afterwards.
     pub async fn is_compacted_to(&self, revision: JsonU64, deadline: Duration) -> Result<bool, EtcdError> {
         let before = i64::try_from(revision.0.saturating_sub(1)).unwrap_or(i64::MAX);
         match self.range(&Range { revision: before, count_only: true, ..Range::single("health") }, deadline).await {
@@ -55,10 +50,8 @@ impl MemberClient {
         value.trim().parse::<f64>().ok().map(|bytes| if bytes > 0.0 { bytes as u64 } else { u64::MAX })
     }
 
-    /// Drops the history before `revision`, and waits until this member has freed its pages.
-    ///
-    /// # Errors
-    /// [`EtcdError`]. A revision that is already compacted is not an error.
+    /// Compacts the history before `revision`, and waits until this member has freed the pages. A revision that is
+    /// already compacted is not an error.
     pub async fn compact(&self, revision: JsonU64, deadline: Duration) -> Result<(), EtcdError> {
         let revision = i64::try_from(revision.0).unwrap_or(i64::MAX);
         let compacted = self.call(deadline, async move |etcd| {
@@ -69,17 +62,11 @@ impl MemberClient {
     }
 
     /// Rewrites this member's database without its free pages. The member serves no requests meanwhile.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn defragment(&self, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| Ok(etcd.maintenance_client().defragment().await.map(drop)?)).await
     }
 
     /// Disarms one alarm in the whole cluster.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn disarm(&self, alarm: &Alarm, deadline: Duration) -> Result<(), EtcdError> {
         let kind = if alarm.name == CORRUPT { AlarmType::Corrupt } else { AlarmType::Nospace };
         let member = alarm.member.0;

@@ -1,47 +1,43 @@
-//! Who is in the cluster, as one member says. Invariant: the list is sorted by id, so that lists of several members can
-//! be compared; whose list counts is decided by whoever compares them.
+//! The member list as one member reports it. It is sorted by ID, so that the lists of several members can be compared.
 
 use crate::{error::EtcdError, wire};
 use quorate_domain::MemberId;
 use sha1::{Digest, Sha1};
 
-/// What a list may be.
+/// The consistency level of a member list request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// The member's own knowledge: always answered, and stale on a partitioned member.
+    /// The member's local view. Always available, but stale on a partitioned member.
     Serializable,
-    /// Confirmed by a majority at the moment of asking; hangs until its deadline without quorum. etcd before 3.5 does
-    /// not know the difference and answers from its own knowledge.
+    /// Confirmed by a quorum at the time of the request. Without quorum, the request hangs until its deadline. etcd
+    /// before 3.5 ignores this level and returns its local view.
     Linearizable,
 }
 
-/// One member as listed.
+/// An entry of the member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedMember {
-    /// Id.
     pub id: MemberId,
-    /// Name; empty until it starts for the first time.
+    /// Empty until the member starts for the first time.
     pub name: String,
-    /// Peer URLs, sorted.
+    /// Sorted.
     pub peer_urls: Vec<String>,
-    /// Client URLs, sorted; empty until it starts for the first time.
+    /// Sorted. Empty until the member starts for the first time.
     pub client_urls: Vec<String>,
-    /// Whether it only learns.
     pub is_learner: bool,
 }
 
-/// The members of a cluster in one member's opinion.
+/// The members of a cluster, as one member reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberList {
-    /// The cluster.
     pub cluster_id: u64,
-    /// Its members by id.
+    /// Sorted by ID.
     pub members: Vec<ListedMember>,
 }
 
 impl MemberList {
-    /// Whether both lists mean the same cluster with the same members, votes and peer URLs. Names and client URLs are
-    /// left out: members publish those later, and nothing of raft depends on them.
+    /// Whether both lists have the same cluster ID, members, learner flags and peer URLs. Names and client URLs are
+    /// ignored: members publish them later, and Raft does not depend on them.
     pub fn same_membership(&self, other: &Self) -> bool {
         fn key(m: &ListedMember) -> (MemberId, bool, &[String]) {
             (m.id, m.is_learner, &m.peer_urls)
@@ -49,7 +45,7 @@ impl MemberList {
         self.cluster_id == other.cluster_id && self.members.iter().map(key).eq(other.members.iter().map(key))
     }
 
-    /// The ids that vote.
+    /// The IDs of the voting members.
     pub fn voters(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.members.iter().filter(|m| !m.is_learner).map(|m| m.id)
     }
@@ -76,8 +72,8 @@ impl MemberList {
     }
 }
 
-/// The id etcd gives to a member of `initial-cluster` when the cluster is born: known before it ever answers. Members
-/// added later get another one (etcd mixes the time in).
+/// Computes the ID that etcd gives a member of `initial-cluster` at bootstrap, so that it is known before the member
+/// starts. This does not apply to members added later, whose IDs include the time.
 pub fn bootstrap_member_id(peer_urls: &[String], token: &str) -> MemberId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();

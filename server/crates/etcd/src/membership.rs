@@ -1,21 +1,18 @@
-//! Requests that change who is in a cluster or who leads it. Invariant: nothing is judged or repeated here; whether a
-//! change is safe is `domain::quorum`'s to say, and whether it happened after a lost answer is asked for by the caller.
+//! Requests that change the membership or the leader. Nothing is checked or retried here: `domain::quorum` decides
+//! whether a change is safe, and after a lost response the caller checks whether it was applied.
 
 use crate::{client::MemberClient, error::EtcdError};
 use etcd_client::MemberAddOptions;
 use quorate_domain::MemberId;
 use std::time::Duration;
 
-/// etcd says so while a voter has not been connected for five seconds (`--strict-reconfig-check`).
+/// etcd's error until every voter has been connected for five seconds (`--strict-reconfig-check`).
 const UNHEALTHY: &str = "unhealthy cluster";
-/// etcd says so of a learner that has less than nine tenths of the leader's log.
+/// etcd's error for a learner that has less than 90% of the leader's log.
 const NOT_IN_SYNC: &str = "in sync with leader";
 
 impl MemberClient {
-    /// Adds a learner at `peer_url`, through this voter.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; after a lost answer it may have been added.
+    /// Adds a learner through this voter. After a lost response, it may still have been added.
     pub async fn add_learner(&self, peer_url: &str, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             let options = MemberAddOptions::new().with_is_learner();
@@ -25,10 +22,8 @@ impl MemberClient {
         .await
     }
 
-    /// Gives a learner a vote; only the leader knows whether it has caught up, so this goes to the leader.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; `Refused` while it lags behind.
+    /// Promotes a learner to a voter. Call this on the leader, which alone knows whether the learner has caught up.
+    /// Fails with `Refused` while it lags.
     pub async fn promote(&self, learner: MemberId, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.cluster_client().member_promote(learner.0).await?;
@@ -37,10 +32,7 @@ impl MemberClient {
         .await
     }
 
-    /// Takes a member out of the cluster, through this (other) voter.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; after a lost answer it may be out.
+    /// Removes another member through this voter. After a lost response, it may still have been removed.
     pub async fn remove(&self, member: MemberId, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.cluster_client().member_remove(member.0).await?;
@@ -49,10 +41,8 @@ impl MemberClient {
         .await
     }
 
-    /// Gives a member another peer URL, the only one from then on, through this voter; it listens there after its next start.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; after a lost answer it may have it.
+    /// Replaces a member's peer URLs with `url`, through this voter. The member listens there after its next start.
+    /// After a lost response, the update may still have been applied.
     pub async fn update_peer_url(&self, member: MemberId, url: &str, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.cluster_client().member_update(member.0, [url.to_owned()]).await?;
@@ -61,10 +51,7 @@ impl MemberClient {
         .await
     }
 
-    /// Hands the lead to another voter; only the leader can.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; `Refused` with "not leader" by any other member.
+    /// Transfers leadership to another voter. Any member but the leader rejects this with "not leader".
     pub async fn move_leader(&self, to: MemberId, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.maintenance_client().move_leader(to.0).await?;
@@ -75,8 +62,8 @@ impl MemberClient {
 }
 
 impl EtcdError {
-    /// Whether etcd refused for a state that passes by itself: a voter not connected for long enough, a learner that has
-    /// not caught up, a leader that has just changed.
+    /// Whether the cause is temporary: for example, a voter that has only just connected, a learner that has not caught
+    /// up, or a leader change.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Refused { message, .. } => {

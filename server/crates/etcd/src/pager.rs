@@ -1,7 +1,8 @@
-//! Going through ranges of keys in answers of about one size. Invariant: the limit of each answer follows from the bytes of those
-//! before, so that none is much larger than it should be; the next one begins right behind the last key. Where there are many keys it
-//! reaches no further than a window, because etcd counts all keys of what it is asked for (`window`). Who is asked, at which revision and
-//! until when is up to whoever goes through them.
+//! Pages through key ranges with responses of a roughly constant size.
+//!
+//! Each page's limit is derived from the size of the previous page. In a large range, a request is also bounded by a
+//! `window`, because etcd counts all keys of the requested range. The caller chooses the member, the revision and the
+//! deadline.
 
 use crate::{
     error::EtcdError,
@@ -10,29 +11,27 @@ use crate::{
 };
 use std::collections::VecDeque;
 
-/// A range of keys: the first one, and the one before which it ends; no end means the last key there is.
+/// The first key and the exclusive end of a range. `None` means the end of the keyspace.
 pub type KeyRange = (Vec<u8>, Option<Vec<u8>>);
 
-/// The first answer: of the largest values that etcd takes by default this is 24 MiB.
+/// The limit of the first page. With etcd's default maximum value size, this is 24 MiB.
 pub const INITIAL_LIMIT: usize = 16;
-/// What an answer has for each key beside key and value.
+/// The bytes that a response has for each pair, in addition to the key and value.
 const PAIR_OVERHEAD_BYTES: usize = 24;
-/// What was too large is asked for again with so many times fewer keys.
+/// The limit is divided by this after a response that was too large.
 const SHRINK_FACTOR: usize = 8;
 
-/// How large answers should be.
+/// The target size of a page.
 #[derive(Clone, Copy, Debug)]
 pub struct PageSize {
-    /// Bytes of one.
     pub bytes: usize,
-    /// Answers grow by no more than this, …
+    /// The maximum factor by which the limit grows from one page to the next.
     pub max_growth: usize,
-    /// … and to no more keys than that.
     pub max_keys: usize,
 }
 
 impl PageSize {
-    /// How many keys the next answer may have, if they are like these of one that had a limit of `limit`.
+    /// The limit for the next page, assuming that its pairs are as large as `pairs`, which were read with `limit`.
     pub fn next_limit(&self, pairs: &[Pair], limit: usize) -> usize {
         if pairs.is_empty() {
             return limit;
@@ -43,24 +42,24 @@ impl PageSize {
     }
 }
 
-/// Ranges that are being gone through.
+/// A cursor over a list of key ranges.
 #[derive(Clone, Debug)]
 pub struct RangePager {
-    /// What is left of them.
+    /// The parts of the ranges that are still unread.
     pub ranges: VecDeque<KeyRange>,
-    /// Of the next answer.
+    /// The limit for the next request.
     pub limit: usize,
     size: PageSize,
     window: Window,
 }
 
 impl RangePager {
-    /// From the beginning of `ranges`.
     pub fn new(ranges: VecDeque<KeyRange>, size: PageSize) -> Self {
         Self { ranges, limit: INITIAL_LIMIT, size, window: Window::ALL }
     }
 
-    /// What is asked for next; none when all was read. Only the first answer counts all of a range.
+    /// The range to request next, or `None` if everything has been read. Only the first request makes etcd count a
+    /// whole range.
     pub fn next(&self) -> Option<KeyRange> {
         let (from, end) = self.ranges.front()?;
         let window_end = match self.window.end(from) {
@@ -70,12 +69,11 @@ impl RangePager {
         Some((from.clone(), window_end))
     }
 
-    /// Whether all was read.
     pub fn is_done(&self) -> bool {
         self.ranges.is_empty()
     }
 
-    /// Moves on behind an answer.
+    /// Advances past the keys of a response.
     pub fn advance(&mut self, reply: &RangeReply) {
         let Some((_, requested_end)) = self.next() else { return };
         let end = self.ranges.pop_front().and_then(|(_, end)| end);
@@ -88,12 +86,12 @@ impl RangePager {
     }
 }
 
-/// The limit to ask again with after an answer that was too large; none when it was not that, or cannot be less.
+/// The limit to retry with after a response that was too large. `None` for other errors, or if the limit is already 1.
 pub fn reduced_limit(limit: usize, error: &EtcdError) -> Option<usize> {
     (limit > 1 && is_response_too_large(error)).then(|| (limit / SHRINK_FACTOR).max(1))
 }
 
-/// Whether the answer was larger than is taken (the words are tonic's).
+/// Whether the response exceeded a size limit. The error text is tonic's.
 fn is_response_too_large(error: &EtcdError) -> bool {
     error.is_too_large()
         || matches!(error, EtcdError::Refused { message, .. } if message.contains("message length too large"))
@@ -104,7 +102,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// What etcd would answer.
+    /// Simulates etcd's response to a range request.
     fn fake_range(keys: &BTreeSet<Vec<u8>>, (from, end): &KeyRange, limit: usize) -> RangeReply {
         let in_range = || keys.range(from.clone()..).take_while(|key| end.as_ref().is_none_or(|end| *key < end));
         let pairs = in_range().take(limit).map(|key| Pair { key: key.clone(), ..Pair::default() }).collect();

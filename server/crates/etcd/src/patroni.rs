@@ -1,5 +1,5 @@
-//! Patroni's keys. Invariant: read from one member without asking the others, so that it works without quorum too; a
-//! bounded number of keys, and of their values only the few that are shown. What they mean lives in `domain::patroni`.
+//! Reads Patroni's keys. Scopes are read serializably, so that this works without quorum. The number of keys is
+//! bounded, and only the displayed values are fetched. `domain::patroni` interprets them.
 
 use crate::{
     client::MemberClient,
@@ -11,14 +11,13 @@ use serde::Deserialize;
 use std::{collections::BTreeSet, time::Duration};
 
 const DEFAULT_NAMESPACE: &str = "/service/";
-/// The most keys listed per prefix. A Patroni cluster has about ten.
+/// Per prefix. A Patroni cluster has about ten keys.
 const MAX_KEYS: i64 = 10_000;
-/// The most scopes that are read.
 const MAX_SCOPES: usize = 50;
-/// The most nodes that are read per scope.
+/// Per scope.
 const MAX_NODES: i64 = 100;
 
-/// The dynamic configuration, with Patroni's defaults for what it leaves out.
+/// Patroni's dynamic configuration, with its defaults for missing settings.
 #[derive(Deserialize)]
 #[serde(default)]
 struct Config {
@@ -35,9 +34,6 @@ impl Default for Config {
 
 impl MemberClient {
     /// The Patroni clusters in `/service/` and `namespaces`, and in all other namespaces if the keyspace is small.
-    ///
-    /// # Errors
-    /// [`EtcdError`], among them that this cluster wants a login; dropping the future gives the requests up.
     pub async fn patroni_scopes(
         &self,
         namespaces: &[String],
@@ -76,9 +72,6 @@ impl MemberClient {
     }
 
     /// Each scope of [`Self::patroni_scopes`] with its running nodes.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn patroni_clusters(
         &self,
         namespaces: &[String],
@@ -93,9 +86,6 @@ impl MemberClient {
     }
 
     /// The running nodes of a scope.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
         let prefix = format!("{}members/", scope.prefix());
         let end = RangeEnd::of_prefix(prefix.as_bytes());
@@ -146,8 +136,8 @@ fn as_prefix(namespace: &str) -> String {
         .fold("/".to_owned(), |prefix, segment| format!("{prefix}{segment}/"))
 }
 
-/// Splits `/<namespace>/<scope>[/<group>]`. Outside the known namespaces, any application can have a `config` key, so Patroni's
-/// `initialize` key is required too.
+/// Splits `/<namespace>/<scope>[/<group>]`. Outside the known namespaces, any application can have a `config` key, so
+/// Patroni's `initialize` key is required too.
 fn locate<'a>(
     directory: &'a str,
     known_prefixes: &[String],

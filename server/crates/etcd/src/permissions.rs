@@ -1,20 +1,16 @@
-//! What the user of this client may do with keys, by etcd's own roles. Invariant: asked of etcd, never guessed; whoever asks a cluster that
-//! does not ask for users may everything, and so may the user root. A client certificate names a user as a login does.
+//! The key permissions of this client's user, read from etcd's roles. Access is unrestricted if authentication is
+//! disabled or the user has the `root` role. A client certificate identifies a user, as a login does.
 
 use crate::{client::MemberClient, error::EtcdError, kv::RangeEnd, wire};
 use etcd_client::{Permission, PermissionType};
 use std::time::Duration;
 
-/// A range of keys and what may be done there.
+/// A key range with its read and write permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrantedRange {
-    /// The first key.
     pub from: Vec<u8>,
-    /// Where it ends.
     pub end: RangeEnd,
-    /// Whether its keys may be read.
     pub read: bool,
-    /// Whether they may be written.
     pub write: bool,
 }
 
@@ -40,29 +36,27 @@ impl GrantedRange {
 }
 
 impl MemberClient {
-    /// The ranges that this client's user may use; none means everything (no user, users that etcd does not ask for, or root).
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// The ranges that this client's user may access. `None` means unrestricted: there is no user, authentication is
+    /// disabled, or the user has the `root` role.
     pub async fn granted_ranges(&self, deadline: Duration) -> Result<Option<Vec<GrantedRange>>, EtcdError> {
         let Some(name) = self.endpoint().user() else { return Ok(None) };
         let auth_confirmed = match self.call_raw(deadline, wire::auth_enabled).await {
             Ok(false) => return Ok(None),
             Ok(true) => true,
-            // Only root is told; whoever is refused is asked who it is.
+            // Only root may read the auth status, so a denial means that authentication is enabled.
             Err(error) if error.is_auth_error() => true,
             Err(error) if error.is_unimplemented() => false,
             Err(error) => return Err(error),
         };
         let result = self.ranges_of_user(name, deadline).await;
         match result {
-            // A certificate may name somebody whom etcd does not know, and who may nothing then.
+            // A certificate can name a user that etcd does not know. That user has no permissions.
             Err(error) if error.is_user_not_found() => Ok(auth_confirmed.then(Vec::new)),
             result => result,
         }
     }
 
-    /// What the roles of a user allow; none for everything.
+    /// The ranges that a user's roles grant, or `None` if access is unrestricted.
     async fn ranges_of_user(&self, user: &str, deadline: Duration) -> Result<Option<Vec<GrantedRange>>, EtcdError> {
         self.call(deadline, async |etcd| {
             let mut auth = etcd.auth_client();

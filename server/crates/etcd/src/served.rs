@@ -13,11 +13,8 @@ use std::{
 };
 
 impl MemberEndpoint {
-    /// The certificate chain that this client or peer URL serves, in PEM. The chain is not verified, so the connection
-    /// carries no request.
-    ///
-    /// # Errors
-    /// The port is unreachable or does not use TLS.
+    /// The certificate chain that this client or peer URL serves, in PEM. The chain is not verified, so no request is
+    /// sent on the connection.
     pub async fn served_certificates(&self, deadline: Duration) -> Result<String, String> {
         // With the console's client certificate, etcd does not log a rejected connection on the client port.
         let mut config = match &self.access.tls {

@@ -1,6 +1,5 @@
-//! A member's database as a stream. Invariant: nothing is kept of it but the chunk that is handed on; each chunk has a deadline of
-//! its own, because the whole may take minutes; a stream that ends before its last byte is an error and no end. Whether the
-//! bytes are right (etcd's trailing digest) is the crate `vault`'s to say.
+//! Streams a member's database without buffering it. Each chunk has its own deadline, because the transfer can take
+//! minutes. A truncated stream is an error. The backup storage verifies etcd's trailing digest.
 
 use crate::{
     client::MemberClient,
@@ -12,36 +11,33 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Streaming;
 
-/// Bytes of etcd's own digest, which it sends last and does not count beforehand.
+/// The length of etcd's digest, which it sends last and does not include in `remaining_bytes`.
 const DIGEST_BYTES: u64 = 32;
 
-/// A snapshot on its way. Dropping it ends it; the member lets its read transaction go then.
+/// A snapshot transfer. Dropping it cancels the transfer, and the member releases its read transaction.
 pub struct SnapshotStream {
     stream: Streaming<SnapshotResponse>,
-    /// What came first; none once it was handed on.
+    /// The first message, until it is returned by `next`.
     first: Option<SnapshotResponse>,
-    /// What was still to come after the last chunk; none before the first.
+    /// The bytes remaining after the last chunk; `None` before the first.
     remaining: Option<u64>,
 }
 
-/// Some bytes of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
-    /// The bytes.
     pub bytes: Bytes,
-    /// How many come after them, with etcd's digest at the end.
+    /// The number of bytes after this chunk, including etcd's digest.
     pub remaining: u64,
 }
 
 impl MemberClient {
-    /// Begins to take a snapshot of this member's database. The deadline is for the beginning alone, to the first bytes.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; with authentication the user must be root.
+    /// Starts a snapshot of this member's database. The deadline applies until the first bytes arrive. With
+    /// authentication, the user needs the `root` role.
     pub async fn snapshot(&self, deadline: Duration) -> Result<SnapshotStream, EtcdError> {
         self.call_raw(deadline, async |connection| {
             let mut stream = wire::snapshot(connection).await?;
-            // Behind TLS etcd begins every answer alike, and says only where the first bytes would be that it wants a login.
+            // Over TLS, etcd always sends successful headers, and reports a missing login only in place of the first
+            // message.
             let first = stream.message().await?;
             Ok(SnapshotStream { stream, first, remaining: None })
         })
@@ -50,10 +46,7 @@ impl MemberClient {
 }
 
 impl SnapshotStream {
-    /// The next bytes; none after the last. Dropping the future loses nothing.
-    ///
-    /// # Errors
-    /// `Deadline` when none come in time; `Malformed` when the stream ends too early; a broken connection.
+    /// Returns the next chunk, or `None` after the last. Cancel-safe. A truncated stream fails with `Malformed`.
     pub async fn next(&mut self, deadline: Duration) -> Result<Option<SnapshotChunk>, EtcdError> {
         let message = match self.first.take() {
             Some(first) => Some(first),
@@ -65,7 +58,7 @@ impl SnapshotStream {
                 _ => Err(EtcdError::Malformed("the snapshot stream is truncated".into())),
             };
         };
-        // The digest comes in a message of its own, which says 0 as the one before it does.
+        // The digest arrives in its own message, which reports 0 remaining bytes, like the message before it.
         let is_digest = remaining_bytes == 0 && self.remaining == Some(DIGEST_BYTES);
         let remaining = if is_digest { 0 } else { remaining_bytes.saturating_add(DIGEST_BYTES) };
         self.remaining = Some(remaining);

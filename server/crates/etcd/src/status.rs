@@ -1,5 +1,5 @@
-//! What a member says about itself. Invariant: read from `Status` alone, because asking for alarms is a raft proposal
-//! (an fsync everywhere) and hangs without quorum.
+//! A member's own status. Alarms are read from `Status` too, because listing alarms is a Raft proposal: it causes an
+//! fsync on every member and hangs without quorum.
 
 use crate::error::EtcdError;
 use quorate_domain::{
@@ -9,23 +9,20 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// One member's answer to `Status`.
+/// One member's response to `Status`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusReply {
-    /// Who answered.
     pub member_id: MemberId,
-    /// The cluster it belongs to, in its own opinion.
+    /// The cluster ID that the member reports.
     pub cluster_id: u64,
-    /// Whether it only learns.
     pub is_learner: bool,
-    /// The numbers.
     pub status: MemberStatus,
-    /// Quota of the backend in bytes; etcd tells it from 3.6 on.
+    /// The backend quota in bytes. Reported by etcd 3.6 and later.
     pub quota: Option<u64>,
 }
 
 impl StatusReply {
-    /// The alarms among its errors.
+    /// The alarms in the status's error list.
     pub fn alarms(&self) -> Vec<Alarm> {
         alarms(&self.status.errors)
     }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 pub struct V2Store {
     /// The keys, without directories.
     pub keys: Vec<String>,
-    /// Whether anything is left, even an empty directory. etcd 3.6 does not start with such a store.
+    /// Whether the store has any entry, even an empty directory. etcd 3.6 does not start with such a store.
     pub used: bool,
 }
 

@@ -20,9 +20,6 @@ pub struct Versions {
 
 impl MemberClient {
     /// The member's versions. Needs neither a login nor quorum.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn versions(&self, deadline: Duration) -> Result<Versions, EtcdError> {
         let body = timeout(deadline, http::get(self.endpoint(), "/version")).await;
         let body = body.unwrap_or(Err(EtcdError::Deadline { deadline }))?;
@@ -33,9 +30,6 @@ impl MemberClient {
     }
 
     /// Whether each feature gate is enabled. Empty before etcd 3.6.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn feature_gates(&self, deadline: Duration) -> Result<BTreeMap<String, bool>, EtcdError> {
         let metrics = self.metrics(deadline).await?;
         let gates = metrics.lines().filter_map(|line| {
@@ -46,9 +40,6 @@ impl MemberClient {
     }
 
     /// Updates a member with its current peer URLs, which makes every member write it to the v3 store again.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
     pub async fn save_member(&self, member: &ListedMember, deadline: Duration) -> Result<(), EtcdError> {
         let (id, urls) = (member.id.0, member.peer_urls.clone());
         let request = self.call(deadline, async move |etcd| {
@@ -58,10 +49,8 @@ impl MemberClient {
         request.await
     }
 
-    /// Enables a downgrade to the line of `to`, or cancels a downgrade if `to` is `None`.
-    ///
-    /// # Errors
-    /// [`EtcdError`]. A downgrade that is already enabled or cancelled is not an error.
+    /// Enables a downgrade to the minor version of `to`, or cancels a downgrade if `to` is `None`. A downgrade that is
+    /// already enabled or cancelled is not an error.
     pub async fn set_downgrade(&self, to: Option<Version>, deadline: Duration) -> Result<(), EtcdError> {
         let (options, noop_error) = match to {
             Some(to) => (DowngradeOptions::Enable(format!("{}.{}", to.major, to.minor)), "downgrade job in progress"),

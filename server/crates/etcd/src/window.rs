@@ -1,28 +1,32 @@
-//! How far a page of a listing reaches. Invariant: every key is in the window of some page, and a page's window has about as many
-//! keys as the page may bring. etcd counts all keys of a range on each request, under the lock that writers wait for, whatever the
-//! limit is (etcd's `treeIndex.Revisions`): without windows each page of a million keys holds writers up by a tenth of a second.
+//! Bounds the key range of each page of a listing, so that it contains about as many keys as the page's limit. The
+//! windows cover all keys.
+//!
+//! Regardless of the limit, etcd counts all keys of the requested range while holding the lock that writers need
+//! (`treeIndex.Revisions`). Without windows, each page of a million keys blocks writers for about 100 ms.
 
 use crate::kv::{Pair, RangeEnd, RangeReply};
 use quorate_domain::keys::Key;
 
-/// A range with more keys than this is asked for in windows; fewer are counted in some milliseconds, and windows cost answers.
+/// Windows are used for ranges with more keys than this. Smaller ranges are counted in milliseconds, and windows cost
+/// extra requests.
 const LARGE_RANGE_KEYS: u64 = 20_000;
-/// Empty windows in a row after which a gap is hurried through, so that the end of long keys is not reached in hundreds of requests.
+/// After this many consecutive empty windows, the window widens faster. Otherwise a gap between long keys could take
+/// hundreds of requests.
 const LONG_GAP: u32 = 16;
 
-/// A key is read as a binary fraction: a window begins at a key and ends where the first `bits` bits change.
+/// A window starts at a key and ends where the first `bits` bits of that key change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     bits: usize,
-    /// How many windows in a row were empty.
+    /// The number of consecutive empty windows.
     empty_streak: u32,
 }
 
 impl Window {
-    /// All keys.
+    /// A window that covers all keys.
     pub const ALL: Self = Self { bits: 0, empty_streak: 0 };
 
-    /// One that keys between these two, which follow each other in the order of keys, would fit in.
+    /// The narrowest window that contains the keys from `first` to `last`.
     fn around(first: &[u8], last: &[u8]) -> Self {
         let common_bytes = first.iter().zip(last).take_while(|(a, b)| a == b).count();
         let differing_bits =
@@ -30,7 +34,7 @@ impl Window {
         Self { bits: common_bytes * 8 + differing_bits(common_bytes).leading_zeros() as usize, empty_streak: 0 }
     }
 
-    /// One for the page after these keys, if those to come are alike; all keys after a page without any.
+    /// A window for the next page, assuming that its keys are as dense as `pairs`. Covers all keys if `pairs` is empty.
     fn from_page(pairs: &[Pair]) -> Self {
         let ends = pairs.first().zip(pairs.last());
         ends.map_or(Self::ALL, |(first, last)| Self::around(&first.key, &last.key))
@@ -48,14 +52,14 @@ impl Window {
                     *last = incremented;
                     return RangeEnd::Before(end);
                 }
-                // The bits before it change instead.
+                // Carry into the preceding bytes.
                 None => end.truncate(full_bytes),
             }
         }
         RangeEnd::of_prefix(&end)
     }
 
-    /// Adapts the windows to come to the answer for this one, of which a page brings `limit` keys.
+    /// Resizes the window after a response to a request with `limit`.
     pub fn adapt(&mut self, reply: &RangeReply, limit: usize) {
         let (count, limit) = (reply.count, (limit as u64).max(1));
         if count == 0 {
@@ -67,14 +71,14 @@ impl Window {
         } else if count > limit * 2 && (count > LARGE_RANGE_KEYS || *self != Self::ALL) {
             self.bits += (count / limit).ilog2() as usize;
             if count > LARGE_RANGE_KEYS {
-                // Keys share long beginnings, along which a narrower window has just as many.
+                // With a long common prefix, a narrower window has just as many keys, so skip that prefix.
                 self.bits = self.bits.max(Self::from_page(&reply.pairs).bits);
             }
         }
     }
 
-    /// Out of a gap byte by byte: what is left below `/a/19`, then below `/a/1`, then `/a/2` alone. One step more at once would take in
-    /// `/a/2` to `/a/9`, which may be most of the keys there are.
+    /// Widens the window byte by byte: the rest of `/a/19`, then the rest of `/a/1`, then only `/a/2`. A larger step
+    /// would include `/a/2` to `/a/9`, which may be most of the keyspace.
     fn widen_after_empty_page(&mut self) {
         if self.empty_streak >= LONG_GAP {
             self.bits /= 2;
@@ -85,7 +89,7 @@ impl Window {
     }
 }
 
-/// Where the page after this one begins, which reached up to `end`; none when all is listed.
+/// The first key of the next page, after a request that ended at `end`. `None` if the listing is complete.
 pub fn next_start(reply: &RangeReply, end: RangeEnd) -> Option<Vec<u8>> {
     match (reply.pairs.last(), end) {
         (Some(last), _) if reply.more => Some(Key(last.key.clone()).successor().0),
@@ -135,7 +139,7 @@ mod tests {
         ) {
             if let RangeEnd::Before(end) = window_end(bits, &from) {
                 prop_assert!(end > from);
-                // Nothing shorter than the cursor's first bits ends it earlier.
+                // The end differs from `from` within the first `bits` bits.
                 let common_bits = Window::around(&from, &end).bits;
                 prop_assert!(common_bits < bits);
             }

@@ -1,5 +1,5 @@
-//! The requests that etcd-client does not offer: a member list that is *linearizable*, whether etcd asks for users, and a snapshot whose
-//! bytes are not copied. Invariant: field numbers are those of etcd's `rpc.proto`; everything else goes through etcd-client.
+//! Requests that etcd-client does not offer: a linearizable member list, the auth status, and a zero-copy snapshot. The
+//! field numbers are those of etcd's `rpc.proto`.
 
 use crate::{connection::Connection, error::EtcdError};
 use tonic::{Request, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
@@ -41,7 +41,6 @@ pub struct MemberListResponse {
     pub members: Vec<Member>,
 }
 
-/// Asks the member behind `line` for its list.
 pub async fn member_list(connection: Connection, linearizable: bool) -> Result<MemberListResponse, EtcdError> {
     let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
@@ -54,14 +53,14 @@ pub async fn member_list(connection: Connection, linearizable: bool) -> Result<M
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AuthStatusRequest {}
 
-/// Without the header.
+/// The response header is omitted.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AuthStatusResponse {
     #[prost(bool, tag = "2")]
     pub enabled: bool,
 }
 
-/// Asks whether etcd lets users do only what their roles say. Releases before 3.5 do not know this question.
+/// Returns whether authentication is enabled. etcd before 3.5 does not implement this request.
 pub async fn auth_enabled(connection: Connection) -> Result<bool, EtcdError> {
     let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;
@@ -73,7 +72,7 @@ pub async fn auth_enabled(connection: Connection) -> Result<bool, EtcdError> {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotRequest {}
 
-/// Without the header; the bytes are those that came, not a copy.
+/// The response header is omitted. `blob` shares the receive buffer instead of copying it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotResponse {
     #[prost(uint64, tag = "2")]
@@ -82,7 +81,6 @@ pub struct SnapshotResponse {
     pub blob: prost::bytes::Bytes,
 }
 
-/// Asks the member behind `line` for its database.
 pub async fn snapshot(connection: Connection) -> Result<Streaming<SnapshotResponse>, EtcdError> {
     let mut grpc = Grpc::new(connection);
     grpc.ready().await.map_err(|e| EtcdError::unreachable(Box::new(e)))?;

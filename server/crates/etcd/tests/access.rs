@@ -1,4 +1,4 @@
-//! Certificates and logins against a real etcd that wants them.
+//! Client certificates and logins against a real etcd.
 
 use quorate_etcd::{
     Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials,
@@ -46,7 +46,7 @@ async fn wrong_tls_credentials_give_clear_errors() {
     assert!(message.contains("client certificate"), "{message}");
     let message = status_error(&client(&url, &RawCredentials { ca: other_ca.ca_pem(), ..good.clone() })).await;
     assert!(message.contains("not signed by the configured CA"), "{message}");
-    // The certificate names the address alone.
+    // The certificate contains only the IP address.
     let (_, port) = url.rsplit_once(':').expect("a port");
     let mut named = MemberEndpoint::direct(format!("https://localhost:{port}"));
     named.via = quorate_etcd::Via::Unix("/nowhere".into());
@@ -70,7 +70,7 @@ async fn logs_in_on_demand_and_again_after_a_restart() {
     let fresh = etcd.client(&etcd.root_credentials());
     let mut snapshot = fresh.snapshot(CALL_TIMEOUT).await.expect("begun with a login");
     assert!(snapshot.next(CALL_TIMEOUT).await.expect("a chunk").is_some());
-    // A restarted member knows no token of before.
+    // A restart invalidates all tokens.
     etcd.process_mut().kill();
     etcd.process_mut().run();
     until(SETTLE_TIMEOUT, "it answers again", async || client.canary_get(KEY, CALL_TIMEOUT).await.is_ok()).await;
@@ -82,7 +82,7 @@ async fn logs_in_on_demand_and_again_after_a_restart() {
 
 #[tokio::test]
 async fn learner_status_uses_a_token_from_a_voter() {
-    // The guide's release tells it to anybody.
+    // The default test version reports its status without a login.
     let mut cluster = EtcdCluster::start_version("3.5.30", 1).await;
     let learner_index = cluster.add_learner(0).await;
     let login = cluster.enable_auth(0).await;
@@ -94,7 +94,7 @@ async fn learner_status_uses_a_token_from_a_voter() {
     let reply = learner.learner_status(&voter, CALL_TIMEOUT).await.expect("status");
     assert!(reply.is_learner && reply.status.leader.is_some());
     learner.status(CALL_TIMEOUT).await.expect("the login is kept");
-    // A restarted member knows no token of before.
+    // A restart invalidates all tokens.
     cluster.member_mut(learner_index).kill();
     cluster.member_mut(learner_index).run();
     until(SETTLE_TIMEOUT, "it answers again", async || learner.learner_status(&voter, CALL_TIMEOUT).await.is_ok())

@@ -1,4 +1,4 @@
-//! Contents of real clusters. Invariant: nothing here asserts how long a thing took.
+//! Content digests of real clusters. These tests make no assertions about timing.
 
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{
@@ -19,7 +19,7 @@ fn put(key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Write {
     Write::Put { key: key.into(), value: value.into(), lease: PutLease::None }
 }
 
-/// Keys of two folders with a wide gap between them, some of them no text, some values large.
+/// Writes keys under widely separated prefixes, including binary keys and large values.
 async fn fill(client: &MemberClient) {
     for batch in 0..12_u8 {
         let writes = (0..50_u8).map(|n| match batch {
@@ -91,7 +91,7 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         let revision = apply(&etcd.client(0), vec![session]).await;
         let data = etcd.member(0).data_dir();
         let saved = data.with_extension("saved");
-        // etcd writes its database out when it ends, and the log holds the rest: so a snapshot, as a console takes it.
+        // etcd flushes its database only at shutdown, with the rest in the WAL, so take a snapshot as the console does.
         let save = async |client: etcd_client::Client| {
             let (mut stream, mut bytes) = (client.maintenance_client().snapshot().await?, Vec::new());
             while let Some(part) = stream.message().await? {

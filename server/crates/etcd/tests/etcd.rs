@@ -1,5 +1,4 @@
-//! The client against real etcd processes. Invariant: nothing here asserts how long a thing took; deadlines are asserted
-//! by their kind of error.
+//! The client against real etcd processes. Deadlines are asserted by the kind of error, never by elapsed time.
 
 use quorate_etcd::{
     Consistency, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id,

@@ -1,4 +1,4 @@
-//! Keys, watches and leases against real etcd processes. Invariant: nothing here asserts how long a thing took.
+//! Keys, watches and leases against real etcd processes. These tests make no assertions about timing.
 
 use quorate_etcd::{
     GuardedTxn, KeyWatch, MemberClient, Pair, PutLease, Range, RangeEnd, WatchEnd, WatchRange, WatchedEvent, Write,
@@ -14,7 +14,7 @@ fn write(key: &str, value: &[u8], lease: PutLease) -> Write {
     Write::Put { key: key.as_bytes().to_vec(), value: value.to_vec(), lease }
 }
 
-/// Writes without a guard; the revision.
+/// Writes a key without a guard, and returns the revision.
 async fn put(client: &MemberClient, key: &str, value: &[u8]) -> i64 {
     let change = GuardedTxn { guards: Vec::new(), writes: vec![write(key, value, PutLease::None)] };
     client.guarded_txn(&change, CALL_TIMEOUT).await.expect("put").revision

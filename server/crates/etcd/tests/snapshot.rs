@@ -1,10 +1,10 @@
-//! Snapshots of real etcd processes as streams. Invariant: nothing here asserts how long a thing took.
+//! Snapshot streams from real etcd processes. These tests make no assertions about timing.
 
 use quorate_etcd::{EtcdError, MemberClient, SnapshotStream};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use std::time::Duration;
 
-/// More than connections hold while nobody reads.
+/// More data than the connection buffers hold while the client does not read.
 const LARGE_SNAPSHOT_MIB: usize = 48;
 
 async fn fill(client: &MemberClient, megabytes: usize) {
@@ -14,7 +14,7 @@ async fn fill(client: &MemberClient, megabytes: usize) {
     }
 }
 
-/// All that comes: how many bytes, and why it ended.
+/// Reads the rest of a stream. Returns the number of bytes and the final result.
 async fn drain(stream: &mut SnapshotStream, deadline: Duration) -> (u64, Result<(), EtcdError>) {
     let mut bytes = 0;
     loop {

@@ -1,11 +1,11 @@
-//! The best listing of all keys that a bare etcd client can do, as the measure for the index: `list ENDPOINT PAGE`. Invariant:
-//! nothing is kept but the last key of a page; all pages show one revision.
+//! A baseline for the index benchmark: lists all keys with a plain etcd client. Usage: `list ENDPOINT PAGE`. It keeps
+//! only the last key of each page, and reads all pages at one revision.
 
 use quorate_etcd::etcd_client::{Client, GetOptions};
 use std::{env, error::Error};
 use tokio::time::Instant;
 
-/// More than any page is.
+/// Larger than any page.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 #[tokio::main]
@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let started = Instant::now();
     let (mut from, mut revision, mut keys) = (vec![0], 0, 0);
     loop {
-        // To the end of all keys: etcd counts what is left of the range with each page.
+        // The range extends to the last key, so etcd counts all remaining keys for each page.
         let options = GetOptions::new().with_range(vec![0]).with_keys_only().with_limit(page).with_revision(revision);
         let response = kv.get(from, Some(options)).await?;
         revision = response.header().map_or(0, |header| header.revision());

@@ -1,5 +1,5 @@
-//! Writes at a steady rate and tells how long that took: `put ENDPOINT RATE SECONDS BATCH`, RATE transactions a second of BATCH
-//! keys each. Invariant: an open loop, as with real clients: one that waits does not keep the next from being sent.
+//! Writes at a steady rate and reports the latency. Usage: `put ENDPOINT RATE SECONDS BATCH`, for RATE transactions per
+//! second of BATCH keys each. The load is open-loop, as with real clients: a slow request does not delay the next.
 
 use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
 use std::{env, error::Error, time::Duration};

@@ -1,5 +1,5 @@
-//! Fills an etcd with keys for benchmarks and journeys: `seed ENDPOINT COUNT`. Invariant: the same count gives the same keys:
-//! a thousand a folder, 40 bytes each, with values of 100 bytes. Not for an etcd that anybody needs.
+//! Fills a disposable etcd with keys for benchmarks and browser tests. Usage: `seed ENDPOINT COUNT`. The keys are
+//! deterministic: 1000 per folder, 40 bytes each, with 100-byte values.
 
 use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
 use std::{
@@ -13,15 +13,15 @@ use std::{
 };
 use tokio::{task::JoinSet, time::Instant};
 
-/// etcd takes 128 operations a transaction (`--max-txn-ops`).
+/// etcd allows 128 operations per transaction by default (`--max-txn-ops`).
 const BATCH: usize = 100;
-/// Transactions under way at once: etcd writes many of them with one fsync.
+/// The number of concurrent transactions. etcd commits many of them with one fsync.
 const WRITERS: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(30);
 const KEY_BYTES: usize = 40;
 const VALUE_BYTES: usize = 100;
 
-/// Spreads a number over 64 bits, so that keys and values are no easy prey for whatever packs them.
+/// Hashes a number to 64 bits, so that keys and values do not compress unrealistically well.
 fn scramble(number: usize) -> u64 {
     (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

@@ -1,12 +1,12 @@
-//! How much memory indexes may take. Invariant: what is counted as taken is the sum of the shares that live, and a share
-//! gives back what it took when it is dropped. What an index weighs it says itself (`Index::bytes`).
+//! Limits the memory of key indexes. Each index holds a reservation for the size that it reports (`Index::bytes`), and
+//! the reservation is released on drop.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
-/// The limits, and what is taken of them; one for all indexes.
+/// The memory limits and current usage, shared by all indexes.
 #[derive(Debug)]
 pub struct IndexMemoryBudget {
     per_index_limit: usize,
@@ -15,23 +15,22 @@ pub struct IndexMemoryBudget {
 }
 
 impl IndexMemoryBudget {
-    /// At most `each` bytes for the index of one cluster, and `all` bytes for those of all clusters.
+    /// Both limits are in bytes.
     pub fn new(per_index_limit: usize, total_limit: usize) -> Self {
         Self { per_index_limit, total_limit, used: AtomicUsize::new(0) }
     }
 
-    /// Bytes that are taken now.
     pub fn used_bytes(&self) -> usize {
         self.used.load(Ordering::Acquire)
     }
 }
 
-/// Which limit was met, in words.
+/// A memory limit was reached. The message says which.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct OverBudget(pub String);
 
-/// What one index takes.
+/// The memory that one index has reserved.
 #[derive(Debug)]
 pub(crate) struct MemoryReservation {
     budget: Arc<IndexMemoryBudget>,
@@ -43,10 +42,7 @@ impl MemoryReservation {
         Self { budget, bytes: 0 }
     }
 
-    /// Takes `bytes` in place of what it took before.
-    ///
-    /// # Errors
-    /// There is not so much; the share is as before.
+    /// Changes the reservation to `bytes`. If that exceeds a limit, the reservation is unchanged.
     pub fn resize(&mut self, bytes: usize) -> Result<(), OverBudget> {
         let IndexMemoryBudget { per_index_limit, total_limit, used } = &*self.budget;
         if bytes > self.bytes && bytes > *per_index_limit {
@@ -71,7 +67,7 @@ impl MemoryReservation {
 }
 
 impl MemoryReservation {
-    /// Whether so many bytes would fit in place of what it takes.
+    /// Whether the reservation could be resized to `bytes`.
     pub fn would_fit(&self, bytes: usize) -> bool {
         bytes <= self.budget.per_index_limit
             && self.budget.used_bytes().saturating_sub(self.bytes).saturating_add(bytes) <= self.budget.total_limit

@@ -1,22 +1,25 @@
-//! What becomes of a record that is imported. Invariant: pure; the preview, the plan and the operation itself ask here, so that
-//! what was shown is what is done. A key that has its value already is left alone, so doing it twice does it once.
+//! Decides what an import does with each record, and splits records into batches and stored parts.
+//!
+//! The preview, the plan and the operation share these functions, so the reviewed result is the executed one. A key
+//! that already has its value is not written, which makes an import idempotent.
 
 use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, stored_record};
 use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
 use quorate_etcd::{EtcdError, MemberClient, Pair, pager::reduced_limit};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The most keys of one transaction; etcd takes 128 (`--max-txn-ops`).
+/// The maximum number of keys per transaction. etcd's default limit is 128 (`--max-txn-ops`).
 pub const BATCH_KEYS: usize = 100;
-/// The most bytes of one transaction but for a single large key; etcd takes 1.5 MiB (`--max-request-bytes`).
+/// The maximum size of a transaction, except for a single large key. etcd's default limit is 1.5 MiB
+/// (`--max-request-bytes`).
 pub const BATCH_BYTES: usize = 1 << 20;
-/// A part of a kept file ends with the line that brings it to this many bytes.
+/// A part of a stored file ends with the line that reaches this size.
 const PART_BYTES: usize = 1 << 20;
 /// The advice that goes with [`oversized`].
 pub const OVERSIZED_ADVICE: &str =
     "etcd will reject the value unless the members run with a higher --max-request-bytes";
 
-/// Cuts records into batches that fit into one transaction each.
+/// Splits records into batches that each fit in one transaction.
 pub fn batches(records: Vec<KeyRecord>) -> Vec<Vec<KeyRecord>> {
     let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
     for record in records {
@@ -34,15 +37,13 @@ pub fn batches(records: Vec<KeyRecord>) -> Vec<Vec<KeyRecord>> {
     batches
 }
 
-/// The records of a part of a kept file.
-///
-/// # Errors
-/// It is not what [`PartWriter`] made.
+/// Parses a part that [`PartWriter`] wrote.
 pub fn parse_part(part: &str) -> Result<Vec<KeyRecord>, ImportError> {
     part.lines().zip(1..).map(|(line, number)| stored_record(line, number)).collect()
 }
 
-/// Writes records as parts of a kept file: whole lines of NDJSON.
+/// Writes records as NDJSON, split into parts at line boundaries. It writes to memory, so its methods do not fail in
+/// practice.
 pub struct PartWriter {
     writer: KeyFileWriter<Vec<u8>>,
     bytes: u64,
@@ -50,10 +51,6 @@ pub struct PartWriter {
 }
 
 impl PartWriter {
-    /// Begins a file.
-    ///
-    /// # Errors
-    /// None that memory can have.
     pub fn new() -> Result<Self, ExportError> {
         Ok(Self {
             writer: KeyFileWriter::new(Vec::new(), FileFormat::Ndjson, EtcdctlHeader::default())?,
@@ -62,10 +59,7 @@ impl PartWriter {
         })
     }
 
-    /// Adds a record; a part, when it is full.
-    ///
-    /// # Errors
-    /// None that memory can have.
+    /// Adds a record. Returns the current part if it is now full.
     pub fn write_record(&mut self, record: &KeyRecord) -> Result<Option<String>, ExportError> {
         self.writer.write_record(record)?;
         match &mut self.prefix {
@@ -78,22 +72,22 @@ impl PartWriter {
         Ok((self.writer.output_mut().len() >= PART_BYTES).then(|| self.take_part()))
     }
 
-    /// The last part; none when it would be empty.
+    /// Returns the last part, unless it is empty.
     pub fn take_last_part(&mut self) -> Option<String> {
         (!self.writer.output_mut().is_empty()).then(|| self.take_part())
     }
 
-    /// Bytes of all parts that were taken.
+    /// The total size of the parts returned so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What the keys of all records start with; of one record its whole key.
+    /// The longest common prefix of all keys. For a single record, this is its key.
     pub fn prefix(&self) -> Key {
         self.prefix.clone().unwrap_or_default()
     }
 
-    /// Records that were written.
+    /// The number of records written.
     pub fn keys(&self) -> u64 {
         self.writer.records_written()
     }
@@ -105,10 +99,8 @@ impl PartWriter {
     }
 }
 
-/// What a cluster has under the keys of some records, at one moment unless the answer would be too large.
-///
-/// # Errors
-/// [`EtcdError`].
+/// Reads the current pairs for the keys of `records`. Uses one request, and therefore one revision, unless the response
+/// would be too large.
 pub async fn read_existing(
     client: &MemberClient,
     records: &[KeyRecord],
@@ -131,8 +123,8 @@ pub async fn read_existing(
     Ok(existing)
 }
 
-/// What an import in `mode` does with `record`, where `there` is what the cluster has under its key. What changed after
-/// `revision` stays as it is.
+/// Decides what an import in `mode` does with `record`, given the key's `existing` pair. A key that changed after
+/// `revision` is not overwritten.
 pub fn decide(mode: ImportMode, record: &KeyRecord, existing: Option<&Pair>, revision: Option<u64>) -> ImportAction {
     let Some(existing) = existing else {
         let deleted_since = mode == ImportMode::OnlyIfUnchanged && record.mod_revision.is_some();
@@ -154,13 +146,12 @@ pub fn decide(mode: ImportMode, record: &KeyRecord, existing: Option<&Pair>, rev
     }
 }
 
-/// Whether a key changed after a revision.
 pub fn changed_after(pair: &Pair, revision: u64) -> bool {
     u64::try_from(pair.mod_revision).is_ok_and(|mod_revision| mod_revision > revision)
 }
 
-/// The record of a key as it is copied: with another beginning, and then without lease and revisions, which mean nothing
-/// elsewhere.
+/// Converts a pair to a record. With `to`, replaces the key's prefix and drops the lease and revisions, which are
+/// meaningless at the destination.
 pub fn record_with_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyRecord {
     let record = KeyRecord::from(pair);
     match to {
@@ -172,7 +163,7 @@ pub fn record_with_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyReco
     }
 }
 
-/// Why a record cannot be written to any cluster; none if it can.
+/// Returns the reason if no cluster could store the record.
 pub fn invalid_reason(record: &KeyRecord) -> Option<String> {
     if record.key.is_empty() {
         return Some("the key is empty, which etcd does not allow".into());

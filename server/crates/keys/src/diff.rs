@@ -1,5 +1,5 @@
-//! How two values differ, line by line. Invariants: no input makes it panic or take long; what is compared is bounded, and
-//! said to be cut; whether bytes are the same is decided on all of them.
+//! Line-by-line diffs of values. No input causes a panic or a long run time. Large values are truncated and marked as
+//! such, but equality is decided on all bytes.
 
 use crate::{
     forms::{PREVIEW_BYTES, decompress, hex, hex_prefix, json, plain_text, truncate_text},
@@ -13,21 +13,20 @@ use sha2::{Digest, Sha256};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
 
-/// Bytes of a side that are compared line by line.
+/// How many bytes of each side are compared line by line.
 const MAX_SIDE_BYTES: usize = PREVIEW_BYTES;
-/// Bytes of a document that is compared field by field.
+/// The size limit for comparing JSON documents field by field.
 const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
-/// Lines that are shown.
 const MAX_LINES: usize = 10_000;
-/// After this the difference is right, but not the smallest one.
+/// After this time, the diff is still correct but may not be minimal.
 const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How `to` differs from `from`. JSON on both sides is indented first; gzip on both sides is opened first; what is no
-/// text is compared as hex, and Kubernetes objects also as YAML.
+/// Returns the diff from `from` to `to`. If both sides are gzip, they are decompressed first, and if both are JSON,
+/// they are indented. Binary values are compared as hex, and Kubernetes objects also as YAML.
 pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     let same = from == to;
     let (old, new) = (decompress(from), decompress(to));
-    // Where one side is packed and the other is not, that is the difference to show.
+    // If only one side is compressed, that is the difference to show.
     let both_gzip = old.gzip && new.gzip;
     let (old_bytes, new_bytes) = if both_gzip { (old.bytes.as_ref(), new.bytes.as_ref()) } else { (from, to) };
     let decompression_truncated = both_gzip && (old.truncated || new.truncated);
@@ -83,7 +82,7 @@ fn diff_lines(old: &str, new: &str) -> Vec<DiffLine> {
         };
         let line = change.value();
         let line = line.strip_suffix('\n').unwrap_or(line);
-        // A line that differs in nothing but its end would look like no difference.
+        // Show a carriage return, because otherwise a change of line ending would be invisible.
         let text = line.strip_suffix('\r').map_or_else(|| line.to_owned(), |line| format!("{line}␍"));
         lines.push(DiffLine { change: tag, text });
         if change.missing_newline() && tag != DiffChange::Same {
@@ -93,15 +92,15 @@ fn diff_lines(old: &str, new: &str) -> Vec<DiffLine> {
     lines
 }
 
-/// Whether two JSON documents say the same: fields in any order, strings however they are escaped, numbers as they are
-/// written (`1.0` is not `1`: whoever reads them may tell them apart), repeated fields in their order.
+/// Whether two JSON documents are equivalent. Field order and string escaping are ignored. Numbers are compared as
+/// written, because a consumer may distinguish `1.0` from `1`. The order of duplicate fields matters.
 fn json_equivalent(old: &str, new: &str) -> bool {
     old.len() <= MAX_JSON_BYTES && new.len() <= MAX_JSON_BYTES && fingerprint(old) == fingerprint(new)
 }
 
 type Fingerprint = [u8; 32];
 
-/// An object or array that is being gone through.
+/// An object or array whose end has not been reached.
 struct OpenCollection {
     is_object: bool,
     /// The name of the field whose value comes next.
@@ -109,7 +108,7 @@ struct OpenCollection {
     children: Vec<(Fingerprint, Fingerprint)>,
 }
 
-/// A hash over what a JSON document says.
+/// Returns a hash that is equal for equivalent JSON documents.
 fn fingerprint(text: &str) -> Fingerprint {
     let mut open: Vec<OpenCollection> = Vec::new();
     let mut root = Fingerprint::default();
@@ -137,7 +136,7 @@ fn fingerprint(text: &str) -> Fingerprint {
 
 fn collection_fingerprint(mut closed: OpenCollection) -> Fingerprint {
     if closed.is_object {
-        // By name only, and stable: of repeated fields the last one counts for most readers.
+        // A stable sort by name only, because most parsers use the last of duplicate fields.
         closed.children.sort_by_key(|(name, _)| *name);
     }
     let mut hash = Sha256::new();

@@ -27,21 +27,21 @@ const BACKSLASH_ADVICE: &str = "To keep backslashes, select Literal backslashes 
 /// The format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFormat {
-    /// One JSON object a line: `{"key": …, "value": …}`, or `value_base64` where the value is no UTF-8.
+    /// One JSON object per line: `{"key": …, "value": …}`, with `value_base64` if the value is not UTF-8.
     Ndjson,
     /// A list of the same objects.
     Json,
     /// The same list as YAML.
     Yaml,
-    /// What `etcdctl get -w json` prints: keys and values in base64.
+    /// The output of `etcdctl get -w json`, with keys and values in base64.
     Etcdctl,
 }
 
 impl FileFormat {
-    /// All, as offered.
+    /// All formats, in display order.
     pub const ALL: [FileFormat; 4] = [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl];
 
-    /// As in requests.
+    /// The name used in API requests.
     pub fn as_str(self) -> &'static str {
         match self {
             FileFormat::Ndjson => "ndjson",
@@ -51,7 +51,7 @@ impl FileFormat {
         }
     }
 
-    /// What the name of such a file ends with, without the dot.
+    /// The file name extension, without the dot.
     pub fn extension(self) -> &'static str {
         match self {
             FileFormat::Ndjson => "ndjson",
@@ -60,7 +60,6 @@ impl FileFormat {
         }
     }
 
-    /// Its media type.
     pub fn content_type(self) -> &'static str {
         match self {
             FileFormat::Ndjson => "application/x-ndjson",
@@ -70,7 +69,6 @@ impl FileFormat {
     }
 }
 
-/// The text names no format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Choose one of the formats ndjson, json, yaml and etcdctl")]
 pub struct UnknownFormat;
@@ -83,22 +81,17 @@ impl FromStr for FileFormat {
     }
 }
 
-/// A key in a file. Has no `Debug`: it holds a value.
+/// A key-value pair in a file, with the metadata that the file has. Does not implement `Debug`, because the value may
+/// be a secret.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct KeyRecord {
-    /// The key.
     pub key: Key,
-    /// Its value.
     pub value: Vec<u8>,
-    /// The lease it had.
     pub lease: Option<LeaseId>,
-    /// The revision that made it, where the file tells it.
     pub create_revision: Option<JsonU64>,
-    /// The revision that changed it last, where the file tells it.
     pub mod_revision: Option<JsonU64>,
-    /// How often it was written, where the file tells it.
     pub version: Option<JsonU64>,
-    /// The line where it began in the file that was uploaded; only files that the console keeps tell it.
+    /// The line where the record started in the uploaded file. Only files stored by the console include it.
     pub line: Option<JsonU64>,
 }
 

@@ -1,7 +1,7 @@
-//! How a value looks to a person: what it is, the forms it can be shown in, and each of them. Invariants: no input makes
-//! any of this panic or nest; what is shown is bounded; numbers of JSON are shown as they are written; a form is for the
-//! eye and never what is written back, but for base64, which is of the bytes as they are stored. Differences are `diff`'s, three-way merges `merge`'s, objects of Kubernetes
-//! `kubernetes`'.
+//! Detects the format of a value and renders it for display.
+//!
+//! No input causes a panic or unbounded recursion, and output is bounded. JSON numbers are shown as written. Rendered
+//! forms are for display only and are never written back, except base64, which encodes the stored bytes.
 
 mod check;
 mod excerpt;
@@ -21,15 +21,14 @@ use crate::kubernetes;
 use base64::Engine as _;
 use quorate_domain::keys::{LineEnding, ValueFormat, ValueView};
 
-/// Bytes of text that a first look shows.
+/// How much text the initial view shows.
 pub const PREVIEW_BYTES: usize = 256 * 1024;
-/// Bytes of text that are shown when all is asked for; the rest is for a download.
+/// How much text the full view shows. Larger values must be downloaded.
 pub const FULL_VIEW_BYTES: usize = 16 * 1024 * 1024;
-/// Lines that a tree has at most.
 pub const MAX_TREE_LINES: usize = 5000;
 
-/// A masked view, unmasked: what `value` looks like, in the form that is asked for where it applies, else as it is detected. A
-/// first look is 256 KiB of text; with `all` it is 16 MiB. A tree has at most 5000 lines.
+/// Fills a masked view with `value`, in the `requested` form if that applies and otherwise in the detected form. Shows
+/// up to 256 KiB of text, or 16 MiB with `full_view`. A tree has at most 5000 lines.
 pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, full_view: bool) -> ValueView {
     let decompressed = decompress(value);
     let inner = decompressed.bytes.as_ref();
@@ -64,7 +63,7 @@ pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, f
             (base64::engine::general_purpose::STANDARD.encode(visible), visible.len() < value.len())
         }
     };
-    // What is stored is whole, however much of what is inside was unpacked.
+    // Base64 encodes the stored bytes, so truncated decompression does not affect it.
     let truncated = truncated || (decompressed.truncated && form != ValueFormat::Base64);
     ValueView {
         detected,
@@ -81,7 +80,7 @@ pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, f
     }
 }
 
-/// What bytes look like, and the forms that apply to them; `text` is empty where they are no UTF-8.
+/// Returns the detected form and all applicable forms. `text` is empty if the bytes are not UTF-8.
 fn detect(bytes: &[u8], text: &str) -> (ValueFormat, Vec<ValueFormat>) {
     if !bytes.is_empty() && text.is_empty() {
         return (ValueFormat::Hex, vec![ValueFormat::Hex, ValueFormat::Base64]);
@@ -96,7 +95,8 @@ fn detect(bytes: &[u8], text: &str) -> (ValueFormat, Vec<ValueFormat>) {
     (detected, [&[ValueFormat::Text], structured, &[ValueFormat::Hex, ValueFormat::Base64]].concat())
 }
 
-/// The bytes as text, or nothing. What was cut may end inside of a character, which is left out then.
+/// Returns the bytes as text, or an empty string if they are not UTF-8. Truncated input may end in a partial character,
+/// which is dropped.
 fn text_of(bytes: &[u8], truncated: bool) -> &str {
     match std::str::from_utf8(bytes) {
         Ok(text) => text,
@@ -107,12 +107,12 @@ fn text_of(bytes: &[u8], truncated: bool) -> &str {
     }
 }
 
-/// Whether text has no controls besides those of lines and columns.
+/// Whether `text` has no control characters other than tabs and line breaks.
 pub(crate) fn is_plain(text: &str) -> bool {
     !text.chars().any(|c| c.is_control() && !matches!(c, '\t' | '\n' | '\r'))
 }
 
-/// Whether bytes are text without controls that a person would not see.
+/// Returns the bytes as text if they are UTF-8 without invisible control characters.
 pub(crate) fn plain_text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok().filter(|text| is_plain(text))
 }
@@ -122,7 +122,7 @@ fn is_editable(bytes: &[u8]) -> bool {
     plain_text(bytes).and_then(LineEnding::detect).is_some()
 }
 
-/// At most `most` bytes from the beginning, whole characters.
+/// Truncates `text` to at most `max_bytes`, at a character boundary.
 pub(crate) fn truncate_text(text: &str, max_bytes: usize) -> &str {
     &text[..text.floor_char_boundary(max_bytes)]
 }

@@ -1,6 +1,7 @@
-//! The keys of a cluster in memory, without values: front-coded blocks in order. Invariant: blocks are never empty, keys
-//! rise strictly from each to the next, and `len` is the sum of what the blocks hold; a change that was told before has no
-//! effect, so a watch may tell its last revision again. How the index is filled and kept is `keeper`'s.
+//! An in-memory index of a cluster's keys, without values, stored as sorted front-coded blocks.
+//!
+//! Blocks are never empty, keys are strictly ascending, and `len` is the sum of the block sizes. Applying a change
+//! twice has no effect, so a resumed watch may repeat its last revision. `maintainer` builds and updates the index.
 
 mod block;
 mod changes;
@@ -27,15 +28,15 @@ use quorate_domain::{
 use quorate_etcd::Pair;
 use times::RevisionTimes;
 
-/// How many keys a block has when it is made.
+/// The number of keys in a new block.
 const BLOCK_KEYS: usize = 256;
-/// A block with more is split.
+/// A block with more keys is split.
 const MAX_BLOCK_KEYS: usize = 512;
-/// Bytes of keys that a block has at most, unless one key has more: a block is read whole.
+/// The maximum size of a block's keys, unless a single key is larger. Blocks are always decoded in full.
 const MAX_BLOCK_BYTES: usize = 1 << 20;
-/// A block with fewer joins the one after it.
+/// A block with fewer keys is merged with the next block.
 const MIN_BLOCK_KEYS: usize = 64;
-/// What the allocator keeps beside each piece of memory.
+/// The allocator's overhead per allocation, in bytes.
 const ALLOCATION_OVERHEAD: usize = 16;
 
 /// The keys of one cluster.
@@ -43,65 +44,62 @@ const ALLOCATION_OVERHEAD: usize = 16;
 pub struct KeyIndex {
     blocks: Vec<Block>,
     len: usize,
-    /// Bytes of all blocks.
     block_bytes: usize,
-    /// Every change up to here is in it, and perhaps some of this revision.
+    /// The index has all changes before this revision, and possibly only some of this revision.
     revision: u64,
     times: RevisionTimes,
 }
 
 impl KeyIndex {
-    /// How many keys there are.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Bytes of memory that it takes.
+    /// The memory use in bytes.
     pub fn bytes(&self) -> usize {
         let headers = self.blocks.capacity() * size_of::<Block>();
         size_of::<Self>() + headers + self.block_bytes + self.blocks.len() * ALLOCATION_OVERHEAD + self.times.bytes()
     }
 
-    /// The last revision of which it heard.
+    /// The last revision that was applied.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Since when it can say when keys changed.
+    /// The earliest time for which modification times are known.
     pub fn since(&self) -> Option<Timestamp> {
         self.times.since()
     }
 
-    /// Says that what was listed is of `revision`, and that changes are heard of from `at` on; how far the cluster had come before was
-    /// `noted`, oldest first.
+    /// Records that the keys were listed at `revision` and are watched from `at`. `history` has the cluster's earlier
+    /// revisions, oldest first.
     pub(crate) fn start_at(&mut self, revision: u64, at: Timestamp, history: &[(Timestamp, JsonU64)]) {
         self.revision = revision;
         self.times = RevisionTimes::new(history, revision, at);
     }
 
-    /// Which keys changed at `moment` or later.
+    /// Returns the filter for keys that changed at or after `moment`.
     pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
         self.times.changed_since(moment)
     }
 
-    /// How many keys there are in all of these ranges.
+    /// Counts the keys in all `ranges`.
     pub fn count_in(&self, ranges: &[KeyRange]) -> u64 {
         ranges.iter().map(|(from, end)| self.count(from, end.as_deref())).sum()
     }
 
-    /// Adds keys that come after all it has, in order; others of them are left out.
+    /// Appends sorted keys. Keys that do not sort after the current last key are ignored.
     pub(crate) fn append(&mut self, pairs: &[Pair]) {
         let mut pending = DecodedKeys::default();
         if let Some(last) = self.blocks.pop_if(|last| last.count() < BLOCK_KEYS) {
             self.subtract_from_totals(&last);
             last.decode(&mut pending);
         } else if let Some(last) = self.blocks.last() {
-            // Only the last key is needed, to hold the first new one against.
+            // Only the last key is needed, to compare the new keys with.
             last.decode(&mut pending);
             let key = pending.key(pending.len() - 1).to_vec();
             let first_new = pairs.partition_point(|pair| pair.key <= key);
@@ -144,7 +142,7 @@ impl KeyIndex {
         self.block_bytes -= block.bytes();
     }
 
-    /// The first key and the last one, with what is known of them; none where there are no keys.
+    /// Returns the first and last key with their metadata, or `None` if the index is empty.
     pub(crate) fn first_and_last(&self) -> Option<[(Key, KeyMeta); 2]> {
         let mut cursor = IndexCursor::new(self);
         let mut key_at = |seek: fn(&mut IndexCursor<'_>)| {
@@ -159,7 +157,6 @@ impl KeyIndex {
         Some([first, last])
     }
 
-    /// What is known of a key; none where it is not there.
     pub fn get(&self, key: &[u8]) -> Option<KeyMeta> {
         let mut cursor = IndexCursor::new(self);
         cursor.seek(key);
@@ -196,12 +193,12 @@ impl IndexedMeta {
     }
 }
 
-/// What etcd says of a key that was read from it now; its size only where the value was asked for.
+/// Returns the metadata of a pair read from etcd. The size is set only if the value was read.
 pub(crate) fn meta_of(pair: &Pair, with_value: bool) -> KeyMeta {
     indexed_meta_of(pair, with_value).to_key_meta()
 }
 
-/// The same as the index keeps it.
+/// Like [`meta_of`], but in the index's representation.
 pub(crate) fn indexed_meta_of(pair: &Pair, with_value: bool) -> IndexedMeta {
     IndexedMeta { size: with_value.then_some(pair.value.len() as u64), ..IndexedMeta::from_pair(pair) }
 }

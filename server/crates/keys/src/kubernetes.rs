@@ -1,6 +1,7 @@
-//! What a value of Kubernetes says of itself. Invariant: it is only looked at: its bytes are never decoded to be written
-//! back. The envelope is `k8s.io/apimachinery/pkg/runtime/generated.proto` (`Unknown`), the names are field 1 of every
-//! stored object (`meta/v1`, `ObjectMeta`); values that kube-apiserver encrypted begin with `k8s:enc:`.
+//! Identifies Kubernetes objects in values. Decoding is for display only, and the result is never written back.
+//!
+//! The envelope is `Unknown` from `k8s.io/apimachinery/pkg/runtime/generated.proto`. Field 1 of every stored object is
+//! its `ObjectMeta`. Values that kube-apiserver encrypted start with `k8s:enc:`.
 
 mod yaml;
 
@@ -10,14 +11,14 @@ use prost::Message;
 use quorate_domain::keys::{Key, KubernetesObject};
 use serde::Deserialize;
 
-/// kube-apiserver's mark before protobuf.
+/// kube-apiserver's prefix for protobuf values.
 const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
-/// Its mark before what it encrypted: `k8s:enc:<provider>:v1:<key>:`.
+/// kube-apiserver's prefix for encrypted values: `k8s:enc:<provider>:v1:<key>:`.
 const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
-/// Names of Kubernetes have at most 253 characters; what is longer is no name.
+/// Kubernetes names have at most 253 characters, so longer text can be truncated.
 const MAX_NAME_BYTES: usize = 300;
 
-// Texts are taken as bytes: where one is no UTF-8 the others are still of use.
+// Strings are decoded as bytes, so that invalid UTF-8 in one field does not hide the others.
 #[derive(Clone, PartialEq, Message)]
 struct Unknown {
     #[prost(message, optional, tag = "1")]
@@ -64,7 +65,7 @@ struct JsonMeta {
     namespace: String,
 }
 
-/// The object of Kubernetes that `value` is; none when it is not one, or so broken that it does not even tell its kind.
+/// Identifies the Kubernetes object in `value`. Returns `None` if it is not one, or is too damaged to read its kind.
 pub fn object(value: &[u8]) -> Option<KubernetesObject> {
     if let Some(envelope) = value.strip_prefix(PROTOBUF_PREFIX) {
         return protobuf(envelope);
@@ -93,7 +94,7 @@ fn protobuf(envelope: &[u8]) -> Option<KubernetesObject> {
     Some(sanitized_object("protobuf", &type_meta.api_version, &type_meta.kind, &meta.namespace, &meta.name))
 }
 
-/// With texts that are safe to show.
+/// Builds the result with fields that are truncated and escaped for display.
 fn sanitized_object(
     encoding: &str,
     api_version: &[u8],
@@ -131,7 +132,7 @@ mod tests {
 
     #[test]
     fn bytes_that_kube_apiserver_writes_are_read() {
-        // `v1` Namespace `a`, byte by byte as the protobuf of the API has it.
+        // The exact protobuf encoding of the `v1` Namespace `a`.
         let bytes = b"k8s\0\x0a\x0f\x0a\x02v1\x12\x09Namespace\x12\x05\x0a\x03\x0a\x01a\x1a\0\"\0";
         assert_eq!(object(bytes), Some(sanitized_object("protobuf", b"v1", b"Namespace", b"", b"a")));
     }

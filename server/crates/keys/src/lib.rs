@@ -1,7 +1,7 @@
-//! What the key browser knows: an index of a cluster's keys, how values look, files of keys.
+//! The logic of the key browser: the key index, search, value rendering, and import and export files.
 //!
-//! Invariant: keys and values are bytes and no byte is lost; memory is bounded by a budget; etcd is asked through one
-//! member at a time, in pages sized by bytes. Who may see or change a key, and what is kept of a change, is `core::keys`'.
+//! Keys and values are bytes and are never altered. Memory is bounded by a budget. etcd is queried through one member
+//! at a time, in pages that are sized by bytes. Authorization and undo are in `core::keys`.
 
 mod budget;
 pub mod bulk;

@@ -1,6 +1,7 @@
-//! An index that is built and kept for as long as somebody holds it. Invariant: what can be read is a state that the cluster
-//! had, whole, at the revision that is said; memory counts against the budget from its beginning and is given back when the
-//! keeper goes. When an index is wanted, and by whom, is `core::keys`'.
+//! Builds an index and keeps it up to date for as long as its maintainer exists.
+//!
+//! A readable index is always a complete state of the cluster at the reported revision. Memory counts against the
+//! budget from the start of the build, and is released when the maintainer is dropped.
 
 mod follow;
 mod list;
@@ -29,54 +30,50 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// For how long a search holds changes up.
+/// How long a search may hold the lock, and so delay updates, at a time.
 const MAX_LOCK_TIME: Duration = Duration::from_millis(5);
 
-/// Whom a keeper may ask.
+/// Supplies an index maintainer with member clients, the time and the revision history.
 #[async_trait]
 pub trait IndexSource: Send + Sync + 'static {
-    /// A member that answers now; asked again after each break, so that another one may be chosen.
-    ///
-    /// # Errors
-    /// Why there is none, in words for a person.
+    /// Returns a reachable member, or a user-facing reason why there is none. Called again after each failure, so that
+    /// another member can be chosen.
     async fn client(&self) -> Result<MemberClient, String>;
 
-    /// What time it is.
     fn now(&self) -> Timestamp;
 
-    /// How far the cluster's revision had come at earlier times, oldest first, as far as somebody noted it.
+    /// Returns the cluster's recorded revisions over time, oldest first.
     async fn revision_history(&self) -> Vec<(Timestamp, JsonU64)> {
         Vec::new()
     }
 }
 
-/// Keeps the index of one cluster. Dropping it ends the watch and frees the memory.
+/// Maintains the index of one cluster. Dropping it ends the watch and frees the memory.
 pub struct IndexMaintainer {
     shared: Arc<SharedIndex>,
     task: JoinHandle<()>,
 }
 
 impl IndexMaintainer {
-    /// Begins to list and then to follow. Must be called within a tokio runtime.
+    /// Starts listing the keys and then watching them. Must be called within a Tokio runtime.
     pub fn start(source: Arc<dyn IndexSource>, budget: Arc<IndexMemoryBudget>) -> Self {
         let shared = Arc::new(SharedIndex::new(budget));
         let task = tokio::spawn(task::maintain(source, shared.clone()));
         Self { shared, task }
     }
 
-    /// How far the index is.
     pub fn state(&self) -> IndexState {
         self.shared.read().state()
     }
 
-    /// Looks at the index; none while it is listed the first time, and where there is none. Changes wait for as long as
-    /// `look` takes: a search looks in slices.
+    /// Runs `reader` on the index. Returns `None` during the first build or if there is no index. Updates are blocked
+    /// while `reader` runs, so a search must use [`Self::search`].
     pub fn read<T>(&self, reader: impl FnOnce(&KeyIndex) -> T) -> Option<T> {
         self.shared.read().index.as_ref().map(reader)
     }
 
-    /// Searches the index for `slice` at most, and holds changes up only for a small part of it at a time; as [`Self::read`] and
-    /// [`Index::search`].
+    /// Searches the index for at most `time_limit`, releasing the lock frequently so that updates can proceed. Returns
+    /// `None` if there is no index.
     pub fn search(
         &self,
         search: &KeySearch,
@@ -97,7 +94,7 @@ impl IndexMaintainer {
         }
     }
 
-    /// Whether there is an index, waiting at most so long for one that is being listed the first time.
+    /// Returns whether the index exists, waiting at most `max_wait` for the first build.
     pub async fn wait_until_built(&self, max_wait: Duration) -> bool {
         let mut revisions = self.shared.revision.subscribe();
         let (phase, exists) = {
@@ -110,8 +107,8 @@ impl IndexMaintainer {
         timeout(max_wait, revisions.wait_for(|current| *current > 0)).await.is_ok_and(|result| result.is_ok())
     }
 
-    /// Whether the index shows `revision`, waiting for it at most so long: somebody who wrote then sees it. False at once
-    /// where there is no index.
+    /// Waits at most `max_wait` for the index to reach `revision`, so that a writer sees its own write. Returns false
+    /// at once if there is no index.
     pub async fn wait_for_revision(&self, revision: u64, max_wait: Duration) -> bool {
         if self.shared.read().index.is_none() {
             return false;
@@ -121,13 +118,14 @@ impl IndexMaintainer {
         timeout(max_wait, caught_up).await.is_ok_and(|result| result.is_ok())
     }
 
-    /// Notes sizes of values, each with the `mod_revision` that it is of, in the order of keys.
+    /// Stores value sizes, given as key, mod revision and size, sorted by key.
     pub fn set_sizes(&self, sizes: &[(Key, u64, u64)], at: Timestamp) {
         let mut guard = self.shared.write();
         let Some(index) = guard.index.as_mut() else { return };
         index.set_sizes(sizes);
         guard.state.sizes_at = Some(at);
-        // One that is too large now is given up with the next change: whoever follows it is the one to list it again.
+        // If the index now exceeds the budget, the watch task drops it at the next change, because that task must also
+        // rebuild it.
         let _ = guard.reserve_memory(0);
     }
 }
@@ -135,27 +133,27 @@ impl IndexMaintainer {
 impl Drop for IndexMaintainer {
     fn drop(&mut self) {
         self.task.abort();
-        // Not when the task comes around to it: whoever drops an index does so for its memory.
+        // Free the memory now, without waiting for the task to stop.
         let mut guard = self.shared.write();
         guard.index = None;
         guard.reservation = None;
     }
 }
 
-/// What the keeper and its task share.
+/// The state that the maintainer shares with its task.
 struct SharedIndex {
     slot: RwLock<IndexSlot>,
-    /// The revision that the index shows.
+    /// The revision that the index has reached.
     revision: watch::Sender<u64>,
 }
 
-/// The index and what is said of it.
+/// The index with its status and memory reservation.
 struct IndexSlot {
     index: Option<KeyIndex>,
-    /// etcd's number of the cluster that the index is of.
+    /// etcd's ID of the indexed cluster.
     cluster_id: u64,
     state: IndexState,
-    /// None once the keeper is gone.
+    /// `None` after the maintainer is dropped.
     reservation: Option<MemoryReservation>,
 }
 
@@ -174,7 +172,7 @@ impl SharedIndex {
         self.slot.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says what the index shows now.
+    /// Publishes the revision that the index has reached.
     fn publish_revision(&self, revision: u64) {
         self.revision.send_if_modified(|current| std::mem::replace(current, revision) != revision);
     }
@@ -193,7 +191,7 @@ impl IndexSlot {
         }
     }
 
-    /// Counts the index, and `more` bytes beside it, against the budget.
+    /// Reserves memory for the index plus `extra_bytes`.
     fn reserve_memory(&mut self, extra_bytes: usize) -> Result<(), OverBudget> {
         let bytes = self.index.as_ref().map_or(0, KeyIndex::bytes) + extra_bytes;
         match &mut self.reservation {
@@ -202,12 +200,12 @@ impl IndexSlot {
         }
     }
 
-    /// There is no index from here on.
+    /// Drops the index and records why.
     fn clear(&mut self, phase: IndexPhase, reason: String) {
         self.index = None;
         self.state = IndexState { phase, reason, ..IndexState::default() };
         if let Some(reservation) = &mut self.reservation {
-            // Less is never refused.
+            // Shrinking a reservation never fails.
             let _ = reservation.resize(0);
         }
     }

@@ -1,5 +1,5 @@
-//! A pattern, ready to be held against keys and values. Invariant: patterns are text and what they are held against is
-//! bytes, so a key that is no text is found as well; no pattern can take more than linear time.
+//! Compiles search patterns and matches them against keys and values. Patterns are text, but matching works on bytes,
+//! so binary keys are found too. Matching takes linear time.
 
 use globset::GlobBuilder;
 use memchr::memmem::Finder;
@@ -10,11 +10,9 @@ use quorate_domain::{
 use regex::bytes::{Regex, RegexBuilder};
 use std::ops::Range;
 
-/// The longest pattern that is taken, in bytes.
 const MAX_PATTERN_BYTES: usize = 1000;
 
-/// What a pattern may take when it is compiled, and while it is held against something: in bytes. A larger one could hold a
-/// processor for minutes.
+/// Memory limits for a compiled pattern and for matching. A larger pattern could occupy a CPU for minutes.
 const MAX_COMPILED_BYTES: usize = 256 << 10;
 const MAX_DFA_BYTES: usize = 1 << 20;
 
@@ -32,10 +30,7 @@ enum MatchStrategy {
 }
 
 impl Matcher {
-    /// Compiles the pattern of `search`.
-    ///
-    /// # Errors
-    /// The pattern cannot be read as what it is said to be, or is too long; at the field `pattern`.
+    /// Compiles the pattern of `search`. An invalid or overlong pattern is an error at the field `pattern`.
     pub fn new(search: &KeySearch) -> Result<Self, FieldError> {
         let KeySearch { pattern, mode, ignore_case, .. } = search;
         if pattern.len() > MAX_PATTERN_BYTES {
@@ -67,7 +62,7 @@ impl Matcher {
                     let special = |c: &u8| matches!(c, b'*' | b'?' | b'[' | b'{' | b'\\');
                     literal.extend(bytes.iter().copied().take_while(|c| !special(c)));
                 }
-                // The flag for case is in the text already.
+                // The generated regex already includes the case-insensitivity flag.
                 MatchStrategy::Pattern(
                     size_limited_builder(glob.regex()).dot_matches_new_line(true).build().map_err(too_large)?,
                 )
@@ -76,7 +71,6 @@ impl Matcher {
         Ok(Self { strategy, literal_prefix: literal })
     }
 
-    /// Whether the key is meant.
     pub fn matches_key(&self, key: &[u8]) -> bool {
         match &self.strategy {
             MatchStrategy::All => true,
@@ -86,7 +80,7 @@ impl Matcher {
         }
     }
 
-    /// Where in a value it was found first.
+    /// Returns the position of the first match in a value.
     pub fn find_in_value(&self, value: &[u8]) -> Option<Range<usize>> {
         match &self.strategy {
             MatchStrategy::All => Some(0..0),
@@ -96,7 +90,7 @@ impl Matcher {
         }
     }
 
-    /// What every key that is meant starts with; empty where that is not known. Says nothing of values.
+    /// The prefix of every matching key, or empty if unknown. Does not apply to values.
     pub fn literal_prefix(&self) -> &[u8] {
         &self.literal_prefix
     }
@@ -104,7 +98,7 @@ impl Matcher {
 
 fn regex(pattern: &str, ignore_case: bool) -> Result<Regex, FieldError> {
     size_limited_builder(pattern).case_insensitive(ignore_case).build().map_err(|error| match error {
-        // The last line is the reason; those before it draw the place, which needs a fixed-width face.
+        // The last line is the reason. The earlier lines mark the position, which needs a monospace font.
         regex::Error::Syntax(text) => {
             let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
             pattern_error(format!("Invalid regular expression: {reason}."))

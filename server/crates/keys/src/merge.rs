@@ -1,14 +1,14 @@
-//! Two changes of one text brought together, line by line. Invariant: a line that only one side changed is taken from that
-//! side; where both changed, both stand there between markers, counted, and nothing is lost. The rule is diff3's
-//! (Khanna, Kunal, Pierce, 2007), by `diffy`.
+//! Line-based three-way merge with the diff3 algorithm (Khanna, Kunal, Pierce, 2007), as implemented by `diffy`. A line
+//! that only one side changed is taken from that side. If both changed it, both versions appear between conflict
+//! markers.
 
 use diffy::{ConflictStyle, IncompleteHunkStyle, MergeOptions};
 
-/// Lines of one side. Finding the smallest difference takes up to the square of it, while somebody waits.
+/// The line limit per side. Finding a minimal diff takes quadratic time in the worst case, and a user is waiting.
 const MAX_LINES: usize = 10_000;
 
-/// The text with both changes, and how many places are in conflict. Those stand between `<<<<<<< mine`, `=======` and
-/// `>>>>>>> theirs`. Texts of more than 10,000 lines are one conflict, unless only one side changed.
+/// Returns the merged text and the number of conflicts. Conflicts are delimited by `<<<<<<< mine`, `=======` and
+/// `>>>>>>> theirs`. A text of more than 10,000 lines becomes one conflict, unless only one side changed.
 pub fn merge(base: &str, mine: &str, theirs: &str) -> (String, usize) {
     if mine == theirs || theirs == base {
         return (mine.to_owned(), 0);
@@ -21,7 +21,7 @@ pub fn merge(base: &str, mine: &str, theirs: &str) -> (String, usize) {
         let (after_mine, after_theirs) = (missing_newline(mine), missing_newline(theirs));
         return (format!("<<<<<<< mine\n{mine}{after_mine}=======\n{theirs}{after_theirs}>>>>>>> theirs\n"), 1);
     }
-    // Markers that no line of the texts can be mistaken for; they are made short afterwards.
+    // Use markers that are longer than any similar line in the texts, and shorten them afterwards.
     let length = 8 + [base, mine, theirs].iter().map(|text| longest_run(text)).max().unwrap_or(0);
     let merged = MergeOptions::new()
         .set_conflict_style(ConflictStyle::Merge)
@@ -54,7 +54,7 @@ fn shorten_markers(text: &str, length: usize) -> (String, usize) {
     (merged, conflicts)
 }
 
-/// How long the longest run of one of the characters of markers is.
+/// Returns the length of the longest run of a marker character.
 fn longest_run(text: &str) -> usize {
     let (mut longest, mut run, mut last) = (0, 0, 0);
     for byte in text.bytes() {

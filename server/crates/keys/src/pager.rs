@@ -1,6 +1,8 @@
-//! Keys straight from etcd, for clusters that are small or whose index does not fit. Invariant: pages of one reading show
-//! one revision, or say that they do not; only visible ranges are asked for, in the order of keys; an answer has a limit
-//! that follows from the bytes of those before it. etcd counts the whole rest of a range for each answer, so there are few.
+//! Lists and searches keys directly in etcd, when no index is available.
+//!
+//! All pages of a listing show one revision, or have a note that they do not. Only visible ranges are requested, in key
+//! order. Each request's limit is derived from the size of earlier responses. Requests are kept few, because etcd
+//! counts the whole remaining range for each one.
 
 mod folders;
 mod range_client;
@@ -17,35 +19,29 @@ use quorate_etcd::{EtcdError, MemberClient};
 use range_client::RangeClient;
 use std::time::Duration;
 
-/// A page from etcd.
+/// A page of keys read directly from etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdKeyPage {
-    /// What is there.
     pub entries: Vec<KeyEntry>,
-    /// `after` of the page that follows; none on the last one.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<Key>,
-    /// The revision that it shows.
     pub revision: u64,
-    /// How many visible keys there are below the prefix, where that was told.
+    /// The number of visible keys under the prefix, if known.
     pub keys: Option<u64>,
-    /// What a reader should know of it; empty for nothing.
+    /// A caveat for the user, or empty.
     pub note: String,
 }
 
-/// What is gathered of a page.
 #[derive(Default)]
 struct PartialPage {
     entries: Vec<KeyEntry>,
     more: bool,
-    /// Keys of the ranges that were begun at their beginning.
+    /// The key count of the ranges read so far. `None` if any range was not counted from its start.
     keys: Option<u64>,
 }
 
-/// One page of `query`, within `deadline` in all. Always in rising order.
-///
-/// # Errors
-/// [`EtcdError`] of any of the requests; a revision that was compacted is none: the page is of the newest one then, and its
-/// `note` says so.
+/// Reads one page in ascending order, within `deadline` in total. If the query's revision is compacted, the page shows
+/// the latest revision and its `note` says so.
 pub async fn page(
     client: &MemberClient,
     query: &KeyQuery,
@@ -74,7 +70,7 @@ pub async fn page(
     Ok(EtcdKeyPage { entries, next, revision: range_client.revision(), keys, note: range_client.note() })
 }
 
-/// Every key an entry.
+/// Fills the page without grouping keys into folders.
 async fn fill_flat(
     range_client: &mut RangeClient<'_>,
     ranges: &[KeyRange],

@@ -1,7 +1,8 @@
-//! Reading ranges from end to end at one revision: exports, comparisons, what a deletion keeps. Invariant: every answer is of
-//! the revision of the first; where etcd has compacted that away the reading fails, because a file or a comparison of two
-//! revisions is neither, unless whoever reads wants only what did not change since. Pages follow from the bytes of those before; a page
-//! that failed can be asked of another member.
+//! Reads complete ranges at one revision, for exports, comparisons and backups before deletion.
+//!
+//! All pages have the revision of the first. If etcd compacts it, the read fails, because a file or comparison that
+//! mixes revisions would be wrong. A caller that needs only unchanged keys can continue at the latest revision. Page
+//! limits are derived from earlier responses, and a failed page can be retried on another member.
 
 use quorate_etcd::{
     EtcdError, MemberClient, Range, RangeEnd, RangeReply,
@@ -9,10 +10,10 @@ use quorate_etcd::{
 };
 use std::time::Duration;
 
-/// Answers with values.
+/// The size of pages with values.
 const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
-/// A reading that is under way.
+/// The position of a paged read.
 #[derive(Clone, Debug)]
 pub struct RangeReader {
     pager: RangePager,
@@ -21,31 +22,28 @@ pub struct RangeReader {
 }
 
 impl RangeReader {
-    /// Of `ranges`, at `revision`; without one, at that of the first answer.
+    /// Reads `ranges` at `revision`, or at the revision of the first response if it is `None`.
     pub fn new(ranges: Vec<KeyRange>, revision: Option<u64>, keys_only: bool) -> Self {
         let revision = revision.map_or(0, |revision| i64::try_from(revision).unwrap_or(i64::MAX));
         Self { pager: RangePager::new(ranges.into(), PAGE_SIZE), revision, keys_only }
     }
 
-    /// The revision that is read; 0 before the first answer.
+    /// The revision being read, or 0 before the first response.
     pub fn revision(&self) -> u64 {
         u64::try_from(self.revision).unwrap_or_default()
     }
 
-    /// Goes on at the newest revision, because its own is compacted away. What did not change since that is there, too.
+    /// Continues at the latest revision, for example after a compaction. Keys that have not changed are still returned.
     pub fn switch_to_latest(&mut self) {
         self.revision = 0;
     }
 
-    /// Whether all was read.
     pub fn is_done(&self) -> bool {
         self.pager.is_done()
     }
 
-    /// Asks for the next page; [`Reader::took`] moves on. Nothing when all was read.
-    ///
-    /// # Errors
-    /// [`EtcdError`]; dropping the future or asking another member again changes nothing.
+    /// Fetches the next page without advancing; call [`Self::advance`] afterwards. Returns an empty reply at the end.
+    /// It is safe to cancel, or to retry on another member.
     pub async fn fetch_page(&self, client: &MemberClient, deadline: Duration) -> Result<RangeReply, EtcdError> {
         let Some((from, end)) = self.pager.next() else { return Ok(RangeReply::default()) };
         let mut limit = self.pager.limit;
@@ -66,7 +64,7 @@ impl RangeReader {
         }
     }
 
-    /// Moves on behind a page.
+    /// Advances past a page.
     pub fn advance(&mut self, reply: &RangeReply) {
         self.pager.advance(reply);
         if self.revision == 0 {

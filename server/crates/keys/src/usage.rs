@@ -18,9 +18,6 @@ const LEVELS: usize = 2;
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Reads the visible keys with their values, until all are read or `time_limit` has passed.
-///
-/// # Errors
-/// A range request failed.
 pub async fn prefix_usage(
     client: &MemberClient,
     visible: &VisibleKeys,

@@ -1,24 +1,23 @@
-//! Which keys somebody may see, as ranges. Invariant: ranges are sorted, half-open, not empty, and neither overlap nor
-//! touch; so what lies outside can never be reached by going through them. Where they come from (rules of the console,
-//! etcd's own permissions) is `core::keys`'.
+//! The set of keys that a user may see, as ranges.
+//!
+//! The ranges are sorted, half-open and non-empty, and neither overlap nor touch, so iterating over them never reaches
+//! another key. `core::keys` derives them from key rules and etcd's permissions.
 
 use quorate_domain::keys::Key;
 use quorate_etcd::RangeEnd;
 pub use quorate_etcd::pager::KeyRange;
 
-/// The keys that may be seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VisibleKeys {
     ranges: Vec<KeyRange>,
 }
 
 impl VisibleKeys {
-    /// Every key.
     pub fn all() -> Self {
         Self { ranges: vec![(Vec::new(), None)] }
     }
 
-    /// The keys below any of `prefixes`; without one, none.
+    /// The keys under any of `prefixes`. No prefixes means no keys.
     pub fn from_prefixes(prefixes: impl IntoIterator<Item = Key>) -> Self {
         Self::normalized(prefixes.into_iter().map(|prefix| {
             let end = prefix.prefix_end().map(|end| end.0);
@@ -26,7 +25,7 @@ impl VisibleKeys {
         }))
     }
 
-    /// The keys in any of `ranges`, as etcd writes them.
+    /// The keys in any of `ranges`, given in etcd's notation.
     pub fn from_ranges(ranges: impl IntoIterator<Item = (Vec<u8>, RangeEnd)>) -> Self {
         Self::normalized(ranges.into_iter().map(|(from, end)| {
             let end = match end {
@@ -52,36 +51,34 @@ impl VisibleKeys {
         Self { ranges: joined }
     }
 
-    /// The keys that are in both.
+    /// The keys that are in both sets.
     #[must_use]
     pub fn intersect(&self, second: &Self) -> Self {
         let both = self.ranges.iter().flat_map(|(from, end)| second.ranges_within(from, end.as_deref()));
         Self::normalized(both)
     }
 
-    /// Whether that is every key.
     pub fn is_all(&self) -> bool {
         matches!(&self.ranges[..], [(from, None)] if from.is_empty())
     }
 
-    /// Whether `key` may be seen.
     pub fn contains(&self, key: &[u8]) -> bool {
         let after = self.ranges.partition_point(|(from, _)| from.as_slice() <= key);
         after.checked_sub(1).is_some_and(|index| self.ranges[index].1.as_ref().is_none_or(|end| key < end.as_slice()))
     }
 
-    /// The visible parts of the keys below `prefix`, in order; an end of none means the last key there is.
+    /// Returns the visible ranges under `prefix`, in order. An end of `None` means no upper bound.
     pub fn ranges_under(&self, prefix: &[u8]) -> Vec<KeyRange> {
         let end = Key(prefix.to_vec()).prefix_end();
         self.ranges_within(prefix, end.as_ref().map(Key::as_bytes)).collect()
     }
 
-    /// The visible parts of the keys below `prefix`, from `from` on.
+    /// Returns the visible ranges under `prefix`, starting at `from`.
     pub fn ranges_under_from(&self, prefix: &[u8], from: &[u8]) -> Vec<KeyRange> {
         self.ranges_under(prefix).iter().filter_map(|range| clip(range, from, None)).collect()
     }
 
-    /// The visible parts of a range.
+    /// Returns the visible ranges within `from..end`.
     pub(crate) fn ranges_within<'a>(
         &'a self,
         from: &'a [u8],
@@ -91,7 +88,7 @@ impl VisibleKeys {
     }
 }
 
-/// The part of `range` that lies in `from..end`; none where it is empty.
+/// Returns the intersection of `range` and `from..end`, or `None` if it is empty.
 pub(crate) fn clip(range: &KeyRange, from: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
     let from = range.0.as_slice().max(from);
     let end = match (range.1.as_deref(), end) {

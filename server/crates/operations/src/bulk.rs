@@ -1,5 +1,7 @@
-//! Looking at many keys before a plan: how many there are, some of their names, what an import would do. Invariant: looks only,
-//! for a bounded time and a bounded number of bytes, and says where it stopped; no value goes into a plan.
+//! Scans keys for a bulk plan: counts, sample keys and a preview of an import.
+//!
+//! Scans are read-only and limited in time and bytes, and they report where they stopped. Values never appear in a
+//! plan.
 
 use crate::{
     context::Planner,
@@ -30,67 +32,52 @@ use std::{
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it is looked for one plan.
 const MAX_SCAN_TIME: Duration = Duration::from_secs(20);
-/// Bytes of keys and values that are read for one plan.
 const MAX_SCAN_BYTES: u64 = 512 << 20;
-/// How many names a plan tells.
 const SAMPLE_SIZE: usize = 20;
 
-/// What lies below a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PrefixScan {
-    /// The revision.
     pub revision: u64,
-    /// How many keys there are.
     pub keys: u64,
-    /// How many were looked at.
+    /// The number of keys read before the scan reached a limit.
     pub scanned: u64,
-    /// Bytes of keys and values that were looked at.
+    /// Total size of the scanned keys and values.
     pub bytes: u64,
-    /// Leases of those.
+    /// The number of distinct leases attached to the scanned keys.
     pub leases: usize,
-    /// The first names.
+    /// The first keys in the range.
     pub sample: Vec<Key>,
-    /// Some of the keys belong to Kubernetes.
     pub has_kubernetes_keys: bool,
 }
 
-/// What a put would do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ImportForecast {
-    /// How many records there are.
     pub records: u64,
-    /// How many were looked at.
+    /// The number of records read before the scan reached a limit.
     pub scanned: u64,
     pub adds: u64,
     pub changes: u64,
     pub unchanged: u64,
     pub skipped: u64,
-    /// The first that cannot be written: its line in a file that was uploaded, or else its number, and why.
+    /// Describes the first record that cannot be written: its line or record number, and the reason.
     pub invalid: Option<String>,
     /// The first record to be written that exceeds etcd's default request size.
     pub oversized: Option<String>,
-    /// The first that would be made or replaced.
+    /// The first keys that would be created or overwritten.
     pub sample: Vec<Key>,
-    /// Some of the keys to write belong to Kubernetes.
     pub has_kubernetes_keys: bool,
 }
 
-/// Where the records of a forecast come from.
 pub(crate) enum RecordOrigin {
-    /// A kept file.
     File(KeyFileId),
-    /// Another place: its cluster, prefix and revision, and what the prefix becomes.
+    /// A key range: source cluster, prefix, revision and destination prefix.
     Range(ClusterTarget, Key, u64, Key),
 }
 
 impl Planner {
-    /// A member that answers now, and follows a leader if one does: whoever is cut off from its peers answers, too, and can neither read
-    /// nor write while the others go on.
-    ///
-    /// # Errors
-    /// In words: none does.
+    /// Returns a client for a responding voter, preferably one that has a leader. A partitioned member responds too,
+    /// but cannot serve reads or writes.
     pub async fn any_member(&self, cluster: &ClusterTarget, timeout: Duration) -> Result<MemberClient, String> {
         let (mut problems, mut leaderless) = (Vec::new(), None);
         for member in &cluster.members {
@@ -111,7 +98,8 @@ impl Planner {
         leaderless.ok_or_else(|| format!("no member of {} is reachable ({})", cluster.name, problems.join("; ")))
     }
 
-    /// What lies below `prefix` at `revision`, or now. Where only what is `unchanged` since counts, that revision may be compacted away.
+    /// Scans `prefix` at `revision`, or at the current revision. If only unchanged keys count, the scan continues even
+    /// if `revision` is compacted.
     pub(crate) async fn scan_prefix(
         &self,
         cluster: &ClusterTarget,
@@ -133,7 +121,7 @@ impl Planner {
                 page => page.map_err(|error| error.to_string())?,
             };
             reader.advance(&page);
-            // The first answer counts them all.
+            // The count in the first page covers the whole range.
             scan.keys = scan.keys.max(page.count);
             for pair in page.pairs {
                 scan.scanned += 1;
@@ -154,14 +142,13 @@ impl Planner {
         Ok(scan)
     }
 
-    /// The revision that a cluster is at.
     pub(crate) async fn revision(&self, cluster: &ClusterTarget) -> Result<u64, String> {
         let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
         let status = client.status(PROBE_TIMEOUT).await.map_err(|error| error.to_string())?;
         Ok(status.status.revision.0)
     }
 
-    /// What a put of these records would do to `cluster`.
+    /// Predicts the effect of writing the records to `cluster`.
     pub(crate) async fn forecast(
         &self,
         cluster: &ClusterTarget,
@@ -213,7 +200,6 @@ impl ImportForecast {
         }
     }
 
-    /// What a reviewer has to know.
     pub fn checks(&self) -> Vec<Check> {
         let scope = partial_scan_prefix(self.scanned, self.records);
         let counts = [
@@ -244,7 +230,6 @@ impl ImportForecast {
 }
 
 impl PrefixScan {
-    /// What a reviewer has to know.
     pub fn checks(&self) -> Vec<Check> {
         let message = format!("{} at revision {}; {}", format_thousands(self.keys), self.revision, self.size_summary());
         let verdict = if self.keys == 0 { Verdict::Fail } else { Verdict::Pass };
@@ -253,7 +238,7 @@ impl PrefixScan {
         checks
     }
 
-    /// `of the first 9 000: 20 MiB of keys and values, 1 lease attached`.
+    /// For example, `in the first 9 000: 20 MiB of keys and values, 1 lease attached`.
     pub fn size_summary(&self) -> String {
         let scope = partial_scan_prefix(self.scanned, self.keys);
         let leases = match self.leases {
@@ -272,7 +257,7 @@ fn record_error(record: &KeyRecord, number: u64, reason: &str) -> String {
     }
 }
 
-/// The first names, a line each: a name may hold any sign but the end of a line, which is written as an escape.
+/// Lists the sample keys, one per line. A newline is a safe separator because it is escaped inside keys.
 fn sample_check(keys: &[Key], total: u64, label: &str) -> Option<Check> {
     let lines: Vec<String> = keys.iter().map(|key| format!("\n{key}")).collect();
     let head = format!("{} of {} {label}:", lines.len(), format_thousands(total));
@@ -283,7 +268,6 @@ fn partial_scan_prefix(scanned: u64, total: u64) -> String {
     if scanned < total { format!("in the first {}: ", format_thousands(scanned)) } else { String::new() }
 }
 
-/// Bytes as a person reads them.
 fn format_size(bytes: u64) -> String {
     match bytes {
         0..=9_999 => format!("{} bytes", format_thousands(bytes)),
@@ -292,7 +276,7 @@ fn format_size(bytes: u64) -> String {
     }
 }
 
-/// Records of a forecast, batch by batch.
+/// Reads the records for a forecast in batches.
 struct RecordBatches<'a> {
     planner: &'a Planner,
     source: BatchSource<'a>,
@@ -353,7 +337,7 @@ impl<'a> RecordBatches<'a> {
     }
 }
 
-/// A plan about keys of a cluster, with the completed parameters; it touches no host.
+/// An empty plan for a key operation, which involves no hosts.
 pub(crate) fn plan(kind: OperationKind, record: &ClusterRecord, title: String, params: Value) -> Plan {
     Plan {
         kind: kind.name().into(),
@@ -375,14 +359,13 @@ pub(crate) fn plan(kind: OperationKind, record: &ClusterRecord, title: String, p
     }
 }
 
-/// One step of work on the keys of a cluster.
+/// A step that runs one bulk key call.
 pub(crate) fn step(key: &str, title: &str, cluster: &ClusterTarget, call: KeysCall, undo: Option<KeysCall>) -> Step {
     let effect = |call| Effect::Keys { cluster: cluster.clone(), call }.into();
     let actions = ReversibleActions { actions: vec![effect(call)], undo: undo.into_iter().map(effect).collect() };
     Step::new(key, title, vec![Lane::new(cluster.location(), actions)])
 }
 
-/// The warning of a plan that changes Kubernetes objects.
 pub(crate) fn kubernetes_warning() -> String {
     format!(
         "This changes Kubernetes objects under {KUBERNETES_PREFIX} directly in etcd, without the validation, admission \
@@ -391,7 +374,7 @@ pub(crate) fn kubernetes_warning() -> String {
     )
 }
 
-/// That it could not be looked.
+/// The failed check for keys that could not be read.
 pub(crate) fn scan_failed_check(reason: &str) -> Check {
     Check::new(
         "keys",
@@ -402,12 +385,11 @@ pub(crate) fn scan_failed_check(reason: &str) -> Check {
     )
 }
 
-/// About how long so many keys take: some thousand a second.
+/// Estimates the duration at 5000 keys per second.
 pub(crate) fn estimated_seconds(keys: u64) -> u32 {
     u32::try_from(keys / 5000).unwrap_or(u32::MAX).saturating_add(2)
 }
 
-/// The keys that a plan is about, in words.
 pub(crate) fn describe_keys(keys: u64, prefix: &Key) -> String {
     format!("{} ({} in total)", describe_prefix(prefix), format_thousands(keys))
 }

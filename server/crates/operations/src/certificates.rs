@@ -1,4 +1,4 @@
-//! Member certificates in plans: the files that a member has, who can issue new ones, and the console's own TLS layout.
+//! Member certificates in plans: a member's TLS files, the choice of issuer, and the console's own TLS layout.
 
 mod files;
 mod issuer;
@@ -28,10 +28,7 @@ pub const MANAGED_KEY: &str = "/etc/etcd/tls/member.key";
 /// The executor's access to the keys that the console stores. Errors are messages for the user.
 #[async_trait]
 pub trait CertificateStore: Send + Sync {
-    /// A new or uploaded member certificate with its key.
-    ///
-    /// # Errors
-    /// The issuer is missing or has expired.
+    /// Returns a new or uploaded member certificate with its key.
     async fn member_certificate(
         &self,
         cluster: &ClusterId,
@@ -40,16 +37,10 @@ pub trait CertificateStore: Send + Sync {
         names: &[String],
     ) -> Result<KeyPair, String>;
 
-    /// The CAs in `cas` and `also` as one PEM file.
-    ///
-    /// # Errors
-    /// A slot is empty.
+    /// The CAs in `cas` and `extra_pem` as one PEM file.
     async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, String>;
 
-    /// Does work that changes only the console.
-    ///
-    /// # Errors
-    /// A slot is empty, or the store failed.
+    /// Applies a PKI change that affects only the console.
     async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), String>;
 }
 

@@ -1,7 +1,7 @@
 //! A member's configuration: its effective settings under etcd's flag names, wherever they are stored.
 //!
-//! The files are the only state. `resolve` derives everything else from them by the rules of systemd and etcd, and an edit is
-//! accepted only if the edited files resolve to the requested settings. Only `read` performs I/O.
+//! The files are the only state. `resolve` derives everything else from them by the rules of systemd and etcd, and an
+//! edit is accepted only if the edited files resolve to the requested settings. Only `read` performs I/O.
 
 mod command;
 mod edit;
@@ -56,7 +56,6 @@ pub struct ConfigFile {
     pub text: String,
     /// Owner, group and mode.
     pub ownership: Ownership,
-    /// The format.
     pub role: FileRole,
     /// A unit or drop-in that an upgrade or a reboot would replace. It is overridden, never edited.
     pub packaged: bool,
@@ -90,7 +89,7 @@ pub struct MemberConfig {
     pub binary: String,
     /// The directory that relative paths refer to.
     pub working_directory: String,
-    /// Starts with the unit file.
+    /// The first entry is the unit file.
     files: Vec<ConfigFile>,
     context: Context,
     resolved: Resolved,
@@ -194,7 +193,8 @@ impl MemberConfig {
     }
 }
 
-/// The settings of a running process, from its arguments without the program, its environment, and its YAML file if it has one.
+/// The settings of a running process, from its arguments without the program, its environment, and its YAML file if it
+/// has one.
 pub(crate) fn process_settings(
     arguments: &[String],
     variables: &BTreeMap<String, String>,

@@ -54,7 +54,8 @@ impl Planner {
             let clients =
                 join_all(voters.iter().map(|member| self.caught_up_client(cluster, &observation, member, revision)))
                     .await;
-            // At the compact revision, etcd 3.4 refuses, and later versions return a cached hash unless they have restarted.
+            // At the compact revision, etcd 3.4 refuses, and later versions return a cached hash unless they have
+            // restarted.
             let hash_revision = (!clients.iter().flatten().any(|(_, compacted)| *compacted)).then_some(revision);
             let hashes = join_all(clients.into_iter().map(|client| hash(client, hash_revision))).await;
             if attempt == ATTEMPTS || comparable(&hashes) {
@@ -67,7 +68,8 @@ impl Planner {
         }
     }
 
-    /// A client of `member` once that has applied `revision`, and whether the history is compacted up to there.
+    /// Waits until `member` has applied `revision`. Returns its client, and whether the history is compacted up to that
+    /// revision.
     async fn caught_up_client(
         &self,
         cluster: &ClusterTarget,

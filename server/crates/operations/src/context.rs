@@ -1,5 +1,5 @@
-//! What the engine is given by `core`: hosts to reach, somebody to tell, a place to put a new cluster. Invariant: the
-//! engine never reads users, sessions or secrets by itself.
+//! The interfaces that `core` provides to the planner and the engine. The engine never reads users, sessions or secrets
+//! directly.
 
 use crate::certificates::CertificateStore;
 use crate::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
@@ -21,37 +21,20 @@ use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::path::{Path, PathBuf};
 
-/// Hosts and clusters as the console knows them.
+/// Access to the console's hosts, clusters, snapshots and stored files.
 #[async_trait]
 pub trait Inventory: Send + Sync {
-    /// How to reach a host, with its sudo password unsealed.
-    ///
-    /// # Errors
-    /// In words: unknown, not trusted, key changed.
+    /// Returns the SSH target of a host, with its sudo password decrypted. Fails if the host is unknown or untrusted,
+    /// or its key has changed.
     async fn target(&self, host: &HostId) -> Result<Target, String>;
 
-    /// A host's row.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError>;
 
     /// Whether a cluster of this name is under management (case-insensitive).
-    ///
-    /// # Errors
-    /// The store failed.
     async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError>;
 
-    /// All hosts.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError>;
 
-    /// All clusters.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError>;
 
     /// Patroni namespaces to search in addition to the default one.
@@ -60,21 +43,13 @@ pub trait Inventory: Send + Sync {
     }
 
     /// Whether this console has ever changed anything on a host.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
 
-    /// What a cluster wants from its clients, unsealed.
-    ///
-    /// # Errors
-    /// In words: there is none of this id, or it cannot be unsealed.
+    /// Returns decrypted etcd client credentials.
     async fn credentials(&self, id: &SecretId) -> Result<Access, String>;
 
-    /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its password.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its
+    /// password.
     async fn store_login(
         &self,
         cluster: &ClusterId,
@@ -84,9 +59,6 @@ pub trait Inventory: Send + Sync {
     ) -> Result<(), String>;
 
     /// The public parts of a cluster's CAs and certificates.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn pki(&self, _cluster: &ClusterId) -> Result<ClusterPki, String> {
         Ok(ClusterPki::default())
     }
@@ -96,31 +68,19 @@ pub trait Inventory: Send + Sync {
         None
     }
 
-    /// A host offered another key than the pinned one: a person has to decide before anything is sent to it again.
+    /// Reports that a host presented a key other than the pinned one. A user must review the key before the host is
+    /// used again.
     fn report_host_key_change(&self, host: &HostId);
 
-    /// Takes a cluster under management; a second call for the same id changes nothing.
-    ///
-    /// # Errors
-    /// In words.
+    /// Adds a cluster to the inventory. Idempotent.
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String>;
 
-    /// Takes a cluster out of management; one that is not there is fine.
-    ///
-    /// # Errors
-    /// In words.
+    /// Removes a cluster from the inventory. Succeeds if the cluster does not exist.
     async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), String>;
 
-    /// What the console keeps of a cluster.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError>;
 
-    /// Changes the record of a cluster. Repeating it changes nothing.
-    ///
-    /// # Errors
-    /// The cluster is unknown, or the store failed.
+    /// Updates the record of a cluster. Idempotent.
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String>;
 
     /// Why a new snapshot schedule would have no working storage, if so.
@@ -131,23 +91,13 @@ pub trait Inventory: Send + Sync {
     /// Returns when the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
 
-    /// A snapshot as the console knows it.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError>;
 
-    /// Reads a snapshot out of its vault into a file of the console's machine: decrypted, its digest right. A second call
-    /// for the same file changes nothing; the caller removes it.
-    ///
-    /// # Errors
-    /// In words.
+    /// Downloads a snapshot from its vault to a local file, decrypts it and verifies its digest. Idempotent. The caller
+    /// removes the file.
     async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String>;
 
-    /// Takes a snapshot of one member into a vault; a second call of the same operation finds the first one's.
-    ///
-    /// # Errors
-    /// In words.
+    /// Saves a snapshot of one member to a vault. A repeated call by the same operation returns the first snapshot.
     async fn save_snapshot(
         &self,
         operation: &OperationId,
@@ -155,10 +105,7 @@ pub trait Inventory: Send + Sync {
         member: &str,
     ) -> Result<Snapshot, String>;
 
-    /// What a member had at `revision`, gone through now. As it is now if none, or if that is compacted away meanwhile.
-    ///
-    /// # Errors
-    /// In words.
+    /// Scans a member's keys at `revision`. Uses the current revision if `revision` is `None` or has been compacted.
     async fn scan_content(
         &self,
         cluster: &ClusterTarget,
@@ -166,38 +113,22 @@ pub trait Inventory: Send + Sync {
         revision: Option<JsonU64>,
     ) -> Result<ContentSummary, String>;
 
-    /// The revisions that a cluster was seen at, oldest first.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// The recorded revisions of a cluster, oldest first.
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 
-    /// The good snapshots of a cluster that a rescue may choose from, newest first; behind them those that somebody brought for it, whose age
-    /// nobody knows.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// The snapshots that quorum recovery can use, newest first. Uploaded snapshots come last, because their age is
+    /// unknown.
     async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
 
-    /// A folder of the console's machine for what comes out of a vault and goes on to a host.
+    /// The local scratch directory for snapshots in transit from a vault to a host.
     fn vault_scratch_dir(&self) -> PathBuf;
 
-    /// A task that a removal left on a host.
-    ///
-    /// # Errors
-    /// The store failed.
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError>;
 
-    /// Tokens that operations gave a cluster up to the one that left a task, which are its own members' then.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// The cluster tokens that operations assigned, up to and including the operation that created `task`.
     async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
 
-    /// Leaves a task on a host that is not reached; a second call with the same changes nothing.
-    ///
-    /// # Errors
-    /// In words.
+    /// Records a pending cleanup task for an unreachable host. Idempotent.
     async fn create_host_task(
         &self,
         operation: &OperationId,
@@ -205,28 +136,16 @@ pub trait Inventory: Send + Sync {
         cleanup: &HostCleanup,
     ) -> Result<(), String>;
 
-    /// Closes it; one that is not there is fine.
-    ///
-    /// # Errors
-    /// In words.
+    /// Closes the task. Succeeds if the task does not exist.
     async fn close_host_task(&self, cleanup: &HostCleanup) -> Result<(), String>;
 
-    /// A file of keys that is kept and whole.
-    ///
-    /// # Errors
-    /// In words.
+    /// Returns a stored key file if it is complete.
     async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, String>;
 
-    /// A part of it, unsealed; numbered from 0.
-    ///
-    /// # Errors
-    /// In words: it was dropped meanwhile, or cannot be unsealed.
+    /// Returns one decrypted part of a key file. Parts are numbered from 0.
     async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, String>;
 
-    /// Begins a file that an operation keeps; what an earlier try left of it goes.
-    ///
-    /// # Errors
-    /// In words.
+    /// Starts a key file for an operation, discarding any parts from an earlier attempt.
     async fn start_key_file(
         &self,
         id: &KeyFileId,
@@ -235,29 +154,18 @@ pub trait Inventory: Send + Sync {
         purpose: &str,
     ) -> Result<(), String>;
 
-    /// Seals a part and keeps it.
-    ///
-    /// # Errors
-    /// In words.
+    /// Encrypts and stores one part.
     async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), String>;
 
-    /// Ends it: from now on it is there, for some days, with so many parts, bytes and keys, which all start with `prefix`.
-    ///
-    /// # Errors
-    /// In words: not all of its parts were kept.
+    /// Marks a key file as complete, which makes it available until it expires. `size` is (bytes, keys), and all keys
+    /// start with `prefix`. Fails if a part is missing.
     async fn finish_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String>;
 
-    /// Keys that were the console's own before and that hosts may need yet.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// The console's previous SSH keys that some hosts may still require.
     async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError>;
 
-    /// Does a part of the way from one SSH key of the console's own to the next, for `host` where it is about one; a second call changes
-    /// nothing. What came of it, a line each: a host that is not reached or refuses is no error.
-    ///
-    /// # Errors
-    /// In words: the console itself could not do its part.
+    /// Runs one idempotent stage of an SSH key rotation and returns its output lines. A host that is unreachable or
+    /// rejects the key is reported in the output, not as an error.
     async fn run_ssh_key_work(
         &self,
         operation: &OperationId,
@@ -265,16 +173,15 @@ pub trait Inventory: Send + Sync {
         work: SshKeyWork,
     ) -> Result<Vec<String>, String>;
 
-    /// The console's clock.
     fn now(&self) -> Timestamp;
 
     /// 80 random bits for an id or a token.
     fn random(&self) -> [u8; 10];
 
-    /// Base of the download URL unless the parameters name one.
+    /// The default base URL for release downloads.
     fn download_url(&self) -> String;
 
-    /// Where archives that are pushed are kept.
+    /// The directory that caches release archives for upload to hosts.
     fn release_cache(&self) -> PathBuf;
 
     /// How long a step waits for an unavailable host or member.
@@ -283,20 +190,16 @@ pub trait Inventory: Send + Sync {
     }
 }
 
-/// Told after the log has it; must not block.
+/// Receives engine events after they are committed to the log. Implementations must not block.
 pub trait EngineEvents: Send + Sync {
-    /// An operation moved on.
     fn progress_changed(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress);
 
-    /// A step printed something.
     fn output(&self, operation: &OperationId, lines: &[OutputLine]);
 }
 
-/// What a kind plans with.
+/// The dependencies that planners use.
 #[derive(Clone)]
 pub struct Planner {
-    /// Hosts and clusters.
     pub inventory: std::sync::Arc<dyn Inventory>,
-    /// SSH.
     pub hosts: quorate_remote::HostPool,
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Signs of other management tools: a path, and the tool that creates it.
+/// Paths that indicate another management tool, each with the tool's name.
 const TOOL_PATHS: [(&str, &str); 8] = [
     (HOST_DIR, QUORATE),
     // Version 0.1.0. The parent directory alone can be a console's own data directory.
@@ -26,9 +26,9 @@ const TOOL_PATHS: [(&str, &str); 8] = [
     ("/var/lib/rancher/k3s", "K3s"),
     ("/var/snap/microk8s", "MicroK8s"),
 ];
-/// A sign of a console, which can be this one.
+/// The tool name for files of a Quorate console, which can be this console.
 const QUORATE: &str = "another Quorate console";
-/// What tools write into the files that they manage.
+/// Phrases that tools write into the files that they manage, each with the tool's name.
 const TOOL_MARKERS: [(&str, &str); 6] = [
     ("ansible managed", "Ansible"),
     ("managed by ansible", "Ansible"),
@@ -94,10 +94,8 @@ async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, String> {
     Ok(servers)
 }
 
-/// Other tools that may manage etcd on a host. `own`: this console has worked there before.
-///
-/// # Errors
-/// A command could not be run.
+/// Returns other tools that may manage etcd on a host. `used_before` means that this console has changed the host
+/// before.
 pub(crate) async fn other_managers(
     host: &Host,
     process: Option<&EtcdServer>,

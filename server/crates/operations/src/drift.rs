@@ -1,5 +1,5 @@
-//! Reading what lies on the hosts of a cluster, and holding it against what is expected. Invariant: looks only; what is
-//! expected is `domain::config`'s to say, mending it is the kind `repair_drift`'s.
+//! Reads the configuration on each member's host and compares it with the expected one. Read-only: `domain::config`
+//! defines the expected values, and `repair_drift` repairs them.
 
 use crate::{
     config::{ConfigFile, FileRole, MemberConfig, SettingChange},
@@ -33,19 +33,17 @@ pub(crate) struct ServiceState {
 pub(crate) struct InstalledFile {
     /// `unit` or `drop-in`.
     pub label: &'static str,
-    /// Its path.
     pub path: &'static str,
     /// The content that it was installed with.
     pub expected: &'static str,
-    /// Its content now; `None` if it is missing.
+    /// The current content; `None` if the file is missing.
     pub text: Option<String>,
 }
 
-/// A cluster's members with what lies on their hosts, and what all of them should share.
+/// The host state of every member, and the settings that all members should share.
 pub(crate) struct DriftInspection {
-    /// The cluster.
     pub context: PlanningContext,
-    /// In the order of the scene's seats. The error says why a host was not read.
+    /// In the order of the context's members. The error says why a host was not read.
     pub services: Vec<Result<ServiceState, String>>,
     shared: Settings,
     initial_cluster: String,
@@ -53,10 +51,8 @@ pub(crate) struct DriftInspection {
 }
 
 impl Planner {
-    /// The configuration of every member, and where it differs from what is expected.
-    ///
-    /// # Errors
-    /// No such cluster, or the store failed. A host that is not reached says so in its place.
+    /// Returns the configuration and drift of every member. An unreachable host is reported in its member's entry, not
+    /// as an error.
     pub async fn configurations(&self, cluster: &ClusterId) -> Result<Vec<MemberReport>, PlanError> {
         let inspection = Box::pin(DriftInspection::inspect(self, cluster)).await?;
         if let Err(reason) = &inspection.context.observation {
@@ -70,17 +66,13 @@ impl Planner {
 }
 
 impl DriftInspection {
-    /// Looks at the cluster and reads its hosts in parallel.
-    ///
-    /// # Errors
-    /// As [`PlanningContext::look`].
+    /// Inspects the cluster and reads its hosts in parallel.
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, cluster).await?;
         let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
         Ok(Self::new(context, services))
     }
 
-    /// Of what was read.
     pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, String>>) -> Self {
         let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
         let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
@@ -113,9 +105,6 @@ impl DriftInspection {
     }
 
     /// A member's configuration after a repair.
-    ///
-    /// # Errors
-    /// As [`MemberConfig::with`].
     pub fn repaired(&self, member: &ClusterMember, config: &MemberConfig) -> Result<MemberConfig, String> {
         let drift = self.differences(member, config);
         let repairable = drift.iter().filter(|item| item.repairable);
@@ -124,7 +113,7 @@ impl DriftInspection {
         Ok(config.with(&changes)?.with_main_ownership(&self.ownership(config)))
     }
 
-    /// The report about one member.
+    /// The report for the member at index `i`.
     pub fn member(&self, i: usize) -> MemberReport {
         let (member, service) = (&self.context.members[i], &self.services[i]);
         let config = member.config.as_ref().ok();

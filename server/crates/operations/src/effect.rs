@@ -1,5 +1,7 @@
-//! Effects and conditions as data. Invariant: serialisable, complete and free of secrets, so that a plan stored in the
-//! database can be resumed by another process, shown and printed; running them lives in `executor`.
+//! Effects and conditions as data; `executor` runs them.
+//!
+//! They are serializable, self-contained and free of secrets, so a stored plan can be displayed, printed and resumed by
+//! another process.
 
 mod auth;
 mod cluster_update;
@@ -42,27 +44,21 @@ use serde::{Deserialize, Serialize};
 pub enum LaneLocation {
     /// On one host, by SSH, as root.
     Host {
-        /// The host.
         id: HostId,
-        /// Its name when the plan was made.
+        /// The host's name at planning time.
         name: String,
     },
     /// From the console, against the cluster's members.
-    Cluster {
-        /// The cluster's name.
-        name: String,
-    },
+    Cluster { name: String },
     /// In the console itself.
     Console,
 }
 
 impl LaneLocation {
-    /// On `host`.
     pub fn for_host(host: &HostSummary) -> Self {
         Self::Host { id: host.id.clone(), name: host.name.clone() }
     }
 
-    /// The name shown.
     pub fn name(&self) -> &str {
         match self {
             Self::Host { name, .. } | Self::Cluster { name } => name,
@@ -71,26 +67,23 @@ impl LaneLocation {
     }
 }
 
-/// A command on a host. The program and every argument are passed as they are; no shell reads them.
+/// A command on a host. The arguments are passed verbatim, without shell interpretation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Program and arguments.
     pub argv: Vec<String>,
-    /// Piped to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stdin: Option<String>,
-    /// It is ended after this many seconds.
     pub deadline_seconds: u32,
     /// Runs as a transient unit that outlives the connection and is never started twice.
     #[serde(default)]
     pub job: bool,
-    /// Exit statuses beside 0 that are fine.
+    /// Exit statuses other than 0 that count as success.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also_ok: Vec<i32>,
 }
 
 impl Run {
-    /// A short command with 30 s to end.
+    /// A command with a timeout of 30 seconds.
     pub fn new<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Self {
         Self {
             argv: argv.into_iter().map(Into::into).collect(),
@@ -101,28 +94,25 @@ impl Run {
         }
     }
 
-    /// With this much time.
     #[must_use]
     pub fn with_timeout(mut self, seconds: u32) -> Self {
         self.deadline_seconds = seconds;
         self
     }
 
-    /// With `text` on its standard input.
     #[must_use]
     pub fn with_stdin(mut self, text: impl Into<String>) -> Self {
         self.stdin = Some(text.into());
         self
     }
 
-    /// As a detached job.
     #[must_use]
     pub fn as_job(mut self) -> Self {
         self.job = true;
         self
     }
 
-    /// Where `status` is fine too.
+    /// Also accepts `status` as success.
     #[must_use]
     pub fn allow_status(mut self, status: i32) -> Self {
         self.also_ok.push(status);
@@ -130,19 +120,17 @@ impl Run {
     }
 }
 
-/// A member as operations reach it.
+/// The addresses of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberTarget {
-    /// Member name.
     pub name: String,
-    /// Its host, where it is known.
+    /// `None` if the host is unknown.
     #[serde(default)]
     pub host: Option<HostId>,
-    /// Its client URL.
     pub client_url: String,
-    /// Its peer URL.
     pub peer_url: String,
-    /// It serves clients on its host's loopback only, so it is reached through SSH whatever the cluster's reach is.
+    /// The member listens for clients only on loopback, so it is reached through SSH regardless of the cluster's
+    /// connection mode.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loopback: bool,
 }
@@ -155,7 +143,7 @@ impl From<&ClusterMemberRecord> for MemberTarget {
 }
 
 impl MemberTarget {
-    /// As the console keeps it, with its data in `data_dir` and all else as the guide has it.
+    /// Converts the target to an inventory record with the default layout.
     pub fn into_record(self, data_dir: impl Into<String>) -> ClusterMemberRecord {
         let Self { name, host, client_url, peer_url, .. } = self;
         let layout = Layout::default();
@@ -163,17 +151,15 @@ impl MemberTarget {
     }
 }
 
-/// How the members of a cluster are reached.
+/// Everything needed to connect to a cluster's members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterTarget {
-    /// Name in the console.
+    /// The cluster's name in the console.
     pub name: String,
-    /// Directly or through SSH.
     pub reach: ConnectionMode,
-    /// What it wants from its clients, sealed.
+    /// The ID of the encrypted client credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<SecretId>,
-    /// All members.
     pub members: Vec<MemberTarget>,
 }
 
@@ -189,73 +175,53 @@ impl From<&ClusterRecord> for ClusterTarget {
 }
 
 impl ClusterTarget {
-    /// Where calls to this cluster run: from the console.
     pub fn location(&self) -> LaneLocation {
         LaneLocation::Cluster { name: self.name.clone() }
     }
 
-    /// `--endpoints` as etcdctl takes them.
+    /// The value for etcdctl's `--endpoints`.
     pub fn endpoints(&self) -> String {
         self.members.iter().map(|m| m.client_url.as_str()).collect::<Vec<_>>().join(",")
     }
 }
 
-/// What a step does.
+/// A single unit of work in a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// A command as root.
+    /// Runs a command as root.
     Run(Run),
-    /// A file written whole: beside its place first, then renamed over.
+    /// Writes a file atomically, through a temporary file and a rename.
     PutFile {
-        /// Path.
         path: String,
-        /// Owner.
         owner: String,
-        /// Group.
         group: String,
-        /// Permission bits.
         mode: u32,
-        /// Content.
         content: String,
-        /// What was there when the plan was made, for the shown difference.
+        /// The content at planning time, for the diff.
         before: Option<String>,
     },
-    /// The release archive, brought from the console's cache (filled first if need be).
+    /// Uploads a release archive from the console's cache, downloading it first if necessary.
     PushArchive {
-        /// Version.
         version: Version,
-        /// Architecture.
         arch: Arch,
         /// SHA-256 of the archive in hex.
         sha256: String,
         /// Base of the download URL.
         base_url: String,
-        /// Path on the host.
         path: String,
     },
-    /// The step goes on only if this holds now, whatever the survey saw when the plan was made.
+    /// Fails the step unless the condition holds at execution time.
     Guard {
-        /// What must hold.
         condition: Condition,
-        /// What is wrong otherwise, and what to do, in words.
+        /// The error message: what is wrong and how to fix it.
         otherwise: String,
     },
-    /// A condition waited for.
-    Wait {
-        /// What.
-        condition: Condition,
-        /// For so long at most.
-        deadline_seconds: u32,
-    },
-    /// A key is written, read linearizably through every member, and deleted.
-    Canary {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The key.
-        key: String,
-    },
-    /// Disarms the alarms that restored data brought along. A database near its quota is compacted and defragmented first.
+    /// Waits until a condition holds.
+    Wait { condition: Condition, deadline_seconds: u32 },
+    /// Writes a key, reads it linearizably through every member, and deletes it.
+    Canary { cluster: ClusterTarget, key: String },
+    /// Disarms the alarms contained in restored data. A database near its quota is compacted and defragmented first.
     ClearAlarms {
         /// The cluster, which serves no clients yet.
         cluster: ClusterTarget,
@@ -264,93 +230,63 @@ pub enum Effect {
         /// Whether a CORRUPT alarm may be disarmed; otherwise it fails the step.
         corrupt: bool,
     },
-    /// Who is in the cluster or who leads it changes: looked at first, judged by the rules of quorum right before, asked for
-    /// again while etcd refuses for what passes by itself, and seen in the confirmed list afterwards.
+    /// Changes the membership or the leader. The executor observes the cluster, checks quorum, retries transient
+    /// rejections and confirms the result in the member list.
     Member {
-        /// The cluster, with every member that the console knows of by then.
+        /// Includes every member that the console knows at that step.
         cluster: ClusterTarget,
-        /// What.
         call: MemberCall,
-        /// For so long at most.
         deadline_seconds: u32,
     },
-    /// Work on many keys: looked at first, guarded by what was seen, and passed over where it is done.
-    Keys {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// What.
-        call: KeysCall,
-    },
+    /// A bulk key operation. Writes are conditional on the values read before, and completed writes are skipped.
+    Keys { cluster: ClusterTarget, call: KeysCall },
     /// Compaction, defragmentation, hashes and alarms.
-    Space {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The request.
-        call: SpaceCall,
-    },
+    Space { cluster: ClusterTarget, call: SpaceCall },
     /// A change to etcd's authentication.
-    Auth {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The change.
-        call: AuthCall,
-    },
+    Auth { cluster: ClusterTarget, call: AuthCall },
     /// Updates each voting member with its current peer URLs, so that all members write it to their v3 store.
-    SaveMembers {
-        /// The cluster.
-        cluster: ClusterTarget,
-    },
+    SaveMembers { cluster: ClusterTarget },
     /// A request to etcd's downgrade API.
     Downgrade {
-        /// The cluster.
         cluster: ClusterTarget,
-        /// Enables a downgrade to the line of this release. `None` cancels or completes a downgrade.
+        /// Enables a downgrade to this release's minor version. `None` cancels or completes a downgrade.
         to: Option<Version>,
     },
-    /// Snapshots are taken, and brought where they are restored.
+    /// Takes a snapshot or transfers one to a host.
     Snapshot(SnapshotWork),
-    /// The console's own SSH key is changed for another.
+    /// Rotates the console's SSH key.
     SshKey(SshKeyWork),
     /// Work with CAs and certificates.
     Pki(PkiWork),
     /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.
     #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
     UpdateCluster(ClusterUpdate),
-    /// The console notes what is to be done on a host that is not reached, or may not be soon, and does it once the host is back.
+    /// Records a cleanup task that runs when the host is reachable again.
     #[serde(rename = "leave_host_task")]
     CreateHostTask(HostCleanup),
-    /// Nothing is left to be done there. The undo of the other, and its end.
+    /// Closes that task, after the cleanup or on rollback.
     CloseHostTask(HostCleanup),
-    /// The console takes the cluster into its inventory.
+    /// Adds the cluster to the inventory.
     RegisterCluster(NewCluster),
-    /// The console takes it out again; nothing is done on hosts. The undo of the other.
-    ForgetCluster {
-        /// Its name.
-        name: String,
-    },
+    /// Removes the cluster from the inventory without changing any host.
+    ForgetCluster { name: String },
 }
 
-/// A cluster that an operation made or found.
+/// An installed or adopted cluster to add to the inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewCluster {
-    /// Name.
     pub name: String,
-    /// http or https.
     pub scheme: Scheme,
-    /// Directly or through SSH.
     pub reach: ConnectionMode,
-    /// Version.
     pub version: Version,
-    /// Token.
+    /// `initial-cluster-token`.
     pub token: String,
     /// Quota in bytes.
     pub quota: JsonU64,
-    /// Members.
     pub members: Vec<ClusterMemberRecord>,
-    /// It was found.
     #[serde(default)]
     pub adopted: bool,
-    /// What it wants from its clients, sealed.
+    /// The ID of the encrypted client credentials.
     #[serde(default)]
     pub access: Option<SecretId>,
     /// Also create a daily snapshot schedule. Omitted when false, so that the digests of other plans do not change.
@@ -358,73 +294,52 @@ pub struct NewCluster {
     pub daily_backup: bool,
 }
 
-/// Something that can be observed without changing anything.
+/// A predicate that can be evaluated without side effects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
     /// A command exits 0.
-    Succeeds {
-        /// Program and arguments.
-        argv: Vec<String>,
-    },
-    /// A command exits 0 and prints this.
-    Prints {
-        /// Program and arguments.
-        argv: Vec<String>,
-        /// Part of its standard output.
-        text: String,
-    },
-    /// Exactly these members are in the cluster, have started, answer, and follow one leader.
+    Succeeds { argv: Vec<String> },
+    /// A command exits 0 and its standard output contains `text`.
+    Prints { argv: Vec<String>, text: String },
+    /// Exactly these members are in the cluster, have started, respond, and follow the same leader.
     MembersAgree {
-        /// The cluster.
         cluster: ClusterTarget,
-        /// Names of those that were down when the plan was made, and need not answer.
+        /// Members that were down at planning time and need not respond.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         down: Vec<String>,
     },
-    /// A learner has nearly all of the leader's log: by etcd's own ratio, and by an absolute number, because nine tenths
-    /// of a long log is far behind.
+    /// A learner is close to the leader's log, both by etcd's own ratio and by an absolute limit. The ratio alone is
+    /// not enough: 90% of a long log is still far behind.
     CaughtUp {
-        /// The cluster.
         cluster: ClusterTarget,
-        /// The learner.
         member: MemberRef,
-        /// It may be this many raft entries behind.
+        /// The maximum lag in Raft entries.
         entries: u64,
     },
-    /// What a member has is what a snapshot had.
+    /// A member's keys match those of a snapshot.
     ContentIs {
-        /// The cluster.
         cluster: ClusterTarget,
-        /// The member's name.
         member: String,
         /// Live keys and their digest.
         content: ContentSummary,
-        /// The revision that the restored data begins at: later ones have lost what leases took, which says nothing of the
-        /// restore. As it is now if none.
+        /// The first revision of the restored data, or `None` for the current one. At later revisions, keys may be
+        /// missing only because their leases expired.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<JsonU64>,
     },
-    /// No majority of the cluster answers: there is no quorum that could be lost.
+    /// Fewer than a majority of members respond, so there is no quorum to lose.
     NoQuorum {
-        /// The cluster.
         cluster: ClusterTarget,
         /// Names of members that the user declared off. They are probed with a short timeout.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         off: Vec<String>,
     },
-    /// A member says of itself that it leads; one that is silent does not.
-    Leads {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The member.
-        member: MemberTarget,
-    },
+    /// The member reports itself as the leader. False if it does not respond.
+    Leads { cluster: ClusterTarget, member: MemberTarget },
     /// A member serves the certificate that is stored in a file on the lane's host.
     Serves {
-        /// The cluster.
         cluster: ClusterTarget,
-        /// The member.
         member: MemberTarget,
         /// Checks the peer port instead of the client port. A peer port that the console cannot reach passes.
         peer: bool,
@@ -432,27 +347,16 @@ pub enum Condition {
         path: String,
     },
     /// Members report a version or feature gates.
-    Version {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The expected report.
-        state: VersionState,
-    },
-    /// The others keep quorum while this member is down.
-    CanStop {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The member.
-        member: MemberRef,
-    },
+    Version { cluster: ClusterTarget, state: VersionState },
+    /// The other members keep quorum while this member is down.
+    CanStop { cluster: ClusterTarget, member: MemberRef },
 }
 
-/// One effect with what makes it unnecessary.
+/// An effect with an optional skip condition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {
-    /// What is done.
     pub effect: Effect,
-    /// Observed first; when it holds already, nothing is done.
+    /// The effect is skipped if this condition already holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unless: Option<Condition>,
 }
@@ -470,7 +374,7 @@ impl From<Run> for Action {
 }
 
 impl Action {
-    /// Left out when `condition` holds.
+    /// Skips the action if `condition` holds.
     #[must_use]
     pub fn unless(mut self, condition: Condition) -> Self {
         self.unless = Some(condition);
@@ -479,17 +383,14 @@ impl Action {
 }
 
 impl Condition {
-    /// `argv` exits 0.
     pub fn succeeds<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Self {
         Self::Succeeds { argv: argv.into_iter().map(Into::into).collect() }
     }
 
-    /// A file or directory is there.
     pub fn exists(path: &str) -> Self {
         Self::succeeds(["test", "-e", path])
     }
 
-    /// No such file or directory is there.
     pub fn absent(path: &str) -> Self {
         Self::succeeds(["test", "!", "-e", path])
     }

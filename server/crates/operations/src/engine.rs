@@ -1,6 +1,7 @@
-//! Carries operations through: log, effect, log, until a resting state. Invariant: an entry is in the database before
-//! its effect begins, so a console that dies at any moment resumes by reading; a dropped task loses nothing but time.
-//! Starting, claims and audit rows are one transaction made in `core::operations`.
+//! Runs operations step by step until they pause or finish.
+//!
+//! A log entry is committed before its effects begin, so an operation can resume from the log after a crash or a
+//! dropped task. `core::operations` creates the operation, its claims and its audit record in one transaction.
 
 use crate::{
     context::{EngineEvents, Planner},
@@ -39,12 +40,11 @@ mod soak;
 mod suite;
 mod user_actions;
 
-/// How long the engine waits before it asks a store again that cannot write just now.
+/// The delay before retrying after a store error.
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// What the log says of a step that was cut short by a cancel.
 const CANCELLED_DURING_STEP: &str = "cancelled during a step";
 
-/// The engine. Clones share one state.
+/// Runs operations. Clones share their state.
 #[derive(Clone)]
 pub struct Engine(Arc<Inner>);
 
@@ -57,12 +57,12 @@ struct Inner {
     tasks: TaskTracker,
     /// Cancelled when the console stops.
     stop: CancellationToken,
-    /// Entries left until `die` is called; 0 means never. Only crash tests set it.
+    /// Log entries remaining until `abort` is called; 0 means never. Only crash tests set it.
     abort_after: AtomicU32,
     abort: fn(),
 }
 
-/// Takes an operation off the list of those that are worked on.
+/// Removes an operation from the running set when dropped.
 struct RunningGuard<'a>(&'a Engine, &'a OperationId);
 
 impl Drop for RunningGuard<'_> {
@@ -71,16 +71,14 @@ impl Drop for RunningGuard<'_> {
     }
 }
 
-/// What came of one pass over an operation.
 enum PassOutcome {
-    /// There is more to do.
     Continue,
-    /// It rests or has ended.
+    /// The operation is paused or finished.
     Idle,
 }
 
 impl Engine {
-    /// An engine over these parts. `abort_after` is the crash tests' way to die right after that many log entries.
+    /// Crash tests set `abort_after` to abort the process after that many log entries.
     pub fn new(store: Store, planner: Planner, events: Arc<dyn EngineEvents>, abort_after: Option<u32>) -> Self {
         let executor = Arc::new(planner.clone());
         Self::with_executor(store, planner, executor, events, abort_after, || std::process::abort())
@@ -107,10 +105,7 @@ impl Engine {
         }))
     }
 
-    /// Looks at the facts and makes a plan. Changes nothing.
-    ///
-    /// # Errors
-    /// Parameters that cannot be right.
+    /// Inspects the cluster and its hosts and creates a plan. Changes nothing.
     pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
@@ -120,18 +115,12 @@ impl Engine {
     }
 
     /// The Patroni scopes that keep their state in a cluster.
-    ///
-    /// # Errors
-    /// No such cluster, or nobody answered.
     pub async fn patroni(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
         self.0.planner.patroni_scopes(cluster).await
     }
 
-    /// What is left of a cluster without quorum, and what each way out would lose; the snapshot `also` is one, whose ever it is. Changes
-    /// nothing.
-    ///
-    /// # Errors
-    /// No such cluster or snapshot, or the store failed.
+    /// Reports the surviving members of a cluster without quorum, and the data loss of each recovery option.
+    /// `extra_snapshot` is offered as an option even if it belongs to another cluster. Changes nothing.
     pub async fn survivors(
         &self,
         cluster: &ClusterId,
@@ -141,24 +130,17 @@ impl Engine {
         self.0.planner.check_recovery(survivors).await
     }
 
-    /// What plans look with.
     pub fn planner(&self) -> &Planner {
         &self.0.planner
     }
 
-    /// What lies on the hosts of a cluster, read now, and where it differs from what is expected. Changes nothing.
-    ///
-    /// # Errors
-    /// No such cluster, or one that confirms no members.
+    /// Reads each member's configuration from its host and reports drift. Changes nothing.
     pub async fn configurations(&self, cluster: &ClusterId) -> Result<Vec<MemberConfig>, PlanError> {
         self.0.planner.configurations(cluster).await
     }
 
-    /// The row of a new operation for `plan`; the caller inserts it together with its audit row, then calls `resume`.
-    /// `cluster` is what it is about or will make; a plan that names none is about none, and claims hosts only.
-    ///
-    /// # Errors
-    /// The plan cannot be written as JSON (it always can).
+    /// Builds the row of a new operation. The caller inserts it with its audit record, then calls `resume`. `cluster`
+    /// is the cluster to change or create; it is ignored if the plan has no cluster name.
     pub fn new_operation(&self, plan: &Plan, actor: &str, cluster: ClusterId) -> Result<NewOperation, PlanError> {
         let json_error = |e: serde_json::Error| PlanError::Malformed(e.to_string());
         Ok(NewOperation {
@@ -179,30 +161,27 @@ impl Engine {
         })
     }
 
-    /// Lets the engine work on an operation that is active; does nothing when it is worked on already or rests.
+    /// Runs an active operation in the background. Does nothing if it is already running or is paused.
     pub fn resume(&self, id: OperationId) {
         let engine = self.clone();
         let span = tracing::info_span!(parent: None, "operation", %id);
         self.spawn(async move { engine.drive(&id).await }.instrument(span));
     }
 
-    /// Begins work that ends with the engine.
+    /// Spawns a task that is cancelled when the engine stops.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.0.tasks.spawn(self.0.stop.clone().run_until_cancelled_owned(work));
     }
 
-    /// Gives up all work where it is, as if the console had died: the next one takes it up again. To be called before anything
-    /// is closed that steps need: they would fail for that, and rest until somebody comes.
+    /// Abandons all work as in a crash; the next start resumes it. Call this before closing resources that steps use,
+    /// or the steps fail and pause their operations.
     pub async fn stop(&self) {
         self.0.stop.cancel();
         self.0.tasks.close();
         self.0.tasks.wait().await;
     }
 
-    /// At boot: resumes what an ended console left, or lets it rest where this one does not know the kind.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// Resumes unfinished operations at startup, and pauses those of an unsupported kind.
     pub async fn recover(&self) -> Result<usize, OperationError> {
         let rows = self.0.store.unfinished_operations().await?;
         let unfinished: Vec<UnfinishedOperation> = rows
@@ -221,7 +200,7 @@ impl Engine {
                     tracing::info!(operation = %id, "resuming operation");
                     self.resume(id.clone());
                 }
-                // One that cannot even be laid to rest must not keep the console from starting.
+                // A failure to pause an operation must not prevent the console from starting.
                 RecoveryAction::Pause(id, reason) => {
                     if let Err(error) = self.pause(id, reason).await {
                         tracing::error!(operation = %id, %error, "cannot pause operation");
@@ -254,27 +233,27 @@ impl Engine {
         Ok(())
     }
 
-    /// Works on `id` until it rests. One task an operation; whoever comes second leaves.
+    /// Runs an operation until it pauses or finishes. Returns immediately if another task is running it.
     async fn drive(&self, id: &OperationId) {
         loop {
             if !self.running().insert(id.clone()) {
                 return;
             }
-            // Also when a pass panics: the next press must find somebody free to work on it.
+            // Also releases the operation after a panic, so that the next user action can run it.
             let guard = RunningGuard(self, id);
             loop {
                 match self.run_pass(id).await {
                     Ok(PassOutcome::Continue) => {}
                     Ok(PassOutcome::Idle) => break,
                     Err(error) => {
-                        // Without a log there must be no effect: wait until the store can write again.
+                        // No effect may run without a log entry, so wait until the store is writable again.
                         tracing::error!(operation = %id, %error, "database error; operation will retry");
                         tokio::time::sleep(STORE_RETRY_DELAY).await;
                     }
                 }
             }
             drop(guard);
-            // A choice that came between the last look and the removal found the operation still driven.
+            // A user action may have arrived after the last pass, while the operation was still marked as running.
             match self.0.store.operation(id).await {
                 Ok(Some(row)) if row.state.is_active() => {}
                 _ => return,
@@ -299,7 +278,7 @@ impl Engine {
             OperationState::Running => self.run_next_step(&row, &progress).await,
             OperationState::Cancelling => {
                 let step = progress.next_step().unwrap_or(0);
-                // An ended console may have left the step in the middle.
+                // A crash may have interrupted the step.
                 let started = progress.steps.get(step) == Some(&StepState::Running);
                 self.log(
                     id,
@@ -402,7 +381,7 @@ impl Engine {
         self.0.planner.inventory.now()
     }
 
-    /// The agreement that a plan ends with, if it is about a cluster: its members, and those that may be silent.
+    /// The cluster in the plan's last `MembersAgree` wait, and the members that may be down.
     fn final_health_check(plan: &Plan) -> Option<(&ClusterTarget, &[String])> {
         let waits = plan.effects().filter_map(|effect| match effect {
             Effect::Wait { condition: Condition::MembersAgree { cluster, down }, .. } => {
@@ -418,16 +397,13 @@ fn step_index(step: usize) -> u32 {
     u32::try_from(step).unwrap_or(u32::MAX)
 }
 
-/// The stored plan of a row.
-///
-/// # Errors
-/// Another console wrote it in a shape that this one does not know.
+/// Parses the stored plan. Fails if another console version wrote it in an unknown format.
 pub fn parse_plan(row: &OperationRow) -> Result<Plan, OperationError> {
     serde_json::from_str(&row.plan_json)
         .map_err(|e| OperationError::Store(StoreError::Corrupt { detail: format!("plan of {}: {e}", row.id) }))
 }
 
-/// The plan of a row, if this console can run it; the error says in words why not.
+/// Returns the stored plan, or the reason why this console cannot run it.
 pub(crate) fn runnable_plan(row: &OperationRow) -> Result<Plan, String> {
     if !kinds::is_known(&row.kind, row.kind_version) {
         let (version, kind) = (row.kind_version, &row.kind);

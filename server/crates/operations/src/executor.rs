@@ -1,6 +1,8 @@
-//! Runs effects and observes conditions: the only code that lets a plan touch a host or a cluster. Invariant: every
-//! action is observed before it is run, every wait has a deadline, and a dropped future leaves at most one command
-//! running on the host, which ends at its own deadline. The order of steps and the log live in `engine`.
+//! Runs effects and evaluates conditions. This is the only code through which a plan changes a host or a cluster;
+//! `engine` orders the steps and writes the log.
+//!
+//! Skip conditions are checked before each action, and every wait has a deadline. A dropped future leaves at most one
+//! command running on the host, which ends at its own deadline.
 
 use crate::{
     context::Planner,
@@ -32,44 +34,38 @@ mod snapshot_calls;
 mod space_calls;
 mod version_calls;
 
-/// Takes lines of output as they come: host name, text, and the progress that the line reports.
+/// Receives each output line: host name, text, and optional progress.
 pub type OutputSink = Arc<dyn Fn(&str, String, Option<StepProgress>) + Send + Sync>;
-/// Answers whether somebody asked to cancel. What takes long and can stop halfway asks between its parts.
+/// Returns whether the operation was cancelled. Long-running actions call it wherever they can stop safely.
 pub type CancelCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// One step of one operation, as the executor needs to know it.
+/// The step that the executor is running.
 #[derive(Clone)]
 pub struct StepContext {
-    /// The operation.
     pub operation: OperationId,
-    /// The cluster it is about or will make.
+    /// The cluster that the operation changes or creates.
     pub cluster: Option<ClusterId>,
-    /// The step's number, for names of jobs.
+    /// The step's index, used in job names.
     pub step: usize,
-    /// Where output goes: host name, line.
     pub output: OutputSink,
-    /// Whether it is to stop.
     pub cancelled: CancelCheck,
 }
 
-/// What a lane does in one of its two directions.
+/// The actions of a lane, either forward or for rollback.
 #[derive(Clone, Copy)]
 pub struct LaneWork<'a> {
-    /// When this holds, there is nothing to do.
+    /// Skips all actions if this condition holds.
     pub unless: Option<&'a Condition>,
-    /// What is done, in order.
     pub actions: &'a [Action],
-    /// What they take back: jobs of it that still run have to end before. Empty on the way forward.
+    /// The actions being rolled back, whose jobs must finish first. Empty when running forward.
     pub undoes: &'a [Action],
 }
 
 impl<'a> LaneWork<'a> {
-    /// What `lane` is for.
     pub fn forward(lane: &'a Lane) -> Self {
         Self { unless: lane.unless.as_ref(), actions: &lane.actions, undoes: &[] }
     }
 
-    /// What takes it back.
     pub fn rollback(lane: &'a Lane) -> Self {
         Self { unless: lane.undo_unless.as_ref(), actions: &lane.undo, undoes: &lane.actions }
     }
@@ -78,13 +74,11 @@ impl<'a> LaneWork<'a> {
 /// Runs lanes for the engine. The engine's tests substitute one that only records its calls.
 #[async_trait::async_trait]
 pub trait Executor: Send + Sync {
-    /// Does `work` at `place`, leaving out what holds already.
-    ///
-    /// # Errors
-    /// The first action that did not do; `Cancelled` only where `task` said so.
+    /// Runs the actions in order, skipping those whose `unless` condition holds. Stops at the first error. Returns
+    /// `Cancelled` only if `task` reports a cancellation.
     async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError>;
 
-    /// Prints what helps to understand a failure; failures of its own do not matter.
+    /// Runs diagnostic commands after a failure. Their own failures are only reported.
     async fn diagnose(&self, task: &StepContext, location: &LaneLocation, commands: &[Run]);
 }
 
@@ -103,9 +97,7 @@ impl Executor for Planner {
 /// Runs the actions of one step of one operation.
 #[derive(Clone)]
 pub struct StepExecutor {
-    /// Hosts, clusters, SSH.
     pub planner: Planner,
-    /// The step.
     pub task: StepContext,
 }
 
@@ -114,24 +106,21 @@ pub const MIN_ATTEMPTS: u32 = 3;
 /// The pause between two polls of a wait: a twentieth of the time waited so far, within these limits.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// What may take longer than this many seconds is left when somebody cancels; any other wait ends soon by itself.
+/// Only waits with a longer deadline than this check for cancellation.
 const SHORT_WAIT_SECONDS: u32 = 300;
-/// How often at most a wait says what it waits for.
+/// The minimum interval between progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// How long pushing an archive of some 25 MB may take over a slow line.
+/// Long enough to upload a 25 MB archive over a slow link.
 const PUSH_DEADLINE: Duration = Duration::from_secs(900);
 
-/// How long what was `tried` so many times waits until it is tried again.
+/// The exponential backoff after a failed attempt.
 pub fn retry_delay(attempt: u32) -> Duration {
     Duration::from_millis(500 << attempt)
 }
 
 impl StepExecutor {
-    /// Does `work` at `place`, leaving out what holds already. Broken connections are tried again, each time from the first
-    /// action: all of them observe or are harmless to repeat.
-    ///
-    /// # Errors
-    /// The first action that did not do.
+    /// Runs a lane's actions. After a connection failure it starts again from the first action, because all actions are
+    /// idempotent.
     pub async fn run(&self, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
         let mut outage = outage::Outage::default();
         loop {
@@ -142,7 +131,6 @@ impl StepExecutor {
         }
     }
 
-    /// Prints what helps to understand a failure; failures of its own do not matter.
     pub async fn diagnose(&self, location: &LaneLocation, commands: &[Run]) {
         for run in commands {
             if let Err(error) = self.run_command(location, run).await {
@@ -162,7 +150,7 @@ impl StepExecutor {
             }
             return Ok(());
         }
-        // Where nothing is taken back, what runs harms nothing.
+        // A running job matters only if there are rollback actions that it could race with.
         if !actions.is_empty() {
             self.wait_for_jobs(location, undoes).await?;
         }
@@ -252,11 +240,11 @@ impl StepExecutor {
         }
     }
 
-    /// What the console notes for itself.
+    /// Applies an effect that changes only the inventory.
     async fn update_inventory(&self, location: &LaneLocation, effect: &Effect) -> Result<(), String> {
         let inventory = &self.planner.inventory;
         if let Effect::CloseHostTask(cleanup) = effect {
-            // Of a host, whatever became of the cluster.
+            // The task belongs to the host, so the cluster need not exist.
             return inventory.close_host_task(cleanup).await;
         }
         let id = self.task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
@@ -311,10 +299,8 @@ impl StepExecutor {
         check_exit_status(run, command_line, output.status, &stderr)
     }
 
-    /// Whether `condition` holds; the inner error says in words why not.
-    ///
-    /// # Errors
-    /// It could not be observed.
+    /// Evaluates `condition`. The inner error says why it does not hold; the outer error means that it could not be
+    /// evaluated.
     async fn evaluate(
         &self,
         location: &LaneLocation,
@@ -379,11 +365,12 @@ impl StepExecutor {
             if started.elapsed() >= seconds(timeout_seconds) {
                 return Err(OperationError::Timeout { seconds: timeout_seconds, last_reason });
             }
-            // A learner has an hour to get the log: whoever gives up on its host must not wait for that with the cluster claimed.
+            // A learner may take an hour to catch up. The user must be able to cancel and release the cluster's claim
+            // before then.
             if timeout_seconds > SHORT_WAIT_SECONDS && (self.task.cancelled)().await {
                 return Err(OperationError::Cancelled);
             }
-            // A number that moves is told now and then, not each time it is looked at.
+            // Rate-limit the output, because the reason can contain a changing number.
             if last_reason != reported && reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
                 self.print(location, format!("waiting: {last_reason}"));
                 (reported, reported_at) = (last_reason, Some(Instant::now()));

@@ -134,7 +134,7 @@ pub(crate) fn is_known(name: &str, version: u32) -> bool {
     OperationKind::parse(name).is_some_and(|kind| kind.traits().version == version)
 }
 
-/// A plan of `kind` about the cluster of `scene`, with the completed parameters and no steps yet.
+/// A plan of `kind` for the cluster, with the completed parameters and no steps.
 fn base_plan(
     kind: OperationKind,
     context: &PlanningContext,
@@ -145,10 +145,8 @@ fn base_plan(
     Ok(context.plan(kind, title, params))
 }
 
-/// Fills in the name of what a change keeps on hosts: the day and eight random digits.
-///
-/// # Errors
-/// A given one that is no plain name.
+/// Validates the token that names an operation's files on hosts. If it is empty, generates one from the date and eight
+/// random hex digits.
 fn ensure_token(planner: &Planner, token: &mut String) -> Result<(), PlanError> {
     if token.is_empty() {
         let day = planner.inventory.now().to_utc_text()[..10].replace('-', "");

@@ -1,8 +1,8 @@
-//! The operation engine: durable, reviewed changes on hosts and clusters.
+//! The operation engine: durable, reviewed changes to hosts and clusters.
 //!
-//! Invariant: what is reviewed is what runs. A plan is data (`effect`, `plan`); one executor runs it, one renderer
-//! shows it, one writer prints it as a shell runbook. Every step is logged before its effect, observed before it is
-//! run, bounded by a deadline and harmless to repeat. Who may start what is decided in `core`.
+//! The plan that is reviewed is the plan that runs. A plan is data (`effect`, `plan`) that the executor runs, `render`
+//! displays and `runbook` prints as a shell script. Every step is logged before its effects, has a deadline and is safe
+//! to repeat. Authorization is done in `core`.
 
 mod bulk;
 mod capabilities;

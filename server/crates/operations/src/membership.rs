@@ -1,7 +1,7 @@
-//! A cluster about to change: what its members confirm, what the console keeps of it, and what lies on their hosts.
-//! Invariant: looks only; the members are those that the cluster confirms now, whatever the console remembers, so that a
-//! plan follows changes that somebody made with etcdctl. What all kinds that change members share is here; the order of
-//! their steps is theirs.
+//! Planning helpers shared by the operations that change members. They are read-only.
+//!
+//! Plans use the member list that the cluster confirms now, not the inventory, so they account for changes made with
+//! etcdctl.
 
 pub(crate) mod alarms;
 mod conf;
@@ -31,17 +31,17 @@ use quorate_domain::{
     quorum::MembershipChange,
 };
 
-/// How far behind the leader a learner may be when it is promoted, in raft entries (our number; etcd only wants nine
-/// tenths of the leader's log, which can be a million entries short).
+/// The maximum lag of a learner at promotion, in Raft entries. etcd itself requires only 90% of the leader's log, which
+/// can be a million entries behind.
 pub(crate) const MAX_PROMOTION_LAG: u64 = 500;
-/// How long a learner may take to get the log: a snapshot of 8 GiB at 10 MB/s takes a quarter of an hour.
+/// Transferring an 8 GiB snapshot at 10 MB/s takes about 15 minutes.
 const CATCH_UP_SECONDS: u32 = 3600;
-/// A request that changes members: etcd wants voters connected for five seconds, and says no until they are.
+/// etcd rejects membership changes until the voters have been connected for five seconds.
 const CALL_SECONDS: u32 = 30;
 const AGREE_SECONDS: u32 = 60;
 const RESTART_SECONDS: u32 = 180;
 
-/// One call at the cluster, with what takes it back.
+/// A step with one membership request and its optional rollback.
 pub(crate) fn call_step(
     key: &str,
     title: &str,
@@ -56,12 +56,11 @@ pub(crate) fn call_step(
     Step::new(key, title, vec![Lane::new(target.location(), actions)])
 }
 
-/// A request that changes members, as an action.
 pub(crate) fn call_action(target: &ClusterTarget, call: MemberCall) -> Action {
     Effect::Member { cluster: target.clone(), call, deadline_seconds: CALL_SECONDS }.into()
 }
 
-/// Waits until `who` has nearly all of the leader's log.
+/// A step that waits until a learner has nearly caught up with the leader.
 pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::MemberRef) -> Step {
     let condition = Condition::CaughtUp { cluster: target.clone(), member: member.clone(), entries: MAX_PROMOTION_LAG };
     let wait = Effect::Wait { condition, deadline_seconds: CATCH_UP_SECONDS };
@@ -70,12 +69,13 @@ pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::Memb
     Step::new(format!("catch_up_{}", member.name), title, vec![Lane::new(target.location(), actions)])
 }
 
-/// Whether a restart of any member stops writes once there are `new` voters more: with one or two there is none to spare.
+/// Whether restarting a voter stops writes after `new_voters` are added. A cluster of one or two voters has no failure
+/// tolerance.
 pub(crate) fn restart_is_an_outage(context: &PlanningContext, new_voters: usize) -> bool {
     context.voter_count() + new_voters <= 2 && context.roster.tolerance().has_quorum()
 }
 
-/// What the rules say to a restart of a member; an outage that is declared by typing the name is a warning.
+/// The quorum check for a member restart. An outage that the user must confirm is a warning instead of a failure.
 pub(crate) fn restart_check(context: &PlanningContext, member: &ClusterMember) -> Check {
     let mut check = context.quorum_check(
         &member.name(),
@@ -92,8 +92,9 @@ pub(crate) fn restart_check(context: &PlanningContext, member: &ClusterMember) -
     check
 }
 
-/// Restarts one member: hands the lead over if it has it, asks the rules (unless the outage was declared), restarts, and
-/// waits until all agree. `outage` is what [`restart_is_an_outage`] says of the cluster as it will be by then.
+/// A step that transfers leadership if necessary, checks quorum, restarts the member and waits for the cluster to be
+/// healthy. `outage` is the result of [`restart_is_an_outage`] for the cluster at that step, and skips the quorum
+/// check.
 pub(crate) fn restart_step(
     target: &ClusterTarget,
     down: &[String],
@@ -108,7 +109,7 @@ pub(crate) fn restart_step(
     )
 }
 
-/// The step that restarts a member by these actions.
+/// A restart step with the given actions.
 pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, actions: Vec<Action>) -> Step {
     let unit = member.layout().unit;
     let lane = Lane {
@@ -118,11 +119,11 @@ pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, acti
     Step::new(format!("restart_{}", member.name()), format!("Restart {}", member.name()), vec![lane])
 }
 
-/// What comes right before a restart: another member leads, and the rules allow it unless the outage was declared.
+/// The actions before a restart: transfer leadership, then check quorum unless the user accepted an outage.
 pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, outage: bool) -> Vec<Action> {
     let member_ref = member.member_ref();
     let mut actions = Vec::new();
-    // One alone has nobody to hand over to.
+    // A single member has no other member to transfer leadership to.
     if target.members.iter().any(|m| m.name != member_ref.name) {
         actions.push(call_action(target, MemberCall::StepDown(member_ref.clone())));
     }
@@ -139,7 +140,7 @@ pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, out
     actions
 }
 
-/// The restart itself, and the agreement of all but `down` afterwards.
+/// Restarts the member and waits until all members except `down` agree on a leader.
 pub(crate) fn restart_actions(target: &ClusterTarget, down: &[String], member: &ClusterMember) -> Vec<Action> {
     vec![
         Run::new(["systemctl", "restart", &member.layout().unit]).with_timeout(RESTART_SECONDS).into(),
@@ -147,13 +148,13 @@ pub(crate) fn restart_actions(target: &ClusterTarget, down: &[String], member: &
     ]
 }
 
-/// Waits until exactly the members of `target` are in the cluster and all but `down` follow one leader.
+/// Waits until exactly the members of `target` are in the cluster and all except `down` follow the same leader.
 pub(crate) fn wait_for_agreement(target: &ClusterTarget, down: &[String]) -> Action {
     let condition = Condition::MembersAgree { cluster: target.clone(), down: down.to_vec() };
     Effect::Wait { condition, deadline_seconds: AGREE_SECONDS }.into()
 }
 
-/// The last step of every change: agreement, then a canary through every voter that is up.
+/// The last step of a change: waits for a leader, then reads a test key through every healthy voter.
 pub(crate) fn verify_step(target: &ClusterTarget, down: &[String], learners: &[String], token: &str) -> Step {
     let serves_reads = |name: &String| !down.contains(name) && !learners.contains(name);
     let voters = target.members.iter().filter(|m| serves_reads(&m.name)).cloned().collect();
@@ -167,12 +168,11 @@ pub(crate) fn verify_step(target: &ClusterTarget, down: &[String], learners: &[S
     Step::new("verify", title, vec![Lane::new(target.location(), actions)])
 }
 
-/// Whether a seat votes.
 pub(crate) fn is_voter(member: &ClusterMember) -> bool {
     member.state.role == MemberRole::Voter
 }
 
-/// The warning for a promotion that an upgrade to 3.6 would lose.
+/// Warns if this etcd version records promotions in a way that an upgrade to 3.6 would lose.
 pub(crate) fn promotion_warning(context: &PlanningContext) -> Option<String> {
     let version = context.version();
     version.loses_learner_promotions().then(|| {

@@ -1,6 +1,7 @@
-//! Who is in a cluster and how they are, asked right now. Invariant: a list counts only when a majority confirmed it and
-//! every member that could confirm one says the same; who is healthy is seen, never remembered. What may be done then is
-//! `domain::quorum`'s to say. Both plans and every step that changes members look through here.
+//! Observes the current membership and health of a cluster, for planners and for every membership step.
+//!
+//! A member list is accepted only if a majority confirmed it and all members that returned one agree. Health is never
+//! cached. `domain::quorum` decides which changes are safe.
 
 use crate::{
     context::Planner,
@@ -24,31 +25,29 @@ use quorate_store::StoreError;
 use std::{collections::BTreeMap, slice::from_ref, time::Duration};
 use tokio::time::timeout;
 
-/// What one member may take to answer.
+/// The timeout for one request to a member.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// What the way to it may take: a host that is gone must not hold up what the others say.
+/// An unreachable host must not delay the results of the other members.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where a member listens that is not open to clients.
+/// The listen address of a member that is closed to clients.
 pub(crate) const LOOPBACK: &str = "127.0.0.1";
 
-/// A cluster as its members say it is at one moment.
+/// A cluster's state as its members report it at one moment.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    /// The confirmed members.
+    /// The confirmed member list.
     pub list: MemberList,
-    /// What each that answered said of itself.
+    /// The status of each member that responded.
     pub statuses: BTreeMap<MemberId, StatusReply>,
-    /// Votes, health, leader.
     pub roster: Roster,
-    /// Why the others did not answer.
+    /// The error of each member that did not respond.
     pub errors: BTreeMap<MemberId, String>,
-    /// Where each that answered was asked.
+    /// The address at which each responding member was reached.
     pub targets: BTreeMap<MemberId, MemberTarget>,
 }
 
 impl Observation {
-    /// The listed member that `who` means.
     pub fn find(&self, member: &MemberRef) -> Option<&ListedMember> {
         self.list.members.iter().find(|listed| match member.id {
             Some(id) => listed.id == id,
@@ -56,19 +55,19 @@ impl Observation {
         })
     }
 
-    /// The leader's own answer.
     pub fn leader_status(&self) -> Option<&StatusReply> {
         self.statuses.get(&self.roster.leader?)
     }
 
-    /// Whether a learner stays one when its peer URL is updated: every member does the update for itself, so all versions
-    /// count, and one that is not known counts as bad.
+    /// Whether a learner stays a learner when its peer URL is updated. Every member applies the update itself, so all
+    /// versions must be known and safe.
     pub fn updates_learners_safely(&self) -> bool {
         let safe = |s: &StatusReply| s.status.version.parse::<Version>().is_ok_and(Version::updates_learners_safely);
         self.list.members.iter().all(|m| self.statuses.get(&m.id).is_some_and(safe))
     }
 
-    /// Raft entries that `id` has not applied and the leader has; none when either is silent.
+    /// Returns how many Raft entries the member has yet to apply, and the leader's Raft index. `None` if either did not
+    /// respond.
     pub fn lag(&self, id: MemberId) -> Option<(u64, u64)> {
         let leader = self.leader_status()?.status.raft_index.0;
         let applied = self.statuses.get(&id)?.status.raft_applied.0;
@@ -76,7 +75,6 @@ impl Observation {
     }
 }
 
-/// One configured member's answers.
 struct MemberResponse {
     status: Result<StatusReply, String>,
     list: Result<MemberList, String>,
@@ -84,10 +82,7 @@ struct MemberResponse {
 }
 
 impl Planner {
-    /// The client of one member, over the cluster's way to it.
-    ///
-    /// # Errors
-    /// In words: no way to its host, or a URL that is none.
+    /// Creates a client for one member, using the cluster's connection mode.
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
         // Release 0.1.0 recorded wildcard addresses.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
@@ -107,10 +102,7 @@ impl Planner {
         MemberClient::connect(&endpoint).map_err(|e| e.to_string())
     }
 
-    /// The row of a member's host; none when the console does not know it.
-    ///
-    /// # Errors
-    /// The store failed.
+    /// A member's host, or `None` if it is not registered.
     pub async fn host_of(&self, member: &ClusterMemberRecord) -> Result<Option<HostSummary>, StoreError> {
         match &member.host {
             Some(host) => self.inventory.host(host).await,
@@ -118,10 +110,7 @@ impl Planner {
         }
     }
 
-    /// Connects to a host, and notes a host key that has changed.
-    ///
-    /// # Errors
-    /// Why it cannot be worked on.
+    /// Connects to a host, and reports a changed host key to the inventory.
     pub async fn connect(
         &self,
         id: &HostId,
@@ -137,10 +126,8 @@ impl Planner {
         })
     }
 
-    /// Asks every member of `cluster` for its state and for a list that a majority confirms.
-    ///
-    /// # Errors
-    /// In words: nobody confirms a list (no quorum, or nobody is reached), or the lists differ.
+    /// Queries every member for its status and a linearizable member list. Fails if no member can confirm a list, or if
+    /// the lists differ.
     pub async fn observe(&self, cluster: &ClusterTarget) -> Result<Observation, String> {
         self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)
     }
@@ -196,7 +183,8 @@ impl Planner {
             .unwrap_or_else(|_| Err(format!("connection to the host timed out after {} s", CONNECT_TIMEOUT.as_secs())))
     }
 
-    /// The state of a learner where etcd asks for users: it logs nobody in, so another member does, whichever is first.
+    /// Queries a learner's status when authentication is enabled. A learner cannot authenticate clients, so the first
+    /// voter that responds does it instead.
     async fn query_learner(
         &self,
         cluster: &ClusterTarget,
@@ -221,7 +209,7 @@ impl Planner {
         learner.learner_status(&voter, DEADLINE).await.map_err(|e| e.to_string())
     }
 
-    /// A member that somebody else added: it is asked at what it advertises, where that can be reached.
+    /// Queries a member that was added outside the console at its advertised URL, if that is directly reachable.
     async fn query_unregistered(&self, cluster: &ClusterTarget, listed: &ListedMember) -> MemberResponse {
         let reason = match (cluster.reach, listed.client_urls.first()) {
             (ConnectionMode::Direct, Some(_)) => return self.query(cluster, &advertised_target(listed)).await,
@@ -240,8 +228,8 @@ pub(crate) struct UnconfirmedMembership {
     pub has_quorum: bool,
 }
 
-/// Whose answers these are. A member says so itself; one that is silent is the one that is expected there by its peer URL. A
-/// member that moves can be expected in two places: where it answers counts.
+/// Assigns responses to members by the ID that they report, or by peer URL if they did not respond. A member whose URL
+/// is changing can have two targets; the one that responds wins.
 fn responses_by_member(
     cluster: &ClusterTarget,
     list: &MemberList,
@@ -260,7 +248,7 @@ fn responses_by_member(
     by_id
 }
 
-/// A member whose host the console does not know, where it says by itself; of use only where it is reached directly.
+/// A target at the advertised URLs of a member whose host is unknown. Usable only with direct connections.
 pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
     MemberTarget {
         name: listed.name.clone(),
@@ -271,7 +259,7 @@ pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
     }
 }
 
-/// The list that every member which could confirm one agrees on.
+/// The member list, if all members that returned one agree on it.
 fn agreed_member_list(
     cluster: &ClusterTarget,
     responses: &[MemberResponse],
@@ -302,7 +290,7 @@ fn agreed_member_list(
 }
 
 fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberResponse)>) -> Observation {
-    // The leader in the newest term that a member names.
+    // Use the leader of the highest reported term.
     let replies = responses.iter().filter_map(|(_, a)| a.status.as_ref().ok());
     let leader = replies
         .filter(|s| s.cluster_id == list.cluster_id)
@@ -313,7 +301,7 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
     let (mut statuses, mut errors) = (BTreeMap::new(), BTreeMap::new());
     for (listed, response) in responses {
         let role = if listed.is_learner { MemberRole::Learner } else { MemberRole::Voter };
-        // A learner answers no list; a voter that cannot confirm one is cut off from the majority.
+        // Learners do not serve the member list. A voter that cannot confirm it is partitioned from the majority.
         let confirms = response.list.is_ok() || listed.is_learner;
         let healthy = confirms
             && response.status.as_ref().is_ok_and(|s| {
@@ -384,7 +372,7 @@ mod tests {
         let observation = vec![
             (listed(1, false), response(status(1, 1, 5, 900), true)),
             (listed(2, false), response(status(2, 1, 5, 900), true)),
-            // Cut off from the others: it answers with an old term, and confirms nothing.
+            // Partitioned: responds with an old term and cannot confirm the list.
             (listed(3, false), response(status(3, 3, 4, 200), false)),
             (listed(4, true), response(status(4, 1, 5, 700), false)),
         ];

@@ -1,5 +1,5 @@
-//! Who of Patroni uses a cluster, asked right now. Invariant: asked for information only; a cluster that does not answer, or
-//! wants a login, has no scopes that are known, and a plan is made all the same.
+//! Detects the Patroni clusters that use an etcd cluster. This is informational: planning continues if etcd does not
+//! respond or requires a login.
 
 use crate::{
     context::Planner,
@@ -18,14 +18,11 @@ use quorate_domain::{
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// For the way to a member and its answer.
+/// Covers both the connection and the request.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 impl Planner {
-    /// The Patroni scopes that keep their state in a cluster, as the first member to answer says.
-    ///
-    /// # Errors
-    /// No such cluster, or nobody answered, at the field `cluster`.
+    /// The Patroni scopes that store their state in a cluster, from the first member that responds.
     pub async fn patroni_scopes(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
         let record = membership::load_record(self, cluster).await?;
         let queries: Vec<_> =
@@ -53,7 +50,7 @@ impl Planner {
         timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name)))
     }
 
-    /// Adds to `plan` what Patroni makes of it.
+    /// Adds warnings about the plan's impact on Patroni.
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni_scopes(cluster).await {

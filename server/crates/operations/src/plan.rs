@@ -13,24 +13,22 @@ use quorate_domain::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Actions of one step at one place, in order.
+/// The ordered actions of one step at one location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
-    /// Where.
     #[serde(rename = "place")]
     pub location: LaneLocation,
-    /// When this holds the whole lane is done already.
+    /// The whole lane is skipped if this condition holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unless: Option<Condition>,
-    /// What.
     pub actions: Vec<Action>,
-    /// What takes it back, in order.
+    /// The rollback actions, in order.
     #[serde(default)]
     pub undo: Vec<Action>,
-    /// When this holds the lane never began to change anything, and undo leaves it alone.
+    /// The rollback is skipped if this condition holds, which means that the lane changed nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_unless: Option<Condition>,
-    /// Run after a failure of this lane, for its output only.
+    /// Diagnostic commands to run after this lane fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diagnose: Vec<Run>,
     /// A failure of this lane runs `undo` before the operation pauses.
@@ -39,7 +37,6 @@ pub struct Lane {
 }
 
 impl Lane {
-    /// `part` at `place`, whatever holds there.
     pub fn new(location: LaneLocation, reversible: ReversibleActions) -> Self {
         let ReversibleActions { actions, undo } = reversible;
         Self { location, unless: None, actions, undo, undo_unless: None, diagnose: Vec::new(), rolls_back: false }
@@ -47,12 +44,12 @@ impl Lane {
 }
 
 impl Step {
-    /// A step that nobody may leave out.
+    /// A step that cannot be skipped.
     pub fn new(key: impl Into<String>, title: impl Into<String>, lanes: Vec<Lane>) -> Self {
         Self { key: key.into(), title: title.into(), lanes, skippable: false, confirmation: None }
     }
 
-    /// It begins only once a person pressed this.
+    /// Makes the step wait for the user's confirmation.
     #[must_use]
     pub fn with_confirmation(mut self, confirmation: Confirmation) -> Self {
         self.confirmation = Some(confirmation);
@@ -65,72 +62,61 @@ impl Step {
 pub struct Step {
     /// Stable key within the kind.
     pub key: String,
-    /// What it does, in a few words.
     pub title: String,
-    /// Lanes.
     pub lanes: Vec<Lane>,
-    /// Whether a person may leave it out when it is stuck.
+    /// Whether the user may skip the step after it fails.
     #[serde(default)]
     pub skippable: bool,
-    /// What a person is asked before it begins; it rests until then. One step of a plan at most: whoever says “Proceed” names no question,
-    /// and two who press it at once must not answer two.
+    /// The operation waits for this confirmation before the step starts. A plan has at most one: the Continue action
+    /// does not name a confirmation, so two simultaneous clicks must not confirm two steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "waits")]
     pub confirmation: Option<Confirmation>,
 }
 
-/// A whole plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The kind.
     pub kind: String,
-    /// Version of the kind's effects: a stored plan of an unknown one is not run.
+    /// The version of the kind's effects. A stored plan with an unknown version is not run.
     pub kind_version: u32,
-    /// Title.
     pub title: String,
-    /// Completed parameters.
+    /// The parameters, with defaults filled in.
     pub params: Value,
-    /// The cluster it changes; none when it makes one, which gets its id at the start.
+    /// `None` if the plan creates a cluster, which gets its ID when the operation starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
-    /// Name of the cluster it is about (claimed while it runs).
+    /// The cluster that the operation claims while it runs.
     pub cluster_name: String,
-    /// Hosts it claims.
+    /// The hosts that the operation claims.
     pub hosts: Vec<HostId>,
-    /// Steps.
     pub steps: Vec<Step>,
-    /// Checks.
     pub checks: Vec<Check>,
-    /// Risks.
     pub warnings: Vec<String>,
     /// Information that is not a risk.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// First step that cannot be taken back.
+    /// The index of the first step that cannot be rolled back.
     pub point_of_no_return: Option<u32>,
-    /// About how long it takes.
     pub expected_seconds: u32,
-    /// How much it can harm.
     pub class: OperationClass,
-    /// The name to type.
+    /// The name that the user must type to start the operation.
     pub confirm: Option<String>,
     /// `user@address:port` of each host, for the runbook.
     pub logins: Vec<(HostId, Login)>,
 }
 
-/// How a person's own ssh reaches a host, for runbooks.
+/// The SSH login that a runbook uses for a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
     /// `user@address`.
     pub destination: String,
-    /// Port.
     pub port: u16,
     /// Whether commands need sudo.
     pub sudo: bool,
 }
 
 impl Plan {
-    /// Whether no check forbids the start.
+    /// Whether no check has failed.
     pub fn can_start(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)
     }

@@ -1,6 +1,7 @@
-//! Brings hosts from whatever they are to a configured etcd: what an install and an added member share. Invariant: looking
-//! (`survey`, `reach`, `release`) changes nothing; the lanes are pure and the guide's result on the host, and what they
-//! replace comes back at undo. What the members are to each other (`initial-cluster`, when each starts) is the kind's.
+//! Installs and configures etcd on hosts, for both a new cluster and a new member.
+//!
+//! `survey`, `connectivity` and `release` only inspect. `lanes` is pure, and its rollback restores whatever it
+//! replaced. The operation kind decides `initial-cluster` and the start order.
 
 mod blueprint;
 mod connectivity;
@@ -22,10 +23,7 @@ use quorate_domain::{
     plan::{Check, Verdict},
 };
 
-/// The rows of the chosen hosts, in the order of the members.
-///
-/// # Errors
-/// One that is not registered, at its field; or the store failed.
+/// Loads the hosts of `members`, in the same order. An unregistered host is a validation error.
 pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> Result<Vec<HostSummary>, PlanError> {
     let mut hosts = Vec::new();
     for (i, member) in members.iter().enumerate() {
@@ -36,7 +34,7 @@ pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> 
     Ok(hosts)
 }
 
-/// Gives members that were not named their hosts' names, and those without an address their hosts' own.
+/// Defaults each member's name and address to those of its host.
 pub(crate) fn fill_member_defaults(members: &mut [InstallMember], hosts: &[HostSummary], survey: &Survey) {
     for ((member, host), surveyed) in members.iter_mut().zip(hosts).zip(&survey.hosts) {
         if member.name.is_empty() {
@@ -48,8 +46,8 @@ pub(crate) fn fill_member_defaults(members: &mut [InstallMember], hosts: &[HostS
     }
 }
 
-/// A failed check for each two hosts that show one host key: they are one machine under two addresses, and two members
-/// would share its files; or clones, which nobody can tell from one.
+/// Fails a check for each pair of hosts that share a host key. They are either one machine, where two members would
+/// share files, or clones that cannot be told apart.
 pub(crate) fn same_machine_checks(hosts: &[HostSummary]) -> Vec<Check> {
     let keys = |host: &HostSummary| match &host.trust {
         Trust::Trusted { keys, .. } => keys.iter().map(|key| key.public_key.clone()).collect(),
@@ -67,7 +65,7 @@ pub(crate) fn same_machine_checks(hosts: &[HostSummary]) -> Vec<Check> {
     checks
 }
 
-/// How a person's own ssh gets to a host.
+/// The runbook's SSH login for a host.
 pub(crate) fn login(host: &HostSummary) -> (HostId, Login) {
     let login = Login {
         destination: format!("{}@{}", host.user, host.address),

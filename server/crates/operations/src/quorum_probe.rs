@@ -10,13 +10,12 @@ use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// For the first response of a member or host that the user declared off. It is still asked, because the user can be wrong.
+/// The timeout for a member or host that the user declared off. It is still probed, because the user can be wrong.
 pub(crate) const DECLARED_OFF_TIMEOUT: Duration = Duration::from_secs(1);
-/// For the connection to any other member, and its response.
+/// The timeout for connecting to and querying any other member.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(7);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The result of a probe.
 pub(crate) struct QuorumProbe {
     /// The evidence that a majority responds; none if there is no quorum.
     pub majority: Option<String>,

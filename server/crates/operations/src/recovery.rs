@@ -1,31 +1,25 @@
-//! What to do with the operations that an ended console left behind. Invariant: a pure function of the rows; carrying
-//! it out lives in `engine`.
+//! Decides what to do with unfinished operations after a console restart. Pure; `engine` applies the decisions.
 
 use quorate_domain::{OperationId, operation::OperationState};
 
-/// One unfinished operation as the database has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnfinishedOperation {
-    /// Id.
     pub id: OperationId,
-    /// State.
     pub state: OperationState,
-    /// Kind.
     pub kind: String,
     /// Version of the kind that made the plan.
     pub kind_version: u32,
 }
 
-/// What to do with one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryAction {
-    /// Go on: every step observes before it runs.
+    /// Safe, because every step is idempotent.
     Resume(OperationId),
-    /// Rest as stuck: this console cannot know what the steps mean; the runbook is there.
+    /// This console version does not support the plan. The runbook remains available.
     Pause(OperationId, String),
 }
 
-/// Decides for each unfinished row, given what this console knows (`known`: kind and version).
+/// Decides for each active operation. `is_known` says whether a kind and version are supported.
 pub fn plan(rows: &[UnfinishedOperation], is_known: impl Fn(&str, u32) -> bool) -> Vec<RecoveryAction> {
     rows.iter()
         .filter(|row| row.state.is_active())

@@ -1,4 +1,4 @@
-//! A plan as a person reads it. Invariant: made from the same data that the executor runs, nothing is added or hidden.
+//! Renders a plan for review, from the same data that the executor runs. Nothing is added or hidden.
 
 use crate::{
     effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_command},
@@ -11,7 +11,6 @@ use quorate_domain::{
 };
 use similar::{ChangeTag, TextDiff};
 
-/// The view of a whole plan.
 pub fn plan_view(plan: &Plan) -> PlanView {
     PlanView {
         kind: plan.kind.clone(),
@@ -27,7 +26,7 @@ pub fn plan_view(plan: &Plan) -> PlanView {
         runbook: runbook::render(plan),
         class: plan.class,
         confirm: plan.confirm.clone(),
-        // The plan does not know of rules; `core` does.
+        // `core` sets this, because the plan does not know about the two-person rule.
         needs_approval: false,
     }
 }
@@ -160,7 +159,7 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
     }
 }
 
-/// A condition in words.
+/// Describes a condition.
 pub fn describe_condition(condition: &Condition) -> String {
     match condition {
         Condition::Succeeds { argv } => format!("{} succeeds", shell::command_line(argv)),
@@ -197,7 +196,7 @@ pub fn describe_condition(condition: &Condition) -> String {
     }
 }
 
-/// A line-by-line difference.
+/// Returns a line diff.
 pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
     TextDiff::from_lines(before, after)
         .iter_all_changes()
@@ -212,7 +211,7 @@ pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
         .collect()
 }
 
-/// What a place is called in output lines: the host's name, or nothing for the cluster.
+/// Returns the host name for output lines; empty for the cluster and the console.
 pub fn output_host(place: &LaneLocation) -> String {
     match place {
         LaneLocation::Host { name, .. } => name.clone(),

@@ -1,5 +1,5 @@
-//! What restores share before they change anything: which snapshot, whether these hosts can read it, how revisions go on.
-//! Invariant: looks only; what forbids a restore is a failed check with its reason.
+//! Read-only planning helpers shared by restores: snapshot and version checks, disk space and the revision bump.
+//! Anything that prevents a restore becomes a failed check.
 
 mod alarms;
 
@@ -18,26 +18,20 @@ use quorate_domain::{
 };
 use quorate_remote::STAGING_DIR;
 
-/// Where nobody knows what was written since the snapshot.
+/// The revision bump when the writes since the snapshot cannot be estimated.
 const FALLBACK_BUMP: JsonU64 = JsonU64(1_000_000_000);
 
-/// What etcd allots for its log, whatever the database is: two files of 64 MB.
+/// etcd preallocates two WAL files of 64 MB, regardless of the database size.
 pub(crate) const WAL_BYTES: u64 = 128 << 20;
 
-/// The snapshot of this id.
-///
-/// # Errors
-/// There is none, at the field `snapshot`; or the store failed.
+/// Loads a snapshot, or returns a validation error for the field `snapshot`.
 pub(crate) async fn load_snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snapshot, PlanError> {
     let snapshot = planner.inventory.snapshot(id).await?;
     snapshot.ok_or_else(|| PlanError::field("snapshot", format!("Snapshot {id} not found")))
 }
 
-/// Fills in by how many revisions to go on above `taken`, where that is to be reckoned. `live` is where the cluster is now, as far
-/// as somebody can tell.
-///
-/// # Errors
-/// A number that cannot be taken, at the field `bump`; or the store failed.
+/// Validates the revision bump, and calculates it if it is automatic. `live_revision` is the cluster's current
+/// revision, if known.
 pub(crate) async fn fill_in_bump(
     planner: &Planner,
     bump: &mut RevisionBump,
@@ -62,7 +56,7 @@ pub(crate) async fn fill_in_bump(
     Ok(())
 }
 
-/// Whether the snapshot can be restored, whatever the hosts are.
+/// The snapshot checks that do not depend on the hosts.
 pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     let name = &snapshot.name;
     let usable = match snapshot.unusable_reason() {
@@ -107,7 +101,8 @@ pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {
     Check::new("v2_data", subject, Verdict::Warn, finding, V2_OMITTED)
 }
 
-/// Why etcd of this version does not start with the snapshot, in words; none if it does, or nobody knows.
+/// Returns a message if the snapshot is from a newer minor version than `etcd`. `None` if it is compatible or its
+/// version is unknown.
 pub(crate) fn too_new_message(snapshot: &Snapshot, etcd: Version) -> Option<String> {
     let snapshot_version = snapshot
         .version
@@ -119,7 +114,7 @@ fn version_message(snapshot: &Snapshot, etcd: Version) -> String {
     format!("snapshot is from etcd {}; target version is {etcd}", snapshot.version_label().unwrap_or_default())
 }
 
-/// Whether etcd of this version reads the snapshot.
+/// Checks that this etcd version can restore the snapshot.
 pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, bump: RevisionBump) -> Check {
     let newer = snapshot.version.filter(|snapshot_version| *snapshot_version > etcd);
     let (verdict, message, advice) = match (snapshot.version, newer) {
@@ -147,7 +142,8 @@ pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, b
     Check::new("version", subject, verdict, message, advice)
 }
 
-/// Whether there is room where the data lies: for the old database, for the one that is brought and the one that is restored.
+/// Checks that the data directory has space for the uploaded snapshot and the restored database, next to the existing
+/// data.
 pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) -> Check {
     let needed = (snapshot.bytes.0.saturating_mul(5) / 2).saturating_add(WAL_BYTES);
     data_disk_check(subject, needed, free)
@@ -165,7 +161,7 @@ pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> 
     )
 }
 
-/// Whether a host has room for so many bytes where they lie before root puts them beside the data.
+/// Checks that the upload staging directory has `bytes` free.
 pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(bytes, free, STAGING_DIR);
     Check::new("staging_disk", subject, verdict, message, "Free disk space: files are uploaded to this directory first")
@@ -202,7 +198,7 @@ pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
     })
 }
 
-/// What is lost, in words.
+/// Describes the data that the restore loses.
 pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU64>) -> String {
     let after = snapshot.lost_after();
     match (snapshot.revision, live_revision) {
@@ -214,7 +210,7 @@ pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU
     }
 }
 
-/// What becomes of etcd's own users, in words; none where the cluster wants nothing from its clients.
+/// Warns that etcd users revert to the snapshot. `None` if the cluster has no client credentials.
 pub(crate) fn auth_revert_warning(record: &ClusterRecord) -> Option<String> {
     record.access.as_ref().map(|_| {
         "etcd users, roles and passwords revert to their state in the snapshot. If etcd then rejects the \
@@ -223,13 +219,13 @@ pub(crate) fn auth_revert_warning(record: &ClusterRecord) -> Option<String> {
     })
 }
 
-/// The revision that a restored cluster begins at, where the snapshot's is known. It stays readable though all before it is marked
-/// as compacted, until somebody compacts beyond it.
+/// The first revision of the restored cluster, if the snapshot's revision is known. Earlier revisions are marked as
+/// compacted, but this one stays readable until the next compaction.
 pub(crate) fn initial_revision(snapshot: &Snapshot, bump: RevisionBump) -> Option<JsonU64> {
     Some(JsonU64(snapshot.revision?.0.saturating_add(bump.number().map_or(0, |number| number.0))))
 }
 
-/// As plans name it, and whether etcdutl can hold it against etcd's own digest.
+/// The plan's reference to a snapshot, and whether it has an etcd checksum that etcdutl can verify.
 pub(crate) fn snapshot_ref(snapshot: &Snapshot) -> (SnapshotRef, bool) {
     (SnapshotRef::from(snapshot), snapshot.etcd_checksum_valid == Some(true))
 }
@@ -242,7 +238,7 @@ pub(crate) mod tests {
         snapshots::{ContentSummary, SnapshotState},
     };
 
-    /// A good one of etcd 3.5.16 at revision 1000.
+    /// A verified snapshot from etcd 3.5.16 at revision 1000.
     pub(crate) fn sample() -> Snapshot {
         Snapshot {
             id: SnapshotId::from_random([5; 10]),
@@ -274,7 +270,7 @@ pub(crate) mod tests {
         let old = Snapshot { version: Some(Version::new(3, 5, 1)), ..sample() };
         assert_eq!(version_check("lab1", &old, Version::new(3, 5, 9), bump).verdict, Verdict::Fail);
         assert_eq!(version_check("lab1", &old, Version::new(3, 5, 9), RevisionBump::Disabled).verdict, Verdict::Pass);
-        // A file that only names its line.
+        // An uploaded file records only its minor version.
         let uploaded = |minor| Snapshot { version: Some(Version::new(3, minor, 0)), ..sample() };
         let check = version_check("lab1", &uploaded(6), Version::new(3, 5, 30), bump);
         let actual = (check.verdict, check.message.as_str());

@@ -1,5 +1,5 @@
-//! The way from the console to a member's client port: direct, or through the SSH connection to its host. A tunnel changes only
-//! where the bytes go, so TLS still verifies the host in the URL.
+//! Routes the console's connection to a member's client port: directly, or through the SSH connection to its host. With
+//! a tunnel, TLS still verifies the host name in the URL.
 
 use quorate_domain::{
     cluster::ConnectionMode,
@@ -12,17 +12,15 @@ use tokio::{net::lookup_host, time::timeout};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Debian maps a host's own name to 127.0.1.1, where etcd rarely listens. Prints the address that sshd was reached at instead.
+/// Debian maps a host's own name to 127.0.1.1, where etcd rarely listens. Prints the address that sshd was reached at
+/// instead.
 const OWN_ADDRESS_SCRIPT: &str =
     r#"case $(getent ahosts "$1" | head -n 1) in 127.*) set -- $SSH_CONNECTION; echo "$3" ;; esac"#;
 
-/// The way to `url`. `host` connects to the member's host, and is awaited only if a tunnel is needed.
+/// Chooses the transport for `url`. `host` connects to the member's host, and is awaited only if a tunnel is needed.
 ///
-/// A direct connection falls back to the tunnel only for a name that the console cannot resolve. A blocked port must stay
-/// visible, because it can block clients too.
-///
-/// # Errors
-/// The tunnel cannot be opened.
+/// A direct connection falls back to the tunnel only for a name that the console cannot resolve. A blocked port must
+/// stay visible, because it can block clients too.
 pub async fn transport(
     connection_mode: ConnectionMode,
     url: &str,

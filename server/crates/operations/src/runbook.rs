@@ -1,5 +1,5 @@
-//! A plan as a plain shell script that a person runs without the console. Invariant: the same effects in the same
-//! order; it is executed in the lab by a test and must reach the same end state.
+//! Renders a plan as a shell script that runs without the console, with the same effects in the same order. A lab test
+//! runs the script and expects the same end state.
 
 use crate::{
     effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork},
@@ -26,12 +26,13 @@ mod version;
 
 pub use remaining::remaining_runbook;
 
-/// The script of a whole plan.
+/// Renders the script for a complete plan.
 pub fn render(plan: &Plan) -> String {
     render_remaining(plan, &Progress::new(plan.steps.len()))
 }
 
-/// What is left of a plan, from the step that is next. Those before it stand there as comments: done again they would stop what runs.
+/// Renders the steps from the next one on. Completed steps appear only as comments, because repeating them could stop a
+/// running member.
 pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
     let total = plan.steps.len();
     let from = progress.next_step().unwrap_or(total).min(total);
@@ -69,7 +70,7 @@ fn header(plan: &Plan) -> String {
     )
 }
 
-/// How far an operation went before its step `from`, and what became of that one; nothing of a plan that was not begun.
+/// Returns comments that report the completed steps and the state of step `from`; empty if the plan has not started.
 fn progress_comments(progress: &Progress, from: usize) -> String {
     let (total, next) = (progress.steps.len(), from + 1);
     let done = if from == 0 {
@@ -97,7 +98,7 @@ fn step_script(plan: &Plan, step: &Step) -> String {
     script + &in_parallel(&lanes)
 }
 
-/// Lanes of a step run side by side, as they do in the console: members of a new cluster wait for each other to start.
+/// Runs a step's lanes in parallel, as the console does, because members of a new cluster wait for each other to start.
 fn in_parallel(lanes: &[String]) -> String {
     match lanes {
         [only] => only.clone(),
@@ -108,11 +109,11 @@ fn in_parallel(lanes: &[String]) -> String {
     }
 }
 
-/// Where a lane's commands run; none where there is no host for them.
+/// Returns the login of the host that runs a lane's commands, if there is one.
 fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
     let login = match &lane.location {
         LaneLocation::Host { id, .. } => plan.logins.iter().find(|(host, _)| host == id),
-        // Cluster calls run as etcdctl on the first host: it is there and reaches the members.
+        // Cluster requests run as etcdctl on the first host, which has etcdctl and can reach the members.
         LaneLocation::Cluster { .. } => plan.logins.first(),
         LaneLocation::Console => None,
     };
@@ -121,7 +122,7 @@ fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
 
 fn lane_script(plan: &Plan, lane: &Lane) -> String {
     let Some(login) = login_of(plan, lane) else {
-        // Work on keys, and in the console, needs no host.
+        // Key operations and console actions need no host.
         let lines = lane.actions.iter().filter_map(|action| match &action.effect {
             Effect::Keys { cluster, call } => Some(format!("{}\n", manual_keys_notice(cluster, call))),
             Effect::Pki(work) => Some(format!("{}\n", pki::script(work, None))),
@@ -181,7 +182,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         }
         Effect::PushArchive { version, arch, sha256, base_url, path } => {
             let archive = format!("{}.tar.gz", version.archive_stem(*arch));
-            // A file of its own for each host: lanes run side by side.
+            // Each host gets its own temporary file, because lanes run in parallel.
             format!(
                 "archive=$(mktemp)\n\
                  curl -fsSLo \"$archive\" {}\n\
@@ -215,7 +216,7 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
         Effect::Snapshot(work) => snapshots::script(logins, login, work),
         Effect::Pki(work) => pki::script(work, Some(login)),
         Effect::SshKey(work) => console_only_notice(*work, &login.destination),
-        // A command, because a lane of nothing else must not be empty.
+        // Emit `:`, because a lane with only this effect must not be empty.
         Effect::UpdateCluster(_) => ": # nothing to do on the hosts; the console updates its inventory".to_owned(),
         Effect::CreateHostTask(task) => host_cleanup_notice(task),
         Effect::CloseHostTask(_) => "# in Quorate: discard the task on the host's page".to_owned(),
@@ -229,19 +230,19 @@ fn action_script(logins: &[(HostId, Login)], login: &Login, action: &Action) -> 
     }
 }
 
-/// Tells whoever runs the script what is to be done with many keys: etcdctl has no command that guards a batch by what was
-/// seen, and what the console keeps is sealed.
+/// Prints instructions for a bulk key operation. etcdctl has no command for a batched compare-and-swap, and the
+/// console's key files are encrypted.
 fn manual_keys_notice(cluster: &ClusterTarget, call: &KeysCall) -> String {
     let text = format!("Run manually with etcdctl --endpoints={}: {}", cluster.endpoints(), call.summary());
     format!("echo {} >&2", quote(&text))
 }
 
-/// Tells whoever runs the script what only the console can do: it alone has its key.
+/// Prints a notice for an action that needs the console's private SSH key.
 fn console_only_notice(work: SshKeyWork, host: &str) -> String {
     format!("echo {} >&2", quote(&format!("Only Quorate can do this: {}", work.summary(host))))
 }
 
-/// Tells whoever runs the script what is left to be done on a host that is not reached.
+/// Prints the cleanup commands to run on an unreachable host when it is back online.
 fn host_cleanup_notice(task: &HostCleanup) -> String {
     let actions = Retirement { unit: &task.layout.unit, data_dir: &task.data_dir, wal_dir: None, token: &task.token };
     let actions = actions.manual_actions();
@@ -260,8 +261,8 @@ fn host_cleanup_notice(task: &HostCleanup) -> String {
     format!("echo {} >&2", quote(&text))
 }
 
-/// `content` as a here-document, which people can read. It may be a file of somebody else's host: no line of it ends the document, or
-/// what follows would run where the script does.
+/// Returns `content` as a readable here-document. The content can come from an untrusted host, so the delimiter must
+/// not match any line. Otherwise the rest would run as commands.
 fn here_document(content: &str) -> String {
     let mut delimiter = "QUORATE_FILE".to_owned();
     while content.lines().any(|line| line == delimiter) {

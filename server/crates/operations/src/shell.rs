@@ -1,9 +1,9 @@
-//! POSIX shell quoting, for showing commands and printing runbooks only. Invariant: nothing quoted here is ever run by
-//! the console itself: it passes arguments as arguments.
+//! POSIX shell quoting for displayed commands and runbooks. The console never runs these strings; it passes arguments
+//! separately.
 
 pub use quorate_domain::shell::quote;
 
-/// A command line.
+/// Quotes and joins `argv` into a command line.
 pub fn command_line(argv: &[String]) -> String {
     argv.iter().map(|a| quote(a)).collect::<Vec<_>>().join(" ")
 }

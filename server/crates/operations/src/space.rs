@@ -20,7 +20,7 @@ use quorate_etcd::{MemberClient, Range, RangeEnd};
 use quorate_remote::{Command, Host};
 use std::{collections::BTreeMap, time::Duration};
 
-/// For the reads of a plan.
+/// The timeout for etcd reads during planning.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Long enough for a reboot, or for a defragmentation that an earlier attempt started.
 const HEALTHY_SECONDS: u32 = 900;
@@ -127,7 +127,8 @@ pub(crate) fn verify_step(context: &PlanningContext, down: &[String], token: &st
     }
 }
 
-/// Adds the checks and steps that defragment `seats` in this order. `low_disk` is the verdict for too little free space.
+/// Adds the checks and steps that defragment `members` in this order. `low_disk` is the verdict for too little free
+/// space.
 pub(crate) fn defragment(
     plan: &mut Plan,
     context: &PlanningContext,
@@ -234,7 +235,6 @@ pub(crate) mod sample {
         (1..=5).map(|id| (MemberId(id), Ok(free))).collect()
     }
 
-    /// The keys of a plan's steps.
     pub(crate) fn step_keys(plan: &Plan) -> Vec<&str> {
         plan.steps.iter().map(|step| step.key.as_str()).collect()
     }

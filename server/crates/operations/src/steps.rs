@@ -1,5 +1,5 @@
-//! Building blocks of steps that several kinds share: pure functions from wishes and facts to actions with their undo.
-//! Invariant: no IO; every action is harmless to repeat, every undo puts back what the facts said was there.
+//! Building blocks for steps: pure functions from parameters and host facts to actions and their rollback. Every action
+//! is idempotent, and every rollback restores the state that the facts recorded.
 
 pub mod accounts;
 pub mod binaries;
@@ -14,17 +14,16 @@ pub mod staging;
 
 use crate::effect::{Action, Condition, Run};
 
-/// Actions and what takes them back.
+/// Actions together with their rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReversibleActions {
-    /// In order.
     pub actions: Vec<Action>,
-    /// In the order in which undo runs them.
+    /// The rollback actions, in execution order.
     pub undo: Vec<Action>,
 }
 
 impl ReversibleActions {
-    /// This part, then `next`; undo goes the other way round.
+    /// Appends `next`. The rollback runs in reverse order.
     #[must_use]
     pub fn then(mut self, next: ReversibleActions) -> ReversibleActions {
         self.actions.extend(next.actions);
@@ -34,19 +33,19 @@ impl ReversibleActions {
         self
     }
 
-    /// One command that needs no undo, and nothing once `condition` holds.
+    /// One command without a rollback, skipped if `condition` holds.
     pub fn run_unless(run: Run, condition: Condition) -> ReversibleActions {
         ReversibleActions { actions: vec![Action::from(run).unless(condition)], undo: Vec::new() }
     }
 
-    /// One command that needs no undo.
+    /// One command without a rollback.
     pub fn run(run: Run) -> ReversibleActions {
         ReversibleActions { actions: vec![run.into()], undo: Vec::new() }
     }
 }
 
-/// A note on the host that `step` of the operation with this token began to change it, and the condition under which it
-/// never did: what a step found there and refused to touch is not its undo's to take away.
+/// Returns the actions that mark `step` as started on the host, and the condition that it never started. A rollback
+/// uses the condition to avoid removing files that the step refused to touch.
 pub fn start_marker(token: &str, step: &str) -> (ReversibleActions, Condition) {
     let dir = undo_dir(token);
     let marker = format!("{dir}/begun-{step}");
@@ -59,23 +58,23 @@ pub fn start_marker(token: &str, step: &str) -> (ReversibleActions, Condition) {
     (actions, Condition::absent(&marker))
 }
 
-/// Where the console keeps what it brings to a host and what it replaced there.
-/// It differs from the console's data directory, so that a console can run on one of its own hosts.
+/// The directory on hosts for uploaded and replaced files. It differs from the console's data directory, so that a
+/// console can run on one of its own hosts.
 pub const HOST_DIR: &str = "/var/lib/quorate-host";
-/// The same in version 0.1.0. Stored plans still name it, and it holds what their operations replaced.
+/// `HOST_DIR` in version 0.1.0. Stored plans still name it, and it holds the files that their operations replaced.
 pub(crate) const LEGACY_HOST_DIR: &str = "/var/lib/quorate";
 
-/// Every place where an earlier operation can have left `path`, which is below [`HOST_DIR`].
+/// The current and legacy locations of `path`, which is below [`HOST_DIR`].
 pub fn current_and_legacy(path: &str) -> [String; 2] {
     [path.to_owned(), path.replacen(HOST_DIR, LEGACY_HOST_DIR, 1)]
 }
 
-/// Where replaced files of the operation with this token are kept until nobody wants them back.
+/// The directory that keeps the files replaced by the operation with this token.
 pub fn undo_dir(token: &str) -> String {
     format!("{HOST_DIR}/undo/{token}")
 }
 
-/// Where a restore with this token notes at which revision it began.
+/// The file in which a restore records its initial revision.
 pub fn restored_revision_path(token: &str) -> String {
     format!("{}/restored-at", undo_dir(token))
 }

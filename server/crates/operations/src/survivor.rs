@@ -1,6 +1,6 @@
-//! What the data directory of a member knows, read while etcd may be down: how far its log goes (`wal`), how far its database
-//! (the crate `bolt`), fetched from its host in slices (`read`). Invariant: looks only; nothing here starts etcd or holds a whole file.
-//! What follows from it is `domain::snapshots`' to say.
+//! Reads a member's data directory while etcd may be down: the end of its WAL (`wal`) and the state of its database
+//! (the `bolt` crate), fetched from the host in chunks (`read`). Never starts etcd, changes a file or holds a whole
+//! file in memory. `domain::snapshots` evaluates the result.
 
 mod read;
 mod wal;

@@ -46,7 +46,7 @@ pub(crate) async fn patroni_checks(
     }
 }
 
-/// `strict` is the first release that will require a login for member lists and lease renewal.
+/// `login_required_by` is the first release on the path that requires a login for member lists and lease renewal.
 fn patroni_check(scope: &PatroniScope, nodes: &[PatroniNode], login_required_by: Option<Version>) -> Check {
     let outdated_nodes = describe_nodes(nodes.iter().filter(|node| node.skips_login()));
     let all_nodes = if nodes.is_empty() { "no running nodes".to_owned() } else { describe_nodes(nodes) };

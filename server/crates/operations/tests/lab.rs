@@ -1,5 +1,5 @@
-//! Operations on the lab's hosts without the rest of the console: what needs a snapshot to be at hand and a console that dies at a
-//! chosen moment. Invariant: without a running lab these tests fail and say so; `make test-unit` leaves them out by their module.
+//! Operations on lab hosts, without the rest of the console. These tests can supply a snapshot and crash the engine at
+//! a chosen point. They fail without a running lab; `make test-unit` excludes them by module name.
 
 mod lab {
     mod fixture;

@@ -27,9 +27,6 @@ pub struct Authority(LoadedKeyPair);
 
 impl Authority {
     /// Generates a root CA with a P-256 key.
-    ///
-    /// # Errors
-    /// The system has no randomness.
     pub fn generate(common_name: &str, now: Timestamp) -> Result<Self, PkiError> {
         let mut params = new_params("etcd CA", common_name, &[], now, CA_LIFETIME)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -76,9 +73,6 @@ impl Authority {
     }
 
     /// Issues a certificate for the client `name`. `user` becomes the Common Name unless it is empty.
-    ///
-    /// # Errors
-    /// Signing failed.
     pub fn issue_client(&self, name: &str, user: &str, now: Timestamp) -> Result<KeyPair, PkiError> {
         // On the peer port, etcd admits a certificate without names from any address, and one with names only from
         // those. An address that no host has keeps clients out of Raft. A CA with name constraints may forbid it.

@@ -19,7 +19,6 @@ const ORGANIZATION: &str = "Quorate";
 pub struct PkiError {
     /// The input at fault: `certificate` or `key`.
     pub field: &'static str,
-    /// What is wrong.
     pub message: String,
 }
 

@@ -1,5 +1,5 @@
-//! The console's own sockets. Invariant: one that listens goes on listening: in a moment in which the process can open no more files a
-//! connection waits, and only that moment is lost.
+//! Accepts connections on the console's local sockets. Errors, such as running out of file descriptors, are retried, so
+//! a listener never stops.
 
 use std::time::Duration;
 use tokio::{
@@ -7,10 +7,9 @@ use tokio::{
     time::sleep,
 };
 
-/// How long others have to give files back before it is tried again.
+/// Gives other tasks time to release file descriptors.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The next connection.
 pub(crate) async fn next_connection(listener: &UnixListener) -> UnixStream {
     loop {
         match listener.accept().await {

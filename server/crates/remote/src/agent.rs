@@ -1,6 +1,7 @@
-//! The ssh agent inside the console. Invariants: it lists the keys that hosts are entered with and signs with them, nothing
-//! else; its socket is 0600 in a 0700 directory; ssh gets no private key in any other way. Which of the keys one host is
-//! shown stands in that host's configuration.
+//! The console's built-in SSH agent. It only lists the login keys and signs with them.
+//!
+//! Its socket has mode 0600 in a 0700 directory, and ssh never gets a private key in any other way. Each host's SSH
+//! configuration selects the keys that are offered to it.
 
 use crate::{accept::next_connection, error::RemoteError, key::ConsoleKey};
 use ssh_agent_lib::{
@@ -26,7 +27,7 @@ use tokio::{
 pub(crate) struct Keyring(Arc<RwLock<Vec<ConsoleKey>>>);
 
 impl Keyring {
-    /// Adds a key unless it is there.
+    /// Adds a key unless it is already present.
     pub fn add(&self, key: &ConsoleKey) {
         let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if !keys.iter().any(|known| known.same_as(key)) {
@@ -34,17 +35,16 @@ impl Keyring {
         }
     }
 
-    /// Drops the key with this fingerprint.
     pub fn remove(&self, fingerprint: &str) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|key| key.fingerprint() != fingerprint);
     }
 
-    /// Has these keys and no others.
+    /// Replaces all keys.
     pub fn set(&self, keys: Vec<ConsoleKey>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
     }
 
-    /// All of them, in the order in which they are offered.
+    /// Returns the keys in the order in which they are offered.
     fn all(&self) -> Vec<ConsoleKey> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -77,7 +77,7 @@ impl Session for KeyAgent {
     }
 
     async fn extension(&mut self, extension: Extension) -> Result<Option<Extension>, AgentError> {
-        // ssh announces each connection with it; a refusal would only fill the log.
+        // ssh sends this for every connection, and rejecting it would only fill the log.
         if extension.name == "session-bind@openssh.com" {
             return Ok(None);
         }
@@ -85,7 +85,8 @@ impl Session for KeyAgent {
     }
 }
 
-/// The agent's socket: `listen` ends with the first connection that a socket refuses, and no host is entered without an agent.
+/// A listener that retries failed accepts. `listen` would otherwise stop at the first one, and no host is reachable
+/// without the agent.
 #[derive(Debug)]
 struct RetryingListener(UnixListener);
 
@@ -98,7 +99,7 @@ impl ListeningSocket for RetryingListener {
     }
 }
 
-/// Gives each connection a session of its own.
+/// Gives each connection its own session.
 struct SessionPerConnection<S>(S);
 
 impl<S: Session + Clone> agent::Agent<RetryingListener> for SessionPerConnection<S> {
@@ -107,19 +108,16 @@ impl<S: Session + Clone> agent::Agent<RetryingListener> for SessionPerConnection
     }
 }
 
-/// A running agent; dropping it ends it.
+/// A running agent. Dropping it stops the agent.
 pub struct Agent(JoinHandle<()>);
 
 impl Agent {
     /// Listens on `socket` with the keys of `keyring`.
-    ///
-    /// # Errors
-    /// `Local` if the socket cannot be made.
     pub(crate) fn start(socket: &Path, keyring: Keyring) -> Result<Self, RemoteError> {
         Self::serve(socket, KeyAgent(keyring))
     }
 
-    /// Lets `session` answer whoever connects to `socket`.
+    /// Serves each connection to `socket` with a clone of `session`.
     pub(crate) fn serve(socket: &Path, session: impl Session + Clone) -> Result<Self, RemoteError> {
         let socket_error = || RemoteError::local(format!("cannot open the agent's socket {}", socket.display()));
         match fs::remove_file(socket) {

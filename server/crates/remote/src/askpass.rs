@@ -1,5 +1,5 @@
-//! A password or passphrase handed to a program of OpenSSH. Invariant: it is in a pipe, and in no argument, variable or file;
-//! the first question is answered and no other, so that a wrong one is tried once.
+//! Passes a password or passphrase to an OpenSSH program through a pipe, never through an argument, environment
+//! variable or file. Only the first prompt is answered, so a wrong password is tried once.
 
 use crate::{connection::write_private, error::RemoteError, host::password_line, ssh_config};
 use secrecy::{ExposeSecret, SecretString};
@@ -10,26 +10,24 @@ use std::{
 };
 use tokio::{io::AsyncWriteExt, net::unix::pipe, process};
 
-/// A pipe takes so much without a reader, and no password is as long.
+/// This much fits in a pipe without a reader, and is longer than any password.
 const MAX_SECRET_BYTES: usize = 1024;
 
-/// An answer that lies ready as long as this is held.
+/// Provides a secret to one prompt for as long as this value exists.
 pub(crate) struct Askpass {
     directory: PathBuf,
     _pipe: pipe::Sender,
 }
 
-/// Whether `secret` can be one line of an answer.
+/// Whether `secret` can be sent as a single line.
 pub(crate) fn is_single_line(secret: &SecretString) -> bool {
     let text = secret.expose_secret();
     text.len() <= MAX_SECRET_BYTES && !text.contains(['\n', '\r', '\0'])
 }
 
 impl Askpass {
-    /// Lays `secret` ready in `directory`, which is the caller's alone (0700).
-    ///
-    /// # Errors
-    /// `Local`; `Invalid` for a directory with a path that shells read.
+    /// Makes `secret` available in `directory`, which must be private (0700). Fails with `Invalid` if the path contains
+    /// shell metacharacters.
     pub async fn offer(directory: &Path, secret: &SecretString) -> Result<Self, RemoteError> {
         let local_error = || RemoteError::local("cannot pass the password to ssh");
         let (fifo, program) = (directory.join("word"), directory.join("askpass"));
@@ -42,7 +40,8 @@ impl Askpass {
         if !status.success() {
             return Err(local_error()(std::io::Error::other("mkfifo failed")));
         }
-        // Open for both, so that it neither waits for a reader nor loses what was written before there is one.
+        // Open for reading and writing, so that it neither waits for a reader nor loses data written before there is
+        // one.
         let mut pipe = pipe::OpenOptions::new().read_write(true).open_sender(&fifo).map_err(local_error())?;
         pipe.write_all(&password_line(secret)).await.map_err(local_error())?;
         Ok(Self { directory: directory.to_owned(), _pipe: pipe })
@@ -59,7 +58,7 @@ impl Askpass {
         command
     }
 
-    /// Whether anybody asked.
+    /// Whether the program prompted for the secret.
     pub fn was_prompted(&self) -> bool {
         self.directory.join("asked").exists()
     }

@@ -1,7 +1,8 @@
-//! What the console writes into a login's authorized_keys, as that login and without root: its own public lines. Invariant: every
-//! other line stays as it is, and a file from which lines are taken is replaced whole, so that a host that dies over it has the one
-//! or the other. Hosts can share a home, and one machine can be registered twice: whoever writes a file waits until no other run of
-//! these scripts does. When a key may go is decided in `core::ssh_keys`.
+//! Adds and removes the console's public keys in a login's `authorized_keys`, as that user and without root.
+//!
+//! Other lines are never changed. Removal replaces the file atomically, so a crash leaves either the old or the new
+//! file. The scripts lock the file, because hosts can share a home directory and one machine can be registered twice.
+//! `core::ssh_keys` decides when a key may be removed.
 
 use crate::{
     agent::{Agent, Keyring},
@@ -16,9 +17,9 @@ use crate::{
 use quorate_domain::host::KeyInstallResult;
 use std::slice;
 
-/// What both scripts begin with. `alone` waits until no other run writes `$file`, on whichever host: a link beside it names the run that
-/// does, and is made in one step, on NFS too. None takes 15 s; one that seems to has died, and its link is taken over. Where nothing can
-/// be put beside the file nobody can replace it either, and it is written without.
+/// The start of both scripts. The shell function `alone` locks `$file` across hosts with a symlink that names the
+/// holder; creating it is atomic, also on NFS. A lock older than 15 s is stale and is taken over. If the directory is
+/// not writable, the file cannot be replaced either, so it is written without a lock.
 macro_rules! script_prelude {
     () => {
         r#"set -eu
@@ -54,8 +55,8 @@ alone() {
     };
 }
 
-/// $1 the whole line, $2 its algorithm and key, the others the same of keys whose line's options it takes over. Tells in its last
-/// line what it did.
+/// Adds a key. `$1` is the full line and `$2` its algorithm and key. Further arguments are keys, in the same form as
+/// `$2`, whose options the new line inherits. The last output line is `added` or `present`.
 pub(crate) const ADD_KEY_SCRIPT: &str = concat!(
     script_prelude!(),
     r#"file=$HOME/.ssh/authorized_keys
@@ -88,7 +89,7 @@ echo added
 "#
 );
 
-/// Takes out each line with one of the arguments, an algorithm and key each.
+/// Removes every line that contains one of the arguments, each an algorithm and key.
 const REMOVE_KEYS_SCRIPT: &str = concat!(
     script_prelude!(),
     r#"file=$HOME/.ssh/authorized_keys
@@ -119,19 +120,16 @@ pub(crate) fn algorithm_and_key(key: &ConsoleKey) -> String {
 }
 
 impl HostPool {
-    /// Logs in to `target` with the console key `key` or its ECDSA key and no other, by a connection of its own that ends at once.
-    ///
-    /// # Errors
-    /// Why not; `AuthRefused` when the login does not accept this key.
+    /// Tests whether `target` accepts the console key `key` or its ECDSA key, using a separate short-lived connection.
+    /// Fails with `AuthRefused` if it does not.
     pub async fn test_key_login(&self, target: &Target, key: &ConsoleKey) -> Result<(), RemoteError> {
         self.pooled_host(target).await.test_key_login(key).await
     }
 
-    /// Adds the console key `key` to the login's authorized_keys, unless it is there. It is added as Ed25519, ECDSA or both, as
-    /// the file has it or the keys `like`. Options (`from=…`) are those of the line of the first of `like` that is there.
+    /// Adds the console key `key` to the login's `authorized_keys`, unless it is present.
     ///
-    /// # Errors
-    /// Why the host was not entered, or what kept the file from being written.
+    /// The key is added as Ed25519, ECDSA or both, matching the algorithms with which the file already lists it or
+    /// `previous`. It inherits the options (`from=…`) of the first key of `previous` in the file.
     pub async fn authorize_key(
         &self,
         target: &Target,
@@ -159,10 +157,8 @@ impl HostPool {
         Ok(placed)
     }
 
-    /// Removes the console keys `keys` and their ECDSA keys from the login's authorized_keys; those that are not there are fine.
-    ///
-    /// # Errors
-    /// As [`HostPool::let_in`].
+    /// Removes the console keys `keys` and their ECDSA keys from the login's `authorized_keys`. Absent keys are
+    /// ignored.
     pub async fn revoke_keys(&self, target: &Target, keys: &[ConsoleKey]) -> Result<(), RemoteError> {
         let remove =
             Command::script(REMOVE_KEYS_SCRIPT, &[]).args(ConsoleKey::with_ecdsa(keys).iter().map(algorithm_and_key));
@@ -198,14 +194,14 @@ mod tests {
         process::{self, Child, Stdio},
     };
 
-    /// A script, run by this machine's own shell.
+    /// Starts a script in the local shell.
     fn start(home: &Path, script: &str, args: &[&str]) -> Child {
         let mut shell = process::Command::new("/bin/sh");
         shell.args(["-c", script, "quorate"]).args(args).env("HOME", home);
         shell.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("sh")
     }
 
-    /// What it printed; it must succeed.
+    /// Waits for a script, asserts success and returns its output.
     fn finish(child: Child) -> String {
         let output = child.wait_with_output().expect("it ends");
         assert!(output.status.success(), "{output:?}");
@@ -270,7 +266,7 @@ mod tests {
         fs::create_dir(&dir).expect("made");
         fs::write(&file, "ssh-rsa CCCC me\nssh-ed25519 OLD0 quorate\nssh-ed25519 OLD1 quorate\n").expect("written");
         let mut runs = Vec::new();
-        // Two consoles, and each knows two hosts with this home.
+        // Two consoles, each with two hosts that share this home directory.
         for n in [0, 0, 1, 1] {
             let (old, new) = (format!("ssh-ed25519 OLD{n}"), format!("ssh-ed25519 NEW{n}"));
             runs.push(start(home.path(), REMOVE_KEYS_SCRIPT, &[&old]));
@@ -292,7 +288,7 @@ mod tests {
         assert_eq!(add_key(home.path(), "ssh-ed25519 AAAA quorate", &[]), "added");
         let dir = home.path().join(".ssh");
         symlink("dead", dir.join("authorized_keys.quorate")).expect("made");
-        // Each look at the clock is a minute after the one before.
+        // Each call of `date` advances the clock by a minute.
         let clock = r#"date() { echo >>"$HOME/looks"; echo $(($(wc -l <"$HOME/looks") * 60)); }"#;
         run(home.path(), &format!("{clock}\n{REMOVE_KEYS_SCRIPT}"), &["ssh-ed25519 AAAA"]);
         assert_eq!(fs::read_to_string(dir.join("authorized_keys")).expect("keys"), "");

@@ -1,16 +1,18 @@
-//! Telling failures apart by what ssh and sudo print. Invariant: pure; `LC_ALL=C` is set for both, so the texts are
-//! the untranslated ones. An unknown text becomes the vaguest failure with the text in it, never a wrong one.
+//! Classifies failures by the output of ssh and sudo. Pure functions only.
+//!
+//! Both programs run with `LC_ALL=C`, so their messages are untranslated. An unknown message becomes a generic error
+//! that includes the text, never a specific but wrong error.
 
 use crate::{command::Output, error::RemoteError, target::Target};
 use quorate_domain::{host::Elevation, names::url_host};
 use std::time::Duration;
 
-/// Why `ssh` could not log in, from its log. `waited` is what was given to it.
+/// Determines from ssh's log why the login failed.
 pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Duration) -> RemoteError {
     let host = target.name.clone();
     let address = target.endpoint();
     let has = |text: &str| log.contains(text);
-    // ssh goes on to look for the bare key, which is not pinned.
+    // Checked first, because ssh then falls back to the plain host key, which is not pinned, and logs that failure too.
     if let Some(message) = log.lines().find(|line| line.starts_with("Certificate ")) {
         return RemoteError::Certificate { host, reason: certificate_error_message(target, message.trim()) };
     }
@@ -18,7 +20,7 @@ pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Durat
         return RemoteError::HostKeyChanged { host, offered: Vec::new() };
     }
     if has("Host key verification failed") || has("host key is known for") {
-        // Keys are pinned, yet none fits what was offered: another key than the trusted one.
+        // None of the pinned keys matches the offered key.
         return RemoteError::HostKeyChanged { host, offered: Vec::new() };
     }
     if has("Permission denied") || has("Too many authentication failures") || has("No supported authentication methods")
@@ -40,7 +42,7 @@ pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Durat
     RemoteError::NotSsh { host, address, detail: last_line(log) }
 }
 
-/// What ssh objects to in a host's certificate.
+/// Explains why ssh rejected a host certificate.
 fn certificate_error_message(target: &Target, message: &str) -> String {
     match message {
         message if message.ends_with("expired") => {
@@ -59,8 +61,8 @@ fn certificate_error_message(target: &Target, message: &str) -> String {
     }
 }
 
-/// Why `target` was not reached through its jump host, by what that said of channels it could not open (`reasons`, each
-/// once). The log does not tell whose channel it was: several reasons are several hosts, and none of them is picked then.
+/// Determines why `target` was unreachable from the jump host's distinct channel errors (`reasons`). The log does not
+/// say which channel failed, so several reasons may concern different hosts, and all of them are reported.
 pub(crate) fn jump_channel_failure(
     target: &Target,
     reasons: &[String],
@@ -79,8 +81,8 @@ pub(crate) fn jump_channel_failure(
     }
 }
 
-/// A login with a password that `failed`: the password is told apart from an sshd that takes none, by the methods that ssh
-/// names in its last word.
+/// Refines the error of a password login. The methods in ssh's last "Permission denied" line distinguish a wrong
+/// password from an sshd that does not accept passwords.
 pub(crate) fn password_failure(log: &str, error: RemoteError) -> RemoteError {
     if log.contains("ssh_askpass: exec") {
         let source = std::io::Error::other("cannot execute programs in the console's runtime directory");
@@ -112,7 +114,7 @@ pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Outp
     shell_failure(target, output.status, &output.text(), &stderr)
 }
 
-/// What sudo objected to, if the text is a known one.
+/// Returns the error for a known sudo message.
 fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteError> {
     let host = target.name.clone();
     let user = target.user.clone();
@@ -160,14 +162,15 @@ fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteErro
     stderr.contains("you must have a tty").then_some(RemoteError::SudoRequiresTty { host, user })
 }
 
-/// The error for a login whose shell exited without running a command. A banner comes first, so the last line is the reason.
+/// The error for a login whose shell exited without running a command. A banner comes first, so the last line is the
+/// reason.
 pub(crate) fn shell_failure(target: &Target, status: i32, stdout: &str, stderr: &str) -> RemoteError {
     let message = stdout.lines().chain(stderr.lines()).rev().find(|line| !line.trim().is_empty());
     let message = message.map_or_else(|| format!("exit status {status}"), |message| tail(message, 120));
     RemoteError::NoShell { host: target.name.clone(), user: target.user.clone(), output: message }
 }
 
-/// A failed command's error: a full disk is told apart, because there is something to do about it.
+/// Returns the error for a failed command. A full disk gets its own error, because the user can act on it.
 pub(crate) fn command_failure(host: &str, argv0: &str, path: &str, status: i32, stderr: &str) -> RemoteError {
     if stderr.contains("No space left on device") || stderr.contains("Disk quota exceeded") {
         return RemoteError::DiskFull { host: host.to_owned(), path: path.to_owned() };

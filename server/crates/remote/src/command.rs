@@ -1,15 +1,16 @@
-//! A command for a host and what came of it. Invariants: a command is a list of arguments, each of which arrives
-//! literally, whatever the login's shell is; its deadline is part of it and ends the remote process too; a password is
-//! never an argument. Running it lives in `host`.
+//! Commands for a host and their output. `host` runs them.
+//!
+//! A command is a list of arguments that arrive literally, whatever the login shell is. Its deadline also kills the
+//! remote process. A password is never an argument.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_domain::host::Elevation;
 use std::{borrow::Cow, fmt, time::Duration};
 
-/// So much of what a command writes to stderr is kept.
+/// How many bytes of stderr are kept.
 pub(crate) const STDERR_CAP: usize = 64 << 10;
 
-/// What is to be run. Its `Debug` shows no input: that may be a secret.
+/// A command to run on a host. `Debug` omits the input, which may be a secret.
 #[derive(Clone)]
 pub struct Command {
     pub(crate) argv: Vec<String>,
@@ -20,7 +21,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// Program and arguments; as the login, without input, 30 s, at most 1 MiB of output.
+    /// By default, a command runs as the login user, without input, for at most 30 s, and keeps 1 MiB of output.
     pub fn new<I, S>(argv: I) -> Self
     where
         I: IntoIterator<Item = S>,
@@ -35,62 +36,58 @@ impl Command {
         }
     }
 
-    /// A fixed script with arguments (`$1` …). The script is code of the console, never text from elsewhere.
+    /// Runs a fixed shell script with arguments (`$1` …). The script must be part of the console's code, never external
+    /// text.
     pub fn script(script: &'static str, args: &[&str]) -> Self {
         let fixed = ["/bin/sh", "-c", script, "quorate"];
         Self::new(fixed.iter().chain(args).copied())
     }
 
-    /// With one more argument.
     #[must_use]
     pub fn arg(mut self, arg: impl Into<String>) -> Self {
         self.argv.push(arg.into());
         self
     }
 
-    /// With more arguments.
     #[must_use]
     pub fn args<S: Into<String>>(mut self, args: impl IntoIterator<Item = S>) -> Self {
         self.argv.extend(args.into_iter().map(Into::into));
         self
     }
 
-    /// As root, however the host's login becomes it.
+    /// Runs the command as root, using the host's elevation method.
     #[must_use]
     pub fn root(mut self) -> Self {
         self.root = true;
         self
     }
 
-    /// As root if `root`.
     #[must_use]
     pub fn root_if(mut self, root: bool) -> Self {
         self.root = root;
         self
     }
 
-    /// With this as its standard input.
     #[must_use]
     pub fn stdin(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.stdin = Some(bytes.into());
         self
     }
 
-    /// Ended after this long, with everything it started in its process group.
+    /// Kills the command and its process group after this time.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// Keeps at most this many bytes of its output; the rest is read and dropped.
+    /// Keeps at most this many bytes of stdout. The rest is read and discarded.
     #[must_use]
     pub fn output_limit(mut self, bytes: usize) -> Self {
         self.output_limit = bytes;
         self
     }
 
-    /// The program's name for messages.
     pub(crate) fn name(&self) -> String {
         self.argv.first().cloned().unwrap_or_default()
     }
@@ -103,31 +100,30 @@ impl fmt::Debug for Command {
     }
 }
 
-/// What came of a command that ran.
+/// The result of a command that ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
-    /// Exit status; -1 or 128 and its number when a signal ended it.
+    /// The exit status. After a signal, it is -1 or 128 plus the signal number.
     pub status: i32,
-    /// What it wrote, up to the cap.
+    /// Truncated to the command's output limit.
     pub stdout: Vec<u8>,
-    /// What it wrote to stderr, at most 64 KiB.
+    /// Truncated to 64 KiB.
     pub stderr: Vec<u8>,
-    /// Something was dropped.
+    /// Whether stdout or stderr was truncated.
     pub truncated: bool,
 }
 
 impl Output {
-    /// Status 0.
     pub fn success(&self) -> bool {
         self.status == 0
     }
 
-    /// stdout as text; bytes that are not UTF-8 are replaced.
+    /// Returns stdout as text, replacing invalid UTF-8.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.stdout)
     }
 
-    /// stderr as text; bytes that are not UTF-8 are replaced.
+    /// Returns stderr as text, replacing invalid UTF-8.
     pub fn error_text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.stderr)
     }
@@ -136,7 +132,7 @@ impl Output {
 /// How the wrapped command reads its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// The ssh channel's stdin is the command's own (or none at all).
+    /// The command reads the SSH channel's stdin, if there is any.
     Channel,
     /// The channel carries the sudo password; the command reads nothing.
     Password,
@@ -144,7 +140,7 @@ pub(crate) enum Input {
     PasswordThenFile(String),
 }
 
-/// `deadline` as timeout(1) reads it; to that, 0 would mean none at all.
+/// Formats `deadline` for timeout(1). The result is never 0, which would disable the timeout.
 pub(crate) fn timeout_arg(deadline: Duration) -> String {
     format!("{:.3}", deadline.as_secs_f64().max(0.001))
 }
@@ -152,7 +148,7 @@ pub(crate) fn timeout_arg(deadline: Duration) -> String {
 /// Printed on stdout and stderr immediately before a command starts. Earlier output comes from the login shell or sudo.
 pub(crate) const START_MARKER: &str = "quorate-command-started";
 
-/// The arguments that go to the host: limit, elevation and input around the command's own.
+/// Wraps a command's arguments with elevation, input redirection and a timeout.
 pub(crate) fn wrap(argv: &[String], elevation: Elevation, deadline: Duration, input: &Input) -> Vec<String> {
     let (script, name) = match input {
         Input::Channel => (r#"exec "$@""#, "quorate"),
@@ -165,13 +161,13 @@ pub(crate) fn wrap(argv: &[String], elevation: Elevation, deadline: Duration, in
     wrapped
 }
 
-/// The arguments that run `script` with the same locale, umask and system directories on every host, after [`STARTED`].
-/// The directories are appended, so the host's own `PATH` or `secure_path` keeps precedence.
+/// The arguments that run `script` with the same locale, umask and system directories on every host, after
+/// [`START_MARKER`]. The directories are appended, so the host's own `PATH` or `secure_path` keeps precedence.
 pub(crate) fn shell(elevation: Elevation, script: &str) -> Vec<String> {
     let sudo: &[&str] = match elevation {
         Elevation::Root => &[],
         Elevation::Sudo => &["sudo", "-n", "--"],
-        // -k: a cached right would leave the password unread, and the command would get it as its input.
+        // -k: with cached credentials, sudo would leave the password unread, and the command would get it as input.
         Elevation::SudoPassword => &["sudo", "-k", "-S", "-p", "", "--"],
     };
     let script = format!(
@@ -181,8 +177,8 @@ pub(crate) fn shell(elevation: Elevation, script: &str) -> Vec<String> {
     sudo.iter().copied().chain(["/bin/sh", "-c", &script]).map(str::to_owned).collect()
 }
 
-/// `argv` with a controlling terminal, which is all that sudo's `requiretty` checks. The three standard streams bypass the
-/// terminal on descriptors 3 to 5, so they stay separate and binary-safe.
+/// `argv` with a controlling terminal, which is all that sudo's `requiretty` checks. The three standard streams bypass
+/// the terminal on descriptors 3 to 5, so they stay separate and binary-safe.
 pub(crate) fn with_terminal(argv: &[String]) -> Vec<String> {
     const SCRIPT: &str = r#"SHELL=/bin/sh exec script -qec "$0" /dev/null 3<&0 4>&1 5>&2 </dev/null >/dev/null"#;
     vec!["/bin/sh".into(), "-c".into(), SCRIPT.into(), format!("{} <&3 >&4 2>&5 3<&- 4>&- 5>&-", exec_line(argv))]
@@ -193,9 +189,9 @@ fn exec_line(argv: &[String]) -> String {
     format!("exec {}", quoted.join(" "))
 }
 
-/// `argv` so that every login shell hands it on as it is. ssh makes one line of it, in single quotes, and the login's shell
-/// reads that: what csh and fish read in such quotes otherwise than sh does goes through as base64, and is put together
-/// by `/bin/sh`.
+/// Makes `argv` safe for every login shell. ssh joins the arguments into one single-quoted line, which the login shell
+/// parses. If they contain characters that csh or fish treat differently from sh inside single quotes, they are sent as
+/// base64 and decoded by `/bin/sh`.
 pub(crate) fn portable(argv: Vec<String>) -> Vec<String> {
     if !argv.iter().any(|arg| arg.contains(['\'', '\\', '!', '\n'])) {
         return argv;

@@ -1,6 +1,7 @@
-//! One multiplexed ssh connection. Invariants: the directory with its control socket is 0700 and goes with it; ssh
-//! ends itself when idle (`ControlPersist`), so a dead console leaves nothing behind for longer than that. Reusing
-//! and re-opening lives in `host`.
+//! One multiplexed SSH connection. `host` reuses and reopens connections.
+//!
+//! The directory with the control socket has mode 0700 and is removed with the connection. ssh exits when idle
+//! (`ControlPersist`), so it does not outlive a crashed console for long.
 
 use crate::{
     agent::Keyring,
@@ -25,29 +26,31 @@ use std::{
 use tempfile::TempDir;
 use tokio::{process, time::timeout};
 
-/// Where the pool keeps its files.
+/// The directories, agent sockets and keyrings that all connections of a pool share.
 #[derive(Clone)]
 pub(crate) struct SshRuntime {
     pub control: PathBuf,
     pub tunnels: PathBuf,
-    /// The socket of the agent that has single keys: a configuration names the one that is shown to its host.
+    /// The socket of the agent for imported keys. Each host's configuration selects one of them.
     pub agent: PathBuf,
     pub keyring: Keyring,
-    /// The socket of the agent that has the console's own keys only: all of them are shown.
+    /// The socket of the agent for the console's own keys, which are all offered.
     pub own_agent: PathBuf,
-    /// The present one first.
+    /// The console's own keys, with the current key first.
     pub own_keys: Keyring,
 }
 
 impl SshRuntime {
-    /// A new directory below `control` for the files of one call; it goes with the value.
+    /// Creates a temporary directory under `control` for the files of one call.
     pub fn temp_dir(&self, prefix: &str) -> Result<TempDir, RemoteError> {
         let created = tempfile::Builder::new().prefix(prefix).tempdir_in(&self.control);
         created.map_err(RemoteError::local("cannot create a directory for ssh"))
     }
 
-    /// The agent that `target` is entered with, and the file that says which of its keys; none for all of them. The file is written
-    /// into `at`, the connection's own directory: ssh may read it while others log in with the same key.
+    /// Returns the agent socket for `target`, and the public key file that selects one of its keys (`None` for all).
+    ///
+    /// The file is written to the connection's own directory `dir`, because ssh may read it while other connections log
+    /// in with the same key.
     async fn prepare_login(&self, target: &Target, dir: &Path) -> Result<(PathBuf, Option<PathBuf>), RemoteError> {
         match &target.login {
             Login::Console => Ok((self.own_agent.clone(), None)),
@@ -58,7 +61,7 @@ impl SshRuntime {
                 Ok((self.agent.clone(), Some(file)))
             }
             Login::Agent(socket) => {
-                // ssh would say no more than that no key was accepted.
+                // Check the agent first, because ssh would report only that no key was accepted.
                 let offered = list_agent_keys(socket).await;
                 offered.map_err(|reason| RemoteError::NoAgent { host: target.name.clone(), reason })?;
                 Ok((socket.clone(), None))
@@ -67,7 +70,6 @@ impl SshRuntime {
     }
 }
 
-/// An open connection.
 pub(crate) struct Connection {
     session: Session,
     directory: PathBuf,
@@ -91,14 +93,11 @@ impl std::fmt::Debug for SharedConnection {
     }
 }
 
-/// Connect, banner, key exchange and login together.
+/// Covers connecting, the banner, the key exchange and authentication.
 const LOGIN_DEADLINE: Duration = Duration::from_secs(CONNECT_SECONDS + 5);
 
 impl Connection {
-    /// Logs in to `target`, over `jump` where one is on the way.
-    ///
-    /// # Errors
-    /// What `failure` makes of ssh's log. Cancelling ends ssh.
+    /// Logs in to `target`, through `jump` if it has a jump host. Cancelling kills ssh.
     pub async fn open(
         runtime: &SshRuntime,
         target: &Target,
@@ -128,32 +127,32 @@ impl Connection {
         Ok(Self { session: Session::new_native_mux(directory), directory: path, forwards: AtomicU32::new(0) })
     }
 
-    /// Whether ssh still offers the connection; it removes its socket when it ends.
+    /// Whether the control socket still exists. ssh removes it on exit.
     pub fn is_usable(&self) -> bool {
         self.directory.join("master").exists()
     }
 
-    /// Whether ssh answers on the control socket.
+    /// Whether ssh responds on the control socket.
     pub async fn is_alive(&self) -> bool {
         timeout(Duration::from_secs(1), self.session.check()).await.is_ok_and(|result| result.is_ok())
     }
 
-    /// A fresh path for a forwarded socket.
+    /// Returns an unused path for a forwarded socket.
     pub fn forward_path(&self) -> PathBuf {
         self.directory.join(format!("f{}", self.forwards.fetch_add(1, Ordering::Relaxed)))
     }
 
-    /// How another host is reached over this one; `log` is where the ssh that passes it says what went wrong.
+    /// Returns the settings for using this connection as a jump host. The proxying ssh process logs to `log`.
     pub fn as_jump_proxy(&self, log: PathBuf) -> JumpProxy {
         JumpProxy { config: self.directory.join("config"), master: self.directory.join("master"), log }
     }
 
-    /// How much ssh has logged.
+    /// The size of ssh's log in bytes.
     pub fn log_length(&self) -> u64 {
         fs::metadata(self.directory.join("log")).map_or(0, |log| log.len())
     }
 
-    /// Why the host opened no channel to a place beyond it, each reason once, since the log was `begun` long.
+    /// Returns the distinct reasons for failed channel opens that were logged after `log_offset`.
     pub fn channel_errors_since(&self, log_offset: u64) -> Vec<String> {
         let log = fs::read(self.directory.join("log")).unwrap_or_default();
         let recent = String::from_utf8_lossy(log.get(log_offset as usize..).unwrap_or_default());
@@ -168,14 +167,14 @@ impl Connection {
         reasons
     }
 
-    /// The last line that ssh logged and that contains `needle`.
+    /// Returns the last log line that contains `needle`.
     pub fn last_log_line_with(&self, needle: &str) -> Option<String> {
         let log = fs::read_to_string(self.directory.join("log")).ok()?;
         log.lines().rev().find(|line| line.contains(needle)).map(|line| line.trim().to_owned())
     }
 }
 
-/// ssh with `config` as its only configuration, which ends with the caller.
+/// Builds an ssh command that uses only `config` and is killed on drop.
 pub(crate) fn ssh_command(config: &Path, log: &Path) -> process::Command {
     let mut ssh = process::Command::new("ssh");
     ssh.env_remove("SSH_ASKPASS").env_remove("DISPLAY");
@@ -186,7 +185,7 @@ pub(crate) fn ssh_command(config: &Path, log: &Path) -> process::Command {
 pub(crate) fn configure_ssh(mut ssh: process::Command, config: &Path, log: &Path) -> process::Command {
     ssh.arg("-F").arg(config).arg("-E").arg(log);
     ssh.env("LC_ALL", "C").env_remove("SSH_AUTH_SOCK");
-    // It runs what passes a jump host by the user's shell, which a service has none of.
+    // ssh runs `ProxyCommand` with the user's shell, and a service account has none.
     ssh.env("SHELL", "/bin/sh");
     ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     ssh
@@ -196,8 +195,8 @@ fn login_timeout(target: &Target) -> RemoteError {
     RemoteError::ConnectTimeout { host: target.name.clone(), address: target.endpoint(), after: LOGIN_DEADLINE }
 }
 
-/// Why ssh did not reach `target`, from its log, and from what the jump host's connection logged since then: only that
-/// hears why nobody answers beyond.
+/// Determines why ssh did not reach `target`, from its log and the new lines in the jump host's log. Only the jump
+/// host's connection learns why the target did not respond.
 pub(crate) fn connect_error(
     target: &Target,
     log: &str,

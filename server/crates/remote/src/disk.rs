@@ -1,5 +1,5 @@
-//! How fast the data directory's disk syncs. Invariant: it never writes where an etcd runs, because it would slow the
-//! very disk that etcd syncs to; its one small file is removed.
+//! Measures the sync latency of the data directory's disk. It never runs on a host with a running etcd, because it
+//! would slow that etcd's disk. Its temporary file is removed.
 
 use crate::{command::Command, error::RemoteError, host::Host};
 use quorate_domain::host::DiskLatency;
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 const WRITES: u32 = 50;
 
-/// $1 directory, $2 writes. As etcd's WAL: the space is there before, then small synced writes one after the other.
-/// dd times each write itself, so that starting dd does not count.
+/// `$1` is the directory and `$2` the number of writes. Like etcd's WAL, the file is preallocated and then receives
+/// small sequential synced writes. dd times each write itself, so its start-up is excluded.
 const PROBE: &str = r#"for comm in /proc/[0-9]*/comm; do
   read -r name <"$comm" && [ "$name" = etcd ] && { echo etcd; exit 0; }
 done 2>/dev/null
@@ -25,10 +25,7 @@ while [ $n -lt "$2" ]; do
 done
 "#;
 
-/// Times 50 synced writes of 2 KiB in `dir`'s file system; none when an etcd runs on the host.
-///
-/// # Errors
-/// As `Host::run_ok`, `DiskFull` included; `Garbled` if dd's answer cannot be read.
+/// Times 50 synced writes of 2 KiB in the file system of `dir`. Returns `None` if etcd is running on the host.
 pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, RemoteError> {
     let count = WRITES.to_string();
     let command = Command::script(PROBE, &[dir, &count]).root().deadline(Duration::from_secs(120));
@@ -41,7 +38,7 @@ pub async fn measure(host: &Host, dir: &str) -> Result<Option<DiskLatency>, Remo
     parse(&text, WRITES, dir).map(Some).ok_or_else(|| host.unexpected_output("the disk probe", &text))
 }
 
-/// Lines of dd: `2048 bytes (2.0 kB, 2.0 KiB) copied, 0.000123 s, 16.7 MB/s`.
+/// Parses dd's summary lines: `2048 bytes (2.0 kB, 2.0 KiB) copied, 0.000123 s, 16.7 MB/s`.
 fn parse(text: &str, writes: u32, dir: &str) -> Option<DiskLatency> {
     let seconds = |line: &str| -> Option<f64> {
         let (_, rest) = line.split_once("copied, ")?;

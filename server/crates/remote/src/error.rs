@@ -1,310 +1,146 @@
-//! What can go wrong between the console and a host, in the operator's words. Invariant: a text says what happened
-//! and what to do, and never holds a secret; telling one failure from another out of ssh's and sudo's texts lives
-//! in `classify`.
+//! Errors between the console and a host. Each message says what happened and what to do, and never contains a secret.
+//! `classify` derives them from the output of ssh and sudo.
 
 use quorate_domain::host::HostKey;
 use std::{io, sync::Arc, time::Duration};
 
-/// A failure of anything that this crate does. `host` is the host's name in the console.
+/// Any error of this crate. `host` is the host's name in the console.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RemoteError {
-    /// The network has no way to the address.
     #[error("{host}: no route to {address}; check the address, the network, and that the host is powered on")]
-    NoRoute {
-        /// Host.
-        host: String,
-        /// Where it was looked for.
-        address: String,
-    },
-    /// The name does not resolve.
+    NoRoute { host: String, address: String },
     #[error("{host}: the name {address} does not resolve on {resolved_on}; check the name, or use an IP address")]
     UnknownName {
-        /// Host.
         host: String,
-        /// The name.
         address: String,
-        /// Who asked: the console, or the host on the way.
+        /// Where the name was resolved: on the console or on the jump host.
         resolved_on: String,
     },
-    /// Nothing listens on the SSH port.
     #[error("{host}: {address} refused the connection; check the port and that sshd is running")]
-    ConnectionRefused {
-        /// Host.
-        host: String,
-        /// Address and port.
-        address: String,
-    },
-    /// No answer while connecting.
+    ConnectionRefused { host: String, address: String },
     #[error("{host}: the connection to {address} timed out after {} s; the host is down or hung, or a firewall drops \
      the packets", seconds(.after))]
-    ConnectTimeout {
-        /// Host.
-        host: String,
-        /// Address and port.
-        address: String,
-        /// How long was waited.
-        after: Duration,
-    },
-    /// Something answers that is not SSH, or sshd gave up before a key was shown.
+    ConnectTimeout { host: String, address: String, after: Duration },
+    /// The service is not SSH, or sshd closed the connection before it sent a host key.
     #[error("{host}: no SSH response from {address} ({detail})")]
-    NotSsh {
-        /// Host.
-        host: String,
-        /// Address and port.
-        address: String,
-        /// What ssh said.
-        detail: String,
-    },
-    /// The host that it is reached through cannot be passed.
+    NotSsh { host: String, address: String, detail: String },
     #[error("{host}: cannot connect through the jump host {jump}. {cause}")]
     Jump {
-        /// Host.
         host: String,
-        /// The host on the way.
         jump: String,
-        /// What went wrong there; itself a `Jump` when that host is reached through another.
+        /// The jump host's error. It is another `Jump` if that host has a jump host too.
         cause: Box<RemoteError>,
     },
-    /// The key is not accepted for this login.
     #[error("{host}: permission denied for {user} with {credential}; add the key to that user's authorized_keys")]
     AuthRefused {
-        /// Host.
         host: String,
-        /// Login.
         user: String,
-        /// The key in words.
+        /// A description of the key that was offered.
         credential: String,
     },
-    /// The agent that holds the keys does not answer.
     #[error("{host}: {reason}; start the agent on the console's machine, or choose another SSH key for this host")]
-    NoAgent {
-        /// Host.
-        host: String,
-        /// Which one, and how it fails.
-        reason: String,
-    },
-    /// The password that was typed is not the login's.
+    NoAgent { host: String, reason: String },
     #[error("{host}: {user} cannot log in with this password")]
-    PasswordRefused {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-    },
-    /// sshd does not take passwords for this login.
+    PasswordRefused { host: String, user: String },
     #[error(
         "{host}: sshd does not allow password authentication for {user} (only {methods}); install the key manually"
     )]
-    PasswordAuthDisabled {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-        /// What it takes.
-        methods: String,
-    },
-    /// The host shows another key than the pinned one.
+    PasswordAuthDisabled { host: String, user: String, methods: String },
+    /// The host's key differs from the pinned key.
     #[error(
         "{host}: the host key does not match the trusted key. Nothing was sent. The host was reinstalled, or \
          the connection is intercepted: verify the fingerprint on the host, then trust the new key"
     )]
     HostKeyChanged {
-        /// Host.
         host: String,
-        /// What it offers now; empty when it could not be asked again.
+        /// The keys that the host offers now, or empty if they could not be fetched.
         offered: Vec<HostKey>,
     },
-    /// The host shows a certificate that does not hold.
+    /// The host certificate is invalid.
     #[error("{host}: {reason}")]
-    Certificate {
-        /// Host.
-        host: String,
-        /// Why not, and what to do.
-        reason: String,
-    },
-    /// No key of this host is pinned.
+    Certificate { host: String, reason: String },
     #[error("{host}: the host key is not trusted yet; verify the fingerprint on the host, then trust the key")]
-    HostKeyUnknown {
-        /// Host.
-        host: String,
-    },
-    /// sudo does not let the login become root.
+    HostKeyUnknown { host: String },
     #[error(
         "{host}: sudo does not allow {user} to become root ({detail}); allow all commands for this user, or log in \
      as root"
     )]
-    SudoRefused {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-        /// What sudo said.
-        detail: String,
-    },
-    /// The kept sudo password is wrong.
+    SudoRefused { host: String, user: String, detail: String },
     #[error("{host}: sudo rejected the stored password of {user}; set the correct password on the host's page")]
-    SudoPasswordWrong {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-    },
-    /// sudo asks for a password and none is kept.
+    SudoPasswordWrong { host: String, user: String },
     #[error("{host}: sudo requires a password for {user}; set it on the host's page, or allow sudo without a password")]
-    SudoPasswordMissing {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-    },
-    /// sudo runs from terminals only, and none could be provided.
+    SudoPasswordMissing { host: String, user: String },
+    /// sudo requires a terminal, and none could be provided.
     #[error(
         "{host}: sudo requires a terminal for {user} (requiretty); install the program script (util-linux) on the \
          host, or add the line “Defaults:{user} !requiretty” to a file in /etc/sudoers.d"
     )]
-    SudoRequiresTty {
-        /// Host.
-        host: String,
-        /// Login.
-        user: String,
-    },
-    /// The login's shell runs nothing.
+    SudoRequiresTty { host: String, user: String },
     #[error(
         "{host}: the user {user} cannot run commands ({output}); set a login shell (usermod -s /bin/sh {user}) \
          or use another user. The host can still be used as a jump host"
     )]
     NoShell {
-        /// Host.
         host: String,
-        /// Login.
         user: String,
-        /// What it said instead.
+        /// The shell's last line of output.
         output: String,
     },
-    /// The call took longer than it may; the remote process is ended by its own limit.
+    /// The call timed out. The remote process is killed by its own timeout.
     #[error("{host}: “{action}” timed out after {} s", seconds(.after))]
-    Deadline {
-        /// Host.
-        host: String,
-        /// The program or the action.
-        action: String,
-        /// The deadline.
-        after: Duration,
-    },
-    /// The connection broke; whether the command ran is not known.
+    Deadline { host: String, action: String, after: Duration },
+    /// The connection was lost, and it is unknown whether the command ran.
     #[error("{host}: connection lost during “{action}” ({detail})")]
-    ConnectionLost {
-        /// Host.
-        host: String,
-        /// The program or the action.
-        action: String,
-        /// What is known about it.
-        detail: String,
-    },
-    /// No space is left where something was written.
+    ConnectionLost { host: String, action: String, detail: String },
     #[error("{host}: no space left on the disk for {path}; free some space and try again")]
-    DiskFull {
-        /// Host.
-        host: String,
-        /// The file or directory.
-        path: String,
-    },
-    /// A command that had to succeed did not.
+    DiskFull { host: String, path: String },
     #[error("{host}: {argv0} exited with status {status}{}{}", colon(.stderr), .stderr)]
     CommandFailed {
-        /// Host.
         host: String,
-        /// The program.
         argv0: String,
-        /// Its exit status; -1 or 128 and its number when a signal ended it.
+        /// After a signal, it is -1 or 128 plus the signal number.
         status: i32,
-        /// The end of what it wrote to stderr.
+        /// The end of stderr.
         stderr: String,
     },
-    /// A port forward could not be set up.
     #[error("{host}: cannot open a tunnel to {to}: {detail}; check AllowTcpForwarding in the host's sshd_config")]
     Forward {
-        /// Host.
         host: String,
-        /// Host and port beyond.
+        /// The tunnel's destination.
         to: String,
-        /// What ssh said.
         detail: String,
     },
-    /// A job's unit is gone and it left no result: whether it finished must be looked up.
+    /// A job's unit is gone and left no result. The caller must check whether the job finished.
     #[error(
         "{host}: the job {unit} ended without a result (the host rebooted or the job was killed); check its \
          effects before you start it again"
     )]
-    JobLost {
-        /// Host.
-        host: String,
-        /// Unit name.
-        unit: String,
-    },
-    /// A job that still runs was to be cleared.
+    JobLost { host: String, unit: String },
     #[error("{host}: the job {unit} is still running")]
-    JobStillRunning {
-        /// Host.
-        host: String,
-        /// Unit name.
-        unit: String,
-    },
-    /// The host answered something that this version does not understand.
+    JobStillRunning { host: String, unit: String },
+    /// The host's output could not be parsed.
     #[error("{host}: cannot parse the output of {command}: {detail}")]
-    UnexpectedOutput {
-        /// Host.
-        host: String,
-        /// Which probe.
-        command: String,
-        /// What is wrong with it.
-        detail: String,
-    },
-    /// The caller asked for something that cannot be done (a NUL byte in an argument, a bad unit name).
+    UnexpectedOutput { host: String, command: String, detail: String },
+    /// The request is invalid, such as a NUL byte in an argument or a bad unit name.
     #[error("{message}")]
-    Invalid {
-        /// What and why.
-        message: String,
-    },
-    /// The console's own machine failed: a directory, a socket, the ssh program.
+    Invalid { message: String },
+    /// An error on the console's own machine, such as with a directory, a socket or the ssh program.
     #[error("on the console: {action}: {source}")]
     Local {
-        /// What was tried.
         action: String,
-        /// Why not.
         #[source]
         source: Arc<io::Error>,
     },
-    /// A key could not be read or made.
     #[error("cannot use this SSH key: {detail}")]
-    Key {
-        /// Why.
-        detail: String,
-    },
-    /// An archive could not be had.
+    Key { detail: String },
     #[error("{url}: {detail}")]
-    Download {
-        /// What was asked for.
-        url: String,
-        /// Why not, and what to do.
-        detail: String,
-    },
-    /// The archive is not the one it should be.
+    Download { url: String, detail: String },
     #[error("{url}: SHA-256 checksum mismatch: found {found}, expected {expected}; nothing was installed. {advice}")]
-    Checksum {
-        /// What was downloaded.
-        url: String,
-        /// Digest that was wanted.
-        expected: String,
-        /// Digest that was found.
-        found: String,
-        /// What to do.
-        advice: &'static str,
-    },
+    Checksum { url: String, expected: String, found: String, advice: &'static str },
 }
 
 impl RemoteError {
-    /// Whether the host could not be spoken to at all (as opposed to: it answered, and said no).
+    /// Whether the host could not be reached, as opposed to rejecting the request.
     pub fn is_unreachable(&self) -> bool {
         matches!(
             self,
@@ -319,7 +155,7 @@ impl RemoteError {
         )
     }
 
-    /// Whether the same call may go well later without anybody changing anything.
+    /// Whether a retry can succeed without any manual change.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Jump { cause, .. } => cause.is_transient(),
@@ -327,7 +163,7 @@ impl RemoteError {
         }
     }
 
-    /// Whether root alone is what was refused.
+    /// Whether the login succeeded but root access was refused.
     pub fn is_sudo_failure(&self) -> bool {
         matches!(
             self,
@@ -338,7 +174,7 @@ impl RemoteError {
         )
     }
 
-    /// Whether the host, or one on the way to it, shows another key than the pinned one.
+    /// Whether the host or one of its jump hosts has a key that differs from the pinned key.
     pub fn is_host_key_changed(&self) -> bool {
         match self {
             Self::Jump { cause, .. } => cause.is_host_key_changed(),
@@ -346,12 +182,12 @@ impl RemoteError {
         }
     }
 
-    /// What happened, for a place that names `host` already.
+    /// Returns the message without its host prefix, for a context that already names `host`.
     pub fn message_without_host(&self, host: &str) -> String {
         strip_host_prefix(host, self.to_string())
     }
 
-    /// What befell `jump` on the way to `host`.
+    /// Wraps an error of the jump host `jump` as an error of `host`.
     pub(crate) fn via_jump_host(self, host: &str, jump: &str) -> Self {
         Self::Jump { host: host.to_owned(), jump: jump.to_owned(), cause: Box::new(self) }
     }
@@ -362,7 +198,7 @@ impl RemoteError {
     }
 }
 
-/// What an error says, for a place that names `host` already.
+/// Removes the `host: ` prefix from an error message.
 pub fn strip_host_prefix(host: &str, text: String) -> String {
     text.strip_prefix(&format!("{host}: ")).map(str::to_owned).unwrap_or(text)
 }

@@ -1,5 +1,5 @@
-//! What a host is: one fixed probe script, run as root where root can be had. Invariant: asking changes nothing on
-//! the host. The reading of the answer is pure and lives in `facts::parse`; the verdict in `domain::preflight`.
+//! Gathers facts about a host with one read-only probe script, run as root if possible. `facts::parse` parses the
+//! output, and `domain::preflight` evaluates the facts.
 
 mod parse;
 
@@ -13,19 +13,13 @@ use tokio::time::Instant;
 const PROBE: &str = include_str!("facts/probe.sh");
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Asks `host` about itself. `ports` are those that etcd would use; `now` is the console's time at the call. Where
-/// root is refused the facts are those that the login can see, with `root` false.
-///
-/// # Errors
-/// Why the host was not reached, or `Garbled` for an answer that cannot be read.
+/// Gathers the facts of `host`. `ports` are the ports that etcd would use, and `now` is the console's current time. If
+/// sudo fails, returns the facts that the login user can see, with `root` set to false.
 pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) -> Result<HostFacts, RemoteError> {
     gather_for(host, &Footprint::new(data_dir), ports, now).await
 }
 
 /// Like [`gather`], for a member with other paths, unit or user than an install uses.
-///
-/// # Errors
-/// As [`gather`].
 pub async fn gather_for(
     host: &Host,
     footprint: &Footprint,
@@ -36,7 +30,7 @@ pub async fn gather_for(
     host.connect().await?;
     let sent_at = Instant::now();
     let clock = host.run_ok(Command::new(["date", "+%s%N"]).deadline(DEADLINE)).await?;
-    // The host read its clock somewhere between question and answer: half the round trip is the best guess.
+    // The host read its clock at some point during the request, so half the round trip is the best estimate.
     let half_round_trip = sent_at.elapsed() / 2;
     let clock_sample = ClockSample {
         started_at: now,

@@ -1,55 +1,50 @@
-//! Files on a host. Invariants: content travels as root's input, or as the login's input into a fresh 0700 directory that is removed
-//! again; root puts it in place whole, with one rename after a sync, so a reader sees the old file or the new one. Only what is sent into a
-//! directory that the caller made for it (`send_file`) is whoever made that directory's to take away. What the files hold is decided in
-//! `domain::etcd_conf` and the operations.
+//! Reads and writes files on a host.
+//!
+//! Content is sent as input to a root command, or staged as the login user in a new 0700 directory that is removed
+//! afterwards. Root installs the file with a sync and an atomic rename, so a reader sees either the old or the new
+//! file. `send_file` is the exception: the caller provides the directory and cleans it up.
 
 use crate::{command::Command, error::RemoteError, host::Host};
 use rand::RngCore;
 use std::{path::Path, time::Duration};
 use tokio::fs::File;
 
-/// Where what is pushed lies until root puts it in its place. On disk, not in memory as /tmp often is.
+/// Where uploads are staged until root installs them. Unlike `/tmp`, this is always on disk.
 pub const STAGING_DIR: &str = "/var/tmp";
 const FILE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// A file to be put on a host. Its directory must exist. No `Debug`: the content may be a secret.
+/// A file to write on a host. Its directory must exist. Does not implement `Debug`, because the content may be a
+/// secret.
 #[derive(Clone, Copy)]
 pub struct PutFile<'a> {
     /// Absolute path.
     pub path: &'a str,
-    /// Owner, by name.
     pub owner: &'a str,
-    /// Group, by name.
     pub group: &'a str,
-    /// Permission bits.
     pub mode: u32,
-    /// What it holds.
     pub content: &'a [u8],
 }
 
-/// Where a pushed file goes. Its directory must exist.
+/// The destination of an uploaded file. Its directory must exist.
 #[derive(Clone, Copy, Debug)]
 pub struct FileDestination<'a> {
     /// Absolute path.
     pub path: &'a str,
-    /// Owner, by name.
     pub owner: &'a str,
-    /// Group, by name.
     pub group: &'a str,
-    /// Permission bits.
     pub mode: u32,
 }
 
-/// Content of a file of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileContent {
-    /// Its bytes, up to the cap.
+    /// The content, up to the size limit.
     pub bytes: Vec<u8>,
-    /// It is longer than the cap.
+    /// Whether the file is longer than the limit.
     pub truncated: bool,
 }
 
-/// $1 source, $2 owner, $3 group, $4 mode, $5 path, $6 bytes: an input that was cut off is not the file.
+/// `$1` source, `$2` owner, `$3` group, `$4` mode, `$5` path, `$6` expected size. The size check detects a truncated
+/// transfer.
 const INSTALL_SCRIPT: &str = r#"set -eu
 umask 077
 trap 'rm -f -- "$5.quorate-new"' EXIT
@@ -63,22 +58,22 @@ if command -v restorecon >/dev/null 2>&1; then restorecon -- "$5"; fi
 
 /// $1 a path that must not exist. SFTP is not used, because a login banner corrupts its stream.
 const UPLOAD_SCRIPT: &str = r#"umask 077; set -C; exec cat >"$1""#;
-/// $1 a file in a directory that must not exist
+/// `$1` is a file in a directory that must not exist yet.
 const STAGE_SCRIPT: &str = r#"umask 077; mkdir -- "${1%/*}" && exec cat >"$1""#;
 
-/// $1 path, $2 bytes
+/// `$1` is the path and `$2` the maximum number of bytes.
 const READ_SCRIPT: &str = r#"[ -e "$1" ] || [ -L "$1" ] || exit 44
 exec head -c "$2" -- "$1"
 "#;
 const NOT_FOUND_STATUS: i32 = 44;
 
-/// A directory of the login with one file `data` in it.
+/// A staging directory of the login user, with a single file named `data`.
 pub(crate) struct StagingDir {
     directory: String,
 }
 
 impl StagingDir {
-    /// A name that nothing has yet.
+    /// Chooses a random name.
     fn new() -> Self {
         let mut random = [0u8; 8];
         rand::rng().fill_bytes(&mut random);
@@ -91,11 +86,8 @@ impl StagingDir {
 }
 
 impl Host {
-    /// Puts a file in place, replacing what is there in one step.
-    ///
-    /// # Errors
-    /// As `run`; `DiskFull` or `CommandFailed` (no such directory, no such owner). After an error the old
-    /// file is as it was. Cancelling leaves at most a directory in /var/tmp behind.
+    /// Writes a file, replacing any existing file atomically. After an error, the old file is unchanged. Cancelling
+    /// leaves at most a directory in `/var/tmp`.
     pub async fn put_file(&self, file: &PutFile<'_>) -> Result<(), RemoteError> {
         let to = FileDestination { path: file.path, owner: file.owner, group: file.group, mode: file.mode };
         let install = install("/dev/stdin", &to, file.content.len() as u64).stdin(file.content).deadline(FILE_DEADLINE);
@@ -103,10 +95,7 @@ impl Host {
         self.expect_success(output, "install", to.path).map(|_| ())
     }
 
-    /// Puts a file of the console's machine in place, as `put_file` does; `on_progress` hears the bytes sent so far.
-    ///
-    /// # Errors
-    /// As `put_file`; `Local` if `local` cannot be read.
+    /// Uploads a local file and installs it like [`Self::put_file`]. `on_progress` receives the number of bytes sent.
     pub async fn push_file(
         &self,
         local: &Path,
@@ -123,15 +112,13 @@ impl Host {
             self.expect_success(installed, "install", to.path).map(|_| ())
         };
         let pushed = self.with_timeout(deadline, to.path, work).await;
-        // Also when it was not in time or its connection broke: the next try takes another name, and a few databases fill the disk.
+        // Clean up after a timeout or lost connection too: each retry uses a new name, and a few databases would fill
+        // the disk.
         self.unstage(&staged).await;
         pushed
     }
 
-    /// Bytes that are free in [`STAGING`], which may be another disk than the one that a file is pushed to.
-    ///
-    /// # Errors
-    /// As `run_ok`; `Garbled`.
+    /// Returns the free bytes in [`STAGING_DIR`], which may be on a different disk than a file's destination.
     pub async fn staging_free(&self) -> Result<u64, RemoteError> {
         let output = self.run_ok(Command::new(["df", "--output=avail", "--block-size=1", "--", STAGING_DIR])).await?;
         let text = output.text();
@@ -139,11 +126,8 @@ impl Host {
         free.ok_or_else(|| self.unexpected_output("df", &text))
     }
 
-    /// Sends a file of the console's machine to `path`, where none is, as the login; how many bytes that were. What
-    /// came of it when it fails stays where it is.
-    ///
-    /// # Errors
-    /// As `run`; `DiskFull`, `CommandFailed`; `Local` if `local` cannot be read.
+    /// Uploads a local file as the login user to `path`, which must not exist. Returns the number of bytes sent. A
+    /// partial file is left in place on failure.
     pub async fn send_file(&self, local: &Path, path: &str, deadline: Duration) -> Result<u64, RemoteError> {
         let (from, upload) = (open(local).await?, Command::script(UPLOAD_SCRIPT, &[path]).deadline(deadline));
         let (output, bytes) =
@@ -151,10 +135,7 @@ impl Host {
         self.expect_success(output, "cat", path).map(|_| bytes)
     }
 
-    /// Reads at most `cap` bytes of a file; none if it does not exist.
-    ///
-    /// # Errors
-    /// As `run`; `CommandFailed` if it cannot be read.
+    /// Reads at most `max_bytes` of a file. Returns `None` if it does not exist.
     pub async fn read_file(
         &self,
         path: &str,
@@ -175,7 +156,7 @@ impl Host {
         Ok(Some(FileContent { bytes: output.stdout, truncated }))
     }
 
-    /// Content in a fresh 0700 directory of the login.
+    /// Writes `content` to a new 0700 directory of the login user.
     pub(crate) async fn stage(&self, content: &[u8], deadline: Duration) -> Result<StagingDir, RemoteError> {
         let staged = StagingDir::new();
         let file = staged.file();
@@ -188,7 +169,8 @@ impl Host {
         sent.map(|_| staged)
     }
 
-    /// Removes a staging directory, given its file; a failure only costs space until the host's own clean-up.
+    /// Removes the staging directory that contains `file`. A failure only wastes space until the host cleans
+    /// `/var/tmp`.
     pub(crate) async fn unstage(&self, file: &str) {
         if let Some(directory) = file.strip_suffix("/data").filter(|d| d.starts_with(STAGING_DIR))
             && let Err(error) = self.run_plain(&["rm", "-rf", "--", directory], Duration::from_secs(5)).await
@@ -198,7 +180,7 @@ impl Host {
     }
 }
 
-/// Root's command that puts `from` in place.
+/// Builds the root command that installs `from`.
 fn install(from: &str, to: &FileDestination<'_>, bytes: u64) -> Command {
     let (mode, bytes) = (format!("{:04o}", to.mode), bytes.to_string());
     Command::script(INSTALL_SCRIPT, &[from, to.owner, to.group, &mode, to.path, &bytes]).root()

@@ -1,6 +1,7 @@
-//! A host that commands run on. Invariants: one connection, opened when needed and again after a break; at most 8
-//! sessions at once (sshd's MaxSessions is 10); a command is tried again only when it certainly did not start.
-//! Files live in `files`, detached jobs in `job`, tunnels in `tunnel`.
+//! Runs commands on a host.
+//!
+//! Each host has one connection, which is opened on demand and reopened after a failure. At most 8 sessions run at
+//! once, because sshd's default `MaxSessions` is 10. A command is retried only if it certainly did not start.
 
 mod session;
 
@@ -35,7 +36,7 @@ use zeroize::Zeroizing;
 
 const MAX_SESSIONS: usize = 8;
 
-/// Bytes of stdout as they arrive.
+/// Receives stdout as it arrives.
 pub(crate) type OutputSink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
 /// A registered host, connected when needed.
@@ -53,7 +54,7 @@ pub struct Host {
     pub(crate) root_shells: RootShells,
 }
 
-/// The connection that is open, and what the last attempt that failed came to when it ended.
+/// The open connection, and the end time and error of the last failed attempt.
 #[derive(Default)]
 struct ConnectionSlot {
     open: Option<Arc<Connection>>,
@@ -88,7 +89,6 @@ impl Host {
         &self.target
     }
 
-    /// Id of the host.
     pub fn id(&self) -> &HostId {
         &self.target.id
     }
@@ -98,12 +98,12 @@ impl Host {
         &self.target.name
     }
 
-    /// Who the console is on the host before it becomes root.
+    /// The login user, before any elevation to root.
     pub fn login(&self) -> &str {
         &self.target.user
     }
 
-    /// `text` without the host's sudo password, for whatever is shown or kept of what a command printed.
+    /// Removes the host's sudo password from command output before it is displayed or stored.
     pub fn redact(&self, text: String) -> String {
         match &self.target.sudo_password {
             Some(secret) if text.contains(secret.expose_secret()) => text.replace(secret.expose_secret(), "•••"),
@@ -111,24 +111,23 @@ impl Host {
         }
     }
 
-    /// Where ssh's files of its connections lie.
     pub(crate) fn runtime(&self) -> &SshRuntime {
         &self.runtime
     }
 
-    /// Whether it is `id`, or is reached through it.
+    /// Whether this host is `id` or is reached through it.
     pub(crate) fn depends_on(&self, id: &HostId) -> bool {
         self.target.id == *id || self.via.as_ref().is_some_and(|via| via.depends_on(id))
     }
 
-    /// The open connection to the host on the way; none without one.
+    /// Returns the open connection to the jump host, if there is a jump host.
     pub(crate) async fn jump_connection(&self) -> Result<Option<SharedConnection>, RemoteError> {
         let Some(via) = &self.via else { return Ok(None) };
         let opened = Box::pin(via.connection()).await;
         opened.map(Some).map_err(|error| error.via_jump_host(self.name(), via.name()))
     }
 
-    /// The keys that it offers now, without a login to it.
+    /// Returns the host keys that the host offers, without logging in.
     pub(crate) async fn scan_host_keys(&self, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
         match self.jump_connection().await? {
             None => scan_keys(&self.target.address, self.target.port, deadline).await,
@@ -136,25 +135,25 @@ impl Host {
         }
     }
 
-    /// Whether it shows what is pinned for it, without a login to it.
+    /// Checks the host's key against the pinned keys, without logging in.
     pub(crate) async fn verify_host_key(&self, deadline: Duration) -> Result<(), RemoteError> {
         verify_host_key(&self.runtime, &self.target, self.jump_connection().await?.as_ref(), deadline).await
     }
 
-    /// Opens the connection unless it is open.
+    /// Opens the connection unless it is already open.
     pub(crate) async fn connect(&self) -> Result<(), RemoteError> {
         self.connection().await.map(|_| ())
     }
 
-    /// The open connection; opened when there is none.
+    /// Returns the connection, opening it if necessary.
     pub(crate) async fn connection(&self) -> Result<SharedConnection, RemoteError> {
         let requested_at = Instant::now();
         let mut slot = self.connection.lock().await;
         if let Some(connection) = slot.open.as_ref().filter(|c| c.is_usable()) {
             return Ok(SharedConnection(connection.clone()));
         }
-        // Whoever waited for an attempt that failed is told its outcome: a silent host would else be waited for by all of
-        // them, one after another.
+        // Callers that waited for a failed attempt share its error. Otherwise each of them would wait for an
+        // unreachable host in turn.
         if let Some((_, error)) = slot.failed.as_ref().filter(|(failed_at, _)| requested_at < *failed_at) {
             return Err(error.clone());
         }
@@ -172,7 +171,7 @@ impl Host {
         }
     }
 
-    /// Logs in; a `HostKeyChanged` carries what the host offers now.
+    /// Logs in. A `HostKeyChanged` error includes the keys that the host offers now.
     async fn open(&self) -> Result<Connection, RemoteError> {
         let mut retried = false;
         loop {
@@ -182,14 +181,14 @@ impl Host {
                     let offered = self.scan_host_keys(Duration::from_secs(5)).await.unwrap_or_default();
                     return Err(RemoteError::HostKeyChanged { host, offered });
                 }
-                // The connection to the host on the way had broken, and nobody had noticed.
+                // The jump host's connection had failed unnoticed, so retry once.
                 Err(_) if !retried && jump.is_some_and(|jump| !jump.0.is_usable()) => retried = true,
                 opened => return opened,
             }
         }
     }
 
-    /// Forgets a connection that turned out broken; sessions that still run on it end by themselves.
+    /// Discards a broken connection. Sessions that still use it end on their own.
     pub(crate) async fn discard(&self, broken: &SharedConnection) {
         let mut slot = self.connection.lock().await;
         if slot.open.as_ref().is_some_and(|current| Arc::ptr_eq(current, &broken.0)) {
@@ -197,7 +196,7 @@ impl Host {
         }
     }
 
-    /// Closes tunnels, root's process and the connection; the next call opens it again.
+    /// Closes the tunnels, the root shell and the connection. The next call reconnects.
     pub(crate) async fn close(&self) {
         self.tunnels.close();
         self.root_shells.close();
@@ -219,7 +218,7 @@ impl Host {
         }
     }
 
-    /// Bounds `work` by `after`; what it leaves behind on the host must end by itself.
+    /// Runs `work` with a timeout. Any remote process that it started must end on its own.
     pub(crate) async fn with_timeout<T>(
         &self,
         after: Duration,
@@ -232,30 +231,23 @@ impl Host {
         }
     }
 
-    /// Runs `command`; any exit status is a result.
+    /// Runs `command`. Any exit status is a successful result.
     ///
-    /// # Errors
-    /// Why the host was not reached, why root was refused, `Deadline`, or `Broken` (then it is not known whether it
-    /// ran). Cancelling leaves the remote process to its own time limit.
+    /// After `ConnectionLost`, it is unknown whether the command ran. If the call is cancelled, the remote process runs
+    /// until its own timeout.
     pub async fn run(&self, command: Command) -> Result<Output, RemoteError> {
         let (action, deadline) = (command.name(), command.deadline);
         self.with_timeout(deadline, &action, self.execute(command, None)).await
     }
 
-    /// Runs `command`, which must succeed.
-    ///
-    /// # Errors
-    /// As `run`; `DiskFull` or `CommandFailed` for any status but 0.
+    /// Runs `command` and fails with `DiskFull` or `CommandFailed` if its status is not 0.
     pub async fn run_ok(&self, command: Command) -> Result<Output, RemoteError> {
         let argv0 = command.name();
         let output = self.run(command).await?;
         self.expect_success(output, &argv0, "the command's output")
     }
 
-    /// Runs `command` and hands its stdout out as it arrives; the output's `stdout` stays empty.
-    ///
-    /// # Errors
-    /// As `run`.
+    /// Runs `command` and passes its stdout to `on_stdout` as it arrives. The returned `stdout` is empty.
     pub async fn run_streaming(&self, command: Command, on_stdout: OutputSink<'_>) -> Result<Output, RemoteError> {
         let (action, deadline) = (command.name(), command.deadline);
         self.with_timeout(deadline, &action, self.execute(command, Some(on_stdout))).await
@@ -307,7 +299,7 @@ impl Host {
         self.check_timeout(output, &command, started)
     }
 
-    /// `output`, unless it is timeout(1)'s answer for a command that took too long.
+    /// Converts the exit status of timeout(1) to a `Deadline` error.
     fn check_timeout(&self, output: Output, command: &Command, started: Instant) -> Result<Output, RemoteError> {
         if matches!(output.status, 124 | 137) && started.elapsed() + Duration::from_millis(50) >= command.deadline {
             let (host, action) = (self.name().to_owned(), command.name());
@@ -316,7 +308,7 @@ impl Host {
         Ok(output)
     }
 
-    /// A command as the login that the crate itself needs meanwhile; it never needs another one itself.
+    /// Runs an internal helper command as the login user. It needs no staging, so it cannot recurse.
     pub(crate) async fn run_plain(&self, argv: &[&str], deadline: Duration) -> Result<Output, RemoteError> {
         let command = Command::new(argv.iter().copied()).deadline(deadline);
         let argv = wrap(&command.argv, Elevation::Root, deadline, &Input::Channel);
@@ -327,7 +319,8 @@ impl Host {
         .await
     }
 
-    /// What goes through the channel, and what is put on the host beforehand so that it need not.
+    /// Decides what is sent on the SSH channel. If the channel carries the sudo password, the input is staged on the
+    /// host first.
     async fn prepare(&self, command: &Command) -> Result<PreparedInput, RemoteError> {
         if !command.root || self.target.elevation != Elevation::SudoPassword {
             let channel = command.stdin.clone().map(Zeroizing::new);
@@ -350,7 +343,7 @@ struct PreparedInput {
     channel: Option<Zeroizing<Vec<u8>>>,
 }
 
-/// What sudo reads.
+/// Returns the password as a line for sudo.
 pub(crate) fn password_line(password: &SecretString) -> Zeroizing<Vec<u8>> {
     let mut line = Zeroizing::new(Vec::with_capacity(password.expose_secret().len() + 1));
     line.extend_from_slice(password.expose_secret().as_bytes());

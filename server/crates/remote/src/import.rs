@@ -1,6 +1,7 @@
-//! Keys that are not the console's own: private ones that a person brings, and what an agent offers. Invariant: a private key
-//! and its passphrase are on no disk: ssh-add reads the one from its input, asks for the other through a pipe, and gives
-//! the opened key to an agent that lives for this one call. So every form that OpenSSH reads is read.
+//! Imports private keys and lists the keys of external agents.
+//!
+//! A private key and its passphrase are never written to disk. ssh-add reads the key from stdin and the passphrase from
+//! a pipe, and passes the decrypted key to a temporary agent. This supports every format that OpenSSH reads.
 
 use crate::{
     agent::Agent,
@@ -28,32 +29,26 @@ use std::{
 };
 use tokio::{io::AsyncWriteExt, net::UnixStream, process, time::timeout};
 
-/// A passphrase may be stretched by thousands of rounds.
+/// Key derivation from a passphrase can take thousands of rounds.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// An agent answers at once, or waits for a person, who is not here.
+/// An agent responds at once, unless it is waiting for a confirmation that nobody will give.
 const AGENT_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Why a key was not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyImportError {
-    /// It is protected, and no passphrase was given.
     #[error("This key is protected by a passphrase; enter the passphrase")]
     PassphraseMissing,
-    /// Another passphrase protects it.
     #[error("Incorrect passphrase for this key")]
     PassphraseWrong,
-    /// It is no private key that ssh reads.
+    /// The text is not a private key that ssh can read.
     #[error("{detail}")]
-    Unreadable {
-        /// Why, and what to do.
-        detail: String,
-    },
-    /// The console's own machine failed.
+    Unreadable { detail: String },
+    /// An error on the console's own machine.
     #[error(transparent)]
     Local(#[from] RemoteError),
 }
 
-/// Takes one key.
+/// An agent session that captures one added key.
 #[derive(Clone, Default)]
 struct KeyReceiver(Arc<Mutex<Option<KeypairData>>>);
 
@@ -75,10 +70,8 @@ impl Session for KeyReceiver {
 }
 
 impl HostPool {
-    /// Opens a private key in any form that OpenSSH reads. `comment` ends its public line.
-    ///
-    /// # Errors
-    /// What is wrong with the key or its passphrase.
+    /// Decrypts and parses a private key in any format that OpenSSH reads. `comment` becomes the comment of its public
+    /// key.
     pub async fn import_key(
         &self,
         text: &SecretString,
@@ -114,13 +107,13 @@ impl HostPool {
         }
     }
 
-    /// Forgets an imported key; hosts that were entered with it are entered no more.
+    /// Removes an imported key from the agent, so that it cannot be used for new logins.
     pub fn remove_key(&self, fingerprint: &str) {
         self.keyring().remove(fingerprint);
     }
 }
 
-/// Runs ssh-add with the key as its input; what it said.
+/// Runs ssh-add with the key on stdin and returns its stderr.
 async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Result<String, RemoteError> {
     let local_error = || RemoteError::local("cannot run ssh-add (package openssh-client)");
     program.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -128,7 +121,7 @@ async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Resu
     let mut stdin = child.stdin.take();
     let work = async {
         if let Some(stdin) = &mut stdin {
-            // It may end before it has read all.
+            // ssh-add may exit before it has read everything.
             let _ = stdin.write_all(text.expose_secret().as_bytes()).await;
             let _ = stdin.write_all(b"\n").await;
         }
@@ -141,10 +134,7 @@ async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Resu
     }
 }
 
-/// The public halves of the keys that the agent at `socket` offers.
-///
-/// # Errors
-/// In words: nobody answers there, or not as an agent.
+/// Lists the public keys of the agent at `socket`. The error is a user-facing message.
 pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String> {
     let request = async {
         let stream = UnixStream::connect(socket).await.map_err(|error| error.to_string())?;
@@ -162,12 +152,12 @@ pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String>
 }
 
 impl ConsoleKey {
-    /// A key that was opened.
+    /// Wraps decrypted key data, if its algorithm is supported.
     fn from_data(data: KeypairData, comment: &str) -> Result<Self, RemoteError> {
         let refused = |detail: &str| RemoteError::Key { detail: detail.into() };
         match data {
             KeypairData::Ed25519(_) | KeypairData::Ecdsa(_) => {}
-            // The library that signs here cannot sign with them; an agent can.
+            // The built-in signing library does not support RSA, but an external agent does.
             KeypairData::Rsa(_) => {
                 return Err(refused(
                     "RSA keys cannot be imported: use an SSH agent, or import an Ed25519 or ECDSA key",
@@ -198,7 +188,7 @@ mod tests {
         (dir, pool)
     }
 
-    /// A key as ssh-keygen makes it: the private file, and the public line's algorithm and key.
+    /// Generates a key with ssh-keygen. Returns the private key file, and the public key without its comment.
     fn generate_key(dir: &TempDir, name: &str, args: &[&str], passphrase: &str) -> (SecretString, String) {
         let file = dir.path().join(name);
         let status = Command::new("ssh-keygen").args(["-q", "-N", passphrase, "-f"]).arg(&file).args(args).status();

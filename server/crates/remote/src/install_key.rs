@@ -1,6 +1,7 @@
-//! The console's public key put on a host with a password that a person typed. Invariants: the host's key is trusted before
-//! (`ssh_config`); the password is given to ssh through a pipe and stands in no argument, variable or file; it is tried
-//! once and not kept. Who may do it, and what is told of it, is decided in `core::hosts`.
+//! Installs the console's public key on a host by logging in with a password.
+//!
+//! The host key must already be trusted. The password goes to ssh through a pipe, never through an argument,
+//! environment variable or file. It is tried once and not stored.
 
 use crate::{
     askpass::Askpass,
@@ -18,7 +19,7 @@ use secrecy::SecretString;
 use std::{fs, process::Stdio, time::Duration};
 use tokio::time::timeout;
 
-/// Name lookups of sshd and PAM's delay after a wrong password included.
+/// Allows for sshd's name lookups and PAM's delay after a wrong password.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Runs the script `$0` for each pair of line and key. Later keys take the options of the first key's line.
@@ -26,10 +27,7 @@ const ADD_KEYS_SCRIPT: &str = r#"first=$2
 while [ $# -gt 0 ]; do /bin/sh -c "$0" quorate "$1" "$2" "$first" || exit; shift 2; done"#;
 
 impl Host {
-    /// Logs in with `password` and adds the missing `keys` to the login's authorized_keys.
-    ///
-    /// # Errors
-    /// As a connection; `PasswordRefused`, `PasswordNotTaken`, or `NoShell` where the login runs no commands.
+    /// Logs in with `password` and adds the missing `keys` to the login's `authorized_keys`.
     pub(crate) async fn install_keys(
         &self,
         password: &SecretString,
@@ -61,14 +59,14 @@ impl Host {
         match (output.status.code(), stdout.lines().last()) {
             (Some(0), _) if added => Ok(KeyInstallResult::Added),
             (Some(0), Some(last)) if last.ends_with("present") => Ok(KeyInstallResult::Present),
-            // ssh's own failure; others are those of the script.
+            // 255 is ssh's own failure. Other statuses come from the script.
             (Some(255) | None, _) => {
                 let log = fs::read_to_string(path_of("log")).unwrap_or_default();
                 let jump_log = jump.as_ref().map(|jump| (jump, log_offset));
                 let error = connect_error(self.target(), &log, jump_log, Duration::from_secs(CONNECT_SECONDS));
                 Err(classify::password_failure(&log, error))
             }
-            // A script that failed says why on its own error output; a shell that runs nothing does not.
+            // A failed script writes to stderr. A login shell that runs no commands does not.
             (Some(status), _) if stderr.is_empty() => Err(classify::shell_failure(self.target(), status, &stdout, "")),
             (Some(status), _) => Err(classify::command_failure(self.name(), "sh", "authorized_keys", status, &stderr)),
         }

@@ -1,7 +1,8 @@
-//! Detached jobs: long commands that go on when the console or the connection dies. Invariants: a job is a transient
-//! unit with a directory under /var/lib/quorate-host/jobs; the directory is made before the unit is started and the result
-//! is renamed into it, so directory, unit name and result together decide, and a job is never started twice. What to
-//! do about a lost job is decided by `observe` of its step in `operations`.
+//! Detached jobs: long commands that continue if the console or the connection fails.
+//!
+//! A job is a transient systemd unit with a directory under `/var/lib/quorate-host/jobs`. The directory is created
+//! before the unit starts, and the result is renamed into it. Together they determine the job's state, and a job never
+//! starts twice. The operation's step decides what to do about a lost job.
 
 use crate::{
     command::{Command, timeout_arg},
@@ -12,51 +13,48 @@ use crate::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A job to be started, as root.
+/// A job to run as root.
 #[derive(Clone, Debug)]
 pub struct JobSpec {
     /// `quorate-<operation>-<step>`: letters, digits, `-`.
     pub unit: String,
     /// Program and arguments.
     pub argv: Vec<String>,
-    /// Ended after this long, with status 124.
+    /// After this time, the job is killed with status 124.
     pub deadline: Duration,
     /// Whether it gets the login's proxy variables. Neither sudo nor systemd passes them on.
     pub use_proxy: bool,
 }
 
-/// What `start_job` found.
+/// The result of `start_job`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartedJob {
-    /// It was started now.
     Started,
-    /// It was started before, whatever became of it.
+    /// The job was started earlier, and may have any state now.
     AlreadyStarted,
 }
 
-/// How a job ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobExit {
-    /// Its exit status; 124 when its deadline passed, 128 + n when signal n ended it.
+    /// 124 after a timeout, and 128 + n after signal n.
     pub status: i32,
-    /// The end of what it wrote, at most 64 KiB.
+    /// The last 64 KiB of its output.
     pub output: Vec<u8>,
 }
 
-/// What there is of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobState {
-    /// It was never started (or was cleared).
+    /// The job was never started, or was cleared.
     Absent,
-    /// It runs.
     Running,
-    /// It ended.
     Exited(JobExit),
-    /// It was started, is gone, and left no result: a reboot or a kill. Never start it again without looking.
+    /// The job was started but left no result, because of a reboot or a kill. Check its effects before starting it
+    /// again.
     Lost,
 }
 
-/// A script about the job `$1`, with `$base` and `$dir` set. A job that version 0.1.0 started stays in that version's directory.
+/// A script for the job `$1`, with `$base` and `$dir` set. A job that version 0.1.0 started stays in that version's
+/// directory.
 macro_rules! job_script {
     ($script:literal) => {
         concat!(
@@ -100,7 +98,7 @@ echo started
 "#
 );
 
-/// $1 unit. First line: the state; then the end of the output.
+/// `$1` is the unit. Prints the state on the first line, followed by the end of the job's output.
 const STATE_SCRIPT: &str = job_script!(
     r#"[ -d "$base" ] || { echo absent; exit 0; }
 exec 9>"$base/.lock"
@@ -119,7 +117,8 @@ exit 0
 "#
 );
 
-/// $1 unit, $2 bytes seen. Copies the output as it grows; the last line of stderr is the state.
+/// `$1` is the unit and `$2` the number of bytes already read. Streams new output. The last line of stderr is the
+/// state.
 const FOLLOW_SCRIPT: &str = job_script!(
     r#"seen=$2 n=0
 [ -d "$dir" ] || { echo absent >&2; exit 0; }
@@ -148,7 +147,7 @@ done
 "#
 );
 
-/// $1 unit
+/// `$1` is the unit. Removes the directory of a job that is not running.
 const CLEAR_SCRIPT: &str = job_script!(
     r#"[ -d "$base" ] || exit 0
 exec 9>"$base/.lock"
@@ -169,16 +168,14 @@ rm -rf -- "$base/$1"
 );
 const STILL_RUNNING_STATUS: i32 = 45;
 
-/// How long a host may be out of reach before waiting for its job is given up.
+/// How long a host may be unreachable before waiting for its job fails.
 const MAX_UNREACHABLE_TIME: Duration = Duration::from_secs(60);
-/// How long one `FOLLOW` lasts before it is asked for again.
+/// How long one `FOLLOW_SCRIPT` runs before it is restarted.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Host {
-    /// Starts a job unless it was started before.
-    ///
-    /// # Errors
-    /// As `run_ok`. After `Deadline` or `Broken` it may or may not have been started: ask `job`.
+    /// Starts a job unless it was started before. After `Deadline` or `ConnectionLost`, use [`Self::job_state`] to
+    /// learn whether it started.
     pub async fn start_job(&self, job: &JobSpec) -> Result<StartedJob, RemoteError> {
         check_unit(&job.unit)?;
         let limit = timeout_arg(job.deadline);
@@ -197,10 +194,6 @@ impl Host {
         }
     }
 
-    /// What there is of the job.
-    ///
-    /// # Errors
-    /// As `run_ok`.
     pub async fn job_state(&self, unit: &str) -> Result<JobState, RemoteError> {
         check_unit(unit)?;
         let output = self.run_ok(Command::script(STATE_SCRIPT, &[unit]).root()).await?;
@@ -212,12 +205,11 @@ impl Host {
         parse_state(&state, rest.to_vec()).ok_or_else(|| self.unexpected_output("the job status script", &state))
     }
 
-    /// Follows the job until it ends or `deadline` passes (then `Running`); `on_output` hears all it writes, from
-    /// its beginning. Broken connections are opened again meanwhile. `Exited` carries no output here.
+    /// Follows a job until it exits or `deadline` passes, in which case it returns `Running`. `on_output` receives all
+    /// output from the start, and `Exited` contains none. Lost connections are reopened.
     ///
-    /// # Errors
-    /// The last failure if the host cannot be reached for a minute, or when the deadline passes; others as `run`. Cancelling stops
-    /// the following, not the job.
+    /// Fails with the last connection error if the host is unreachable for a minute or at the deadline. Cancelling does
+    /// not stop the job.
     pub async fn wait_job(
         &self,
         unit: &str,
@@ -248,7 +240,7 @@ impl Host {
                 }
                 Err(RemoteError::Deadline { .. }) => (failure, unreachable_at) = (None, None),
                 Err(error) if error.is_transient() => {
-                    // The job goes on by itself; who waits for it had better know that nobody hears of it.
+                    // The job continues on its own, but the caller must learn that its state is unknown.
                     let since = unreachable_since(unreachable_at, sent_at, Instant::now());
                     if since.elapsed() >= MAX_UNREACHABLE_TIME {
                         return Err(error);
@@ -261,10 +253,7 @@ impl Host {
         }
     }
 
-    /// Removes what is left of a job that does not run.
-    ///
-    /// # Errors
-    /// `JobRuns`; others as `run_ok`.
+    /// Removes the files of a job. Fails with `JobStillRunning` if it is running.
     pub async fn clear_job(&self, unit: &str) -> Result<(), RemoteError> {
         check_unit(unit)?;
         let output = self.run(Command::script(CLEAR_SCRIPT, &[unit]).root()).await?;
@@ -280,9 +269,10 @@ impl Host {
     }
 }
 
-/// Since when a host is silent, when a call that began at `asked` failed `now`; `before`: since when it was before that call.
+/// Returns since when a host has been unreachable, after a call sent at `sent_at` failed at `now`. `before` is the
+/// previous result.
 fn unreachable_since(before: Option<Instant>, sent_at: Instant, now: Instant) -> Instant {
-    // No login takes so long: what did had reached the host, and broke only now.
+    // No login takes this long, so the call had reached the host and the connection failed only now.
     before.filter(|_| now.duration_since(sent_at) < MAX_UNREACHABLE_TIME).unwrap_or(now)
 }
 
@@ -297,7 +287,7 @@ fn check_unit(unit: &str) -> Result<(), RemoteError> {
 fn parse_state(line: &str, output: Vec<u8>) -> Option<JobState> {
     match line.trim().split_once(' ') {
         None => match line.trim() {
-            // A result file without a result: whatever wrote it did not get to its end.
+            // An empty result file means that its writer was interrupted.
             "exited" => Some(JobState::Lost),
             "absent" => Some(JobState::Absent),
             "running" => Some(JobState::Running),

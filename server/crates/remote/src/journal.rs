@@ -1,56 +1,53 @@
-//! A unit's journal. Invariant: read from where the last reading ended, and in the journal's own order, so a reader that
-//! is slow is late and misses nothing; what a line means is not known here.
+//! Reads a unit's journal. Each read continues at a cursor, in journal order, so a slow reader lags but misses nothing.
 
 use crate::{command::Command, error::RemoteError, host::Host};
 use serde::Deserialize;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(20);
-/// One reading keeps at most this much; the rest is left to the next one.
+/// The limit per read. The next read gets the rest.
 const MAX_BYTES: usize = 1 << 20;
-/// systemd's names for what is asked of each entry.
+/// The journal fields that are requested.
 const FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
 
-/// Where to begin.
+/// Where a read starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JournalStart {
-    /// With the last so many entries.
+    /// At the last n entries.
     Last(u32),
-    /// After this entry.
+    /// After the entry with this cursor.
     After(String),
 }
 
-/// One entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JournalEntry {
-    /// Names the entry for `JournalFrom::After`.
+    /// The entry's cursor, for `JournalStart::After`.
     pub cursor: String,
     /// Microseconds since the epoch, by the host's clock.
     pub micros: u64,
     /// syslog's priority, 0 (emergency) to 7 (debug).
     pub priority: u8,
-    /// The text; bytes that are not UTF-8 are replaced.
+    /// Invalid UTF-8 is replaced.
     pub message: String,
 }
 
-/// Runs a command and cuts its output off on the host, because journalctl tells of no end to what comes after a cursor. Ends
-/// as the command did, unless the cut ended it (SIGPIPE).
+/// Runs a command and truncates its output on the host, because journalctl cannot limit the output after a cursor.
+/// Exits with the command's status, unless truncation killed it with SIGPIPE.
 const TRUNCATE_SCRIPT: &str = r#"most=$1; shift; exec 3>&1
 status=$({ { "$@"; echo $? >&4; } | head -c "$most" >&3; } 4>&1)
 [ "$status" = 0 ] || [ "$status" = 141 ] || exit "$status""#;
 
 impl Host {
-    /// Entries of `unit` (such as `etcd.service`), oldest first; not more than fit 1 MiB as JSON: of the last ones the newest,
-    /// of those after a cursor the oldest, so that the next reading goes on there.
+    /// Returns up to 1 MiB of entries of `unit` (such as `etcd.service`), oldest first. If more match, `Last` returns
+    /// the newest and `After` the oldest, so that the next read can continue.
     ///
-    /// # Errors
-    /// As `run_ok`; `CommandFailed` also for a text that is no cursor. After an entry that the journal does not hold any
-    /// more, it goes on with the next one that it has.
+    /// An invalid cursor fails with `CommandFailed`. If the cursor's entry was rotated out, the read starts at the next
+    /// available entry.
     pub async fn journal(&self, unit: &str, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
         let max_bytes = MAX_BYTES.to_string();
         let command =
             Command::new(["/bin/sh", "-c", TRUNCATE_SCRIPT, "journal", &max_bytes, "journalctl", "--unit", unit]);
-        // All of a field: one of more than 4 KiB is left out otherwise, and panics are longer.
+        // Without `--all`, fields over 4 KiB are omitted, and panic messages are longer than that.
         let command = command.args(["--output", "json", "--all", "--no-pager", "--quiet", "--output-fields", FIELDS]);
         let command = match from {
             JournalStart::Last(lines) => command.args(["--reverse", "--lines"]).arg(lines.to_string()),
@@ -87,7 +84,7 @@ enum Message {
     None,
 }
 
-/// The entries of whole lines; a last one that was cut off at the cap is left to the next reading.
+/// Parses complete lines. A truncated last line is left for the next read.
 fn parse(output: &[u8]) -> Vec<JournalEntry> {
     let lines = output.split_inclusive(|&b| b == b'\n').filter(|line| line.ends_with(b"\n"));
     lines.filter_map(|line| serde_json::from_slice::<RawEntry>(line).ok()).filter_map(entry).collect()

@@ -1,5 +1,5 @@
-//! The console's own SSH key (Ed25519, with an ECDSA key derived from it), or one that was imported. Invariant: the private half leaves this type only as a
-//! `SecretString` for sealing; signing happens in `agent`, opening what a person brings in `import`.
+//! The console's own SSH key (Ed25519, with a derived ECDSA key), or an imported key. The private key leaves this type
+//! only as a `SecretString` for encrypted storage. `agent` signs with it.
 
 use crate::error::RemoteError;
 use quorate_domain::{host, ssh_key::SshPublicKey};
@@ -22,11 +22,7 @@ fn key_error(error: impl std::fmt::Display) -> RemoteError {
 }
 
 impl ConsoleKey {
-    /// Makes a new key from the system's randomness. `comment` ends the public line, so that it can be told apart
-    /// in an authorized_keys file.
-    ///
-    /// # Errors
-    /// `Key` if the comment cannot stand in a key.
+    /// Generates a random key. `comment` identifies it in an `authorized_keys` file.
     pub fn generate(comment: &str) -> Result<Self, RemoteError> {
         let mut seed = [0u8; 32];
         rand::rng().fill_bytes(&mut seed);
@@ -35,10 +31,7 @@ impl ConsoleKey {
         Ok(Self(Arc::new(PrivateKey::new(KeypairData::Ed25519(pair), comment).map_err(key_error)?)))
     }
 
-    /// Reads what `to_pem` wrote.
-    ///
-    /// # Errors
-    /// `Key` if it is not an unencrypted OpenSSH private key.
+    /// Parses an unencrypted OpenSSH private key, as written by `to_pem`.
     pub fn from_pem(pem: &SecretString) -> Result<Self, RemoteError> {
         let key = PrivateKey::from_openssh(pem.expose_secret()).map_err(key_error)?;
         if key.is_encrypted() {
@@ -65,20 +58,16 @@ impl ConsoleKey {
         keys.iter().cloned().chain(keys.iter().filter_map(Self::ecdsa)).collect()
     }
 
-    /// Whether it is the same key, whatever its comment.
+    /// Whether both are the same key, ignoring the comment.
     pub(crate) fn same_as(&self, other: &Self) -> bool {
         self.0.public_key().key_data() == other.0.public_key().key_data()
     }
 
-    /// The public half.
     pub fn public_key_info(&self) -> SshPublicKey {
         SshPublicKey { line: self.public_line(), fingerprint: self.fingerprint() }
     }
 
-    /// The private key in OpenSSH's format, to be sealed.
-    ///
-    /// # Errors
-    /// `Key` if it cannot be written.
+    /// Returns the private key in OpenSSH format, for encrypted storage.
     pub fn to_pem(&self) -> Result<SecretString, RemoteError> {
         let pem = self.0.to_openssh(LineEnding::LF).map_err(key_error)?;
         Ok(SecretString::from(pem.as_str()))

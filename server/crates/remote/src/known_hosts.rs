@@ -1,6 +1,7 @@
-//! Lines of known_hosts files that a person brings. Invariant: ssh-keygen answers which lines name a host, so that patterns, ports
-//! and hashed names mean what they mean to ssh; a line that cannot be read is named, never passed over. What follows for a
-//! host is decided in `core::hosts`.
+//! Parses user-supplied `known_hosts` files.
+//!
+//! ssh-keygen decides which lines match a host, so patterns, ports and hashed names mean the same as in ssh. An invalid
+//! line is reported, never skipped.
 
 use crate::{error::RemoteError, scan::host_key};
 use quorate_domain::host::HostKey;
@@ -8,51 +9,44 @@ use ssh_agent_lib::ssh_key::known_hosts::{self, Entry};
 use std::{io, process::Stdio, time::Duration};
 use tokio::{io::AsyncWriteExt, process, time::timeout};
 
-/// ssh-keygen reads a file of some MiB in a moment.
+/// ssh-keygen reads a file of several MiB almost instantly.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// What a line says of its key.
+/// The marker of a `known_hosts` line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
-    /// The host has it.
+    /// No marker: the host's own key.
     Key,
-    /// `@cert-authority`: it signs keys of such hosts.
+    /// `@cert-authority`: a CA that signs the keys of matching hosts.
     Authority,
-    /// `@revoked`: no such host may have it.
+    /// `@revoked`: a key that matching hosts must not use.
     Revoked,
 }
 
-/// One line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownHostsLine {
-    /// Its number in the text, from 1.
+    /// The 1-based line number.
     pub number: usize,
-    /// What it says of the key.
     pub marker: Marker,
-    /// Whom it names, as it stands there.
+    /// The host patterns, as written.
     pub names: String,
-    /// The key.
     pub key: HostKey,
-    /// What stands behind the key.
     pub comment: String,
 }
 
-/// Lines that can all be read.
+/// A `known_hosts` file in which all lines are valid.
 pub struct KnownHosts {
-    /// As ssh-keygen is given them, one blank between two words.
+    /// The text for ssh-keygen, with fields separated by single spaces.
     text: String,
     lines: Vec<KnownHostsLine>,
 }
 
 impl KnownHosts {
-    /// Reads the lines; empty ones and comments are left out.
-    ///
-    /// # Errors
-    /// The number of each line that cannot be read, and why.
+    /// Parses the lines, skipping blank lines and comments. The error has the number and reason of each invalid line.
     pub fn parse(text: &str) -> Result<Self, Vec<(usize, &'static str)>> {
         let (mut normalized, mut lines, mut errors) = (String::new(), Vec::new(), Vec::new());
         for (i, line) in text.lines().enumerate() {
-            // A tab behind a marker makes ssh, and the library, pass the line over.
+            // ssh and the parsing library both skip a line that has a tab after its marker.
             let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
             match parse_line(i + 1, &line) {
                 Ok(parsed) => lines.extend(parsed),
@@ -64,15 +58,11 @@ impl KnownHosts {
         if errors.is_empty() { Ok(Self { text: normalized, lines }) } else { Err(errors) }
     }
 
-    /// All lines.
     pub fn lines(&self) -> &[KnownHostsLine] {
         &self.lines
     }
 
-    /// The lines that name the host at `address` and `port`, as ssh would find them.
-    ///
-    /// # Errors
-    /// `Local` when ssh-keygen cannot be run.
+    /// Returns the lines that ssh would match for `address` and `port`.
     pub async fn matching(&self, address: &str, port: u16) -> Result<Vec<&KnownHostsLine>, RemoteError> {
         let name = if port == 22 { address.to_owned() } else { format!("[{address}]:{port}") };
         let line_numbers =
@@ -99,14 +89,14 @@ fn parse_line(number: usize, line: &str) -> Result<Option<KnownHostsLine>, &'sta
     Ok(Some(KnownHostsLine { number, marker, names, key, comment: public.comment().to_owned() }))
 }
 
-/// The numbers of the lines that name `name`.
+/// Returns the numbers of the lines that match `name`.
 async fn matching_line_numbers(name: &str, text: &str) -> io::Result<Vec<usize>> {
     let mut program = process::Command::new("ssh-keygen");
     program.args(["-F", name, "-f", "/dev/stdin"]).env("LC_ALL", "C").kill_on_drop(true);
     program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = program.spawn()?;
     let stdin = child.stdin.take();
-    // It prints while it reads.
+    // ssh-keygen writes while it reads, so feed it concurrently.
     let feed = async {
         if let Some(mut stdin) = stdin {
             let _ = stdin.write_all(text.as_bytes()).await;
@@ -114,7 +104,8 @@ async fn matching_line_numbers(name: &str, text: &str) -> io::Result<Vec<usize>>
     };
     let both = async { tokio::join!(feed, child.wait_with_output()).1 };
     let output = timeout(DEADLINE, both).await.map_err(|_| io::Error::other("timed out"))??;
-    // “# Host NAME found: line 3 CA”; lines themselves follow, and none of them is a comment.
+    // Each match starts with a comment like `# Host NAME found: line 3 CA`. The matched lines themselves are never
+    // comments.
     let number =
         |line: &str| line.strip_prefix("# Host ")?.split(" found: line ").nth(1)?.split(' ').next()?.parse().ok();
     Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(number).collect())

@@ -1,10 +1,8 @@
-//! Everything that speaks SSH to a host: connections, commands, files, detached jobs, tunnels, facts, and the etcd
-//! releases that are brought to hosts.
+//! SSH access to hosts: connections, commands, files, detached jobs, tunnels, host facts and etcd release downloads.
 //!
-//! Invariants: a host is only spoken to with a pinned key (`KnownHosts` strict, own files, never the user's own
-//! configuration); no private key and no password lies on a disk; no command line is built from text, every argument
-//! arrives literally; each call has a deadline that also ends the remote process. Whether a host is fit for etcd is
-//! judged in `domain::preflight`, what is done to it is decided in `operations`.
+//! Every connection checks pinned host keys strictly and ignores the user's SSH configuration. Private keys and
+//! passwords are never written to disk. Commands are argument lists that arrive literally, never shell text. Every call
+//! has a deadline that also kills the remote process.
 
 mod accept;
 pub mod agent;

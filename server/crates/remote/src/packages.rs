@@ -1,15 +1,15 @@
-//! What a host's package manager has of etcd. Invariant: asks what the manager knows already: no list is fetched and nothing is
-//! changed. Which packages make which release is decided in `domain::packages`.
+//! Queries a host's package manager for etcd packages. It uses only cached metadata and changes nothing.
+//! `domain::packages` maps packages to releases.
 
 use crate::{command::Command, error::RemoteError, host::Host};
 use quorate_domain::packages::{Package, PackageManager, Packages};
 use std::time::Duration;
 
-/// dnf reads all that it knows of all packages.
+/// dnf loads the metadata of all packages.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Prints `have=name|version|state` of installed packages and `offer=name|version|` of offered ones. Where both managers are, the one
-/// whose database has packages counts.
+/// Prints `have=name|version|state` for installed packages and `offer=name|version|` for available ones. If both
+/// managers exist, apt is used if its database is not empty.
 const PROBE: &str = r#"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 LC_ALL=C
 export PATH LC_ALL
@@ -31,10 +31,7 @@ fi
 echo end=1
 "#;
 
-/// Asks `host`; none where there is neither apt nor dnf.
-///
-/// # Errors
-/// As `Host::run_ok`; `Garbled` when the answer was cut off.
+/// Returns the etcd packages of `host`, or `None` if it has neither apt nor dnf.
 pub async fn inspect(host: &Host) -> Result<Option<Packages>, RemoteError> {
     let output = host.run_ok(Command::script(PROBE, &[]).root().deadline(DEADLINE)).await?;
     parse(&output.text()).map_err(|detail| host.unexpected_output("the package manager", detail))
@@ -58,7 +55,7 @@ fn parse(text: &str) -> Result<Option<Packages>, &'static str> {
         }
         let Some(package) = packages.iter_mut().find(|package| package.name == name) else { continue };
         match (*key, state.get(..2)) {
-            // What was removed and left its configuration (`rc`) is not installed.
+            // A removed package with leftover configuration (`rc`) is not installed.
             ("have", Some("ii" | "hi")) => {
                 (package.installed, package.held) = (Some(version.into()), state.starts_with('h'))
             }

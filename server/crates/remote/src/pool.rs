@@ -1,5 +1,7 @@
-//! All connections of a console. Invariants: one connection a host; the runtime directory is 0700 and belongs to one
-//! console (`serve` holds the lock of its data directory); what an earlier console left there is closed first.
+//! The pool of all SSH connections, with one connection per host.
+//!
+//! The runtime directory has mode 0700 and belongs to one console, because `serve` locks the data directory.
+//! Connections left by an earlier console are closed at start-up.
 
 use crate::{
     agent::{Agent, Keyring},
@@ -27,10 +29,10 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// A Unix socket's path ends at 107 bytes, and ssh appends 17 while it binds.
+/// A Unix socket path is limited to 107 bytes, and ssh appends 17 while binding.
 const MAX_RUNTIME_DIR_BYTES: usize = 64;
 
-/// The connections of one console; cheap to clone.
+/// The SSH connections of one console. Cheap to clone.
 #[derive(Clone)]
 pub struct HostPool(Arc<PoolState>);
 
@@ -42,11 +44,9 @@ struct PoolState {
 }
 
 impl HostPool {
-    /// Makes `runtime_dir` (0700; at most 64 bytes of letters, digits and `/ . _ -`), closes what an earlier console
-    /// left there, and starts the agents; `key` is the console's own. Must run inside a tokio runtime.
-    ///
-    /// # Errors
-    /// `Invalid` for an unusable path, `Local` when it cannot be made or written.
+    /// Creates `runtime_dir`, closes connections left by an earlier console and starts the agents. `key` is the
+    /// console's own key. The path may have at most 64 bytes of letters, digits and `/ . _ -`. Must run inside a Tokio
+    /// runtime.
     pub async fn new(runtime_dir: &Path, key: &ConsoleKey) -> Result<Self, RemoteError> {
         let text = ssh_config::checked_path(runtime_dir)?;
         if text.len() > MAX_RUNTIME_DIR_BYTES {
@@ -80,46 +80,37 @@ impl HostPool {
         Ok(Self(Arc::new(PoolState { runtime, hosts: Mutex::default(), own_key, _agents: agents })))
     }
 
-    /// The console's own key.
     pub fn own_key(&self) -> ConsoleKey {
         self.0.own_key.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// From now on `key` is the console's own; hosts that do not know it are entered with one of `before`. Connections stay open.
+    /// Makes `key` the console's own key. Hosts that do not accept it yet are offered the `previous` keys. Connections
+    /// stay open.
     pub fn set_own_key(&self, key: &ConsoleKey, previous: &[ConsoleKey]) {
         *self.0.own_key.lock().unwrap_or_else(PoisonError::into_inner) = key.clone();
         self.0.runtime.own_keys.set(ConsoleKey::with_ecdsa(&[std::slice::from_ref(key), previous].concat()));
     }
 
-    /// The host of `target`, connected. A target that differs from the last one for its id replaces it; what is reached
-    /// through the one that was replaced is connected anew.
-    ///
-    /// # Errors
-    /// Why it cannot be logged in to; the failure is not remembered, the next call tries again.
+    /// Returns the connected host for `target`. A changed target replaces the previous one with its ID, and hosts
+    /// behind it reconnect. Failures are not cached.
     pub async fn host(&self, target: &Target) -> Result<Arc<Host>, RemoteError> {
         let host = self.pooled_host(target).await;
         host.connect().await?;
         Ok(host)
     }
 
-    /// The public host keys that `target` offers now, Ed25519 first, asked for the way that leads there. Nothing has to be
-    /// pinned for it, but for what is on the way.
-    ///
-    /// # Errors
-    /// As [`crate::scan_keys`]; `Jump` when it is a host on the way that failed.
+    /// Returns the host keys that `target` offers, Ed25519 first. Only its jump hosts need pinned keys.
     pub async fn scan_host_keys(&self, target: &Target, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
         self.unpooled_host(target).await.scan_host_keys(deadline).await
     }
 
-    /// Sees whether `target` shows what is pinned for it, without a login to it.
-    ///
-    /// # Errors
-    /// `HostKeyChanged` or `Certificate` when it does not; else why it was not reached.
+    /// Checks the key of `target` against its pinned keys, without logging in. Fails with `HostKeyChanged` or
+    /// `Certificate` on a mismatch.
     pub async fn verify_host_key(&self, target: &Target, deadline: Duration) -> Result<(), RemoteError> {
         self.unpooled_host(target).await.verify_host_key(deadline).await
     }
 
-    /// The host of `target`, of which the pool keeps nothing; what is on the way to it is known from now on.
+    /// Returns a host that is not added to the pool. Its jump hosts are added.
     async fn unpooled_host(&self, target: &Target) -> Host {
         let via = match &target.via {
             None => None,
@@ -128,12 +119,8 @@ impl HostPool {
         Host::new(self.0.runtime.clone(), target.clone(), via)
     }
 
-    /// Logs in to `target` with a password, once, and puts the public key that it is to be entered with into the login's
-    /// authorized_keys.
-    ///
-    /// # Errors
-    /// Why it was not reached; `PasswordRefused`, `PasswordNotTaken`, `NoShell`; `Invalid` for a password that no login has,
-    /// or where an agent has the keys.
+    /// Logs in to `target` once with a password, and adds its login key to `authorized_keys`. Fails with `Invalid` for
+    /// a malformed password or if the target uses an external agent.
     pub async fn install_key(&self, target: &Target, password: &SecretString) -> Result<KeyInstallResult, RemoteError> {
         if password.expose_secret().is_empty() || !is_single_line(password) {
             return Err(RemoteError::Invalid {
@@ -160,7 +147,7 @@ impl HostPool {
         &self.0.runtime.keyring
     }
 
-    /// The host of `target`, known from now on.
+    /// Returns the pooled host for `target` without connecting, and adds it if necessary.
     pub(crate) async fn pooled_host(&self, target: &Target) -> Arc<Host> {
         let mut replaced = Vec::new();
         let host = {
@@ -171,13 +158,13 @@ impl HostPool {
         host
     }
 
-    /// Closes the connection and the tunnels of `id` and of all that is reached through it; unknown ids are fine.
+    /// Closes the connection and tunnels of `id` and of all hosts behind it. Unknown IDs are ignored.
     pub async fn remove(&self, id: &HostId) {
         let removed = remove_with_dependents(&mut self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner), id);
         close_all(removed).await;
     }
 
-    /// Closes everything, as at the end of `serve`.
+    /// Closes all connections.
     pub async fn close(&self) {
         let hosts = std::mem::take(&mut *self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner));
         close_all(hosts.into_values().collect()).await;
@@ -186,7 +173,7 @@ impl HostPool {
 
 type Hosts = HashMap<HostId, Arc<Host>>;
 
-/// The host of `target`: the known one if nothing differs on the whole way to it.
+/// Returns the pooled host if `target` and its jump hosts are unchanged, and otherwise replaces it.
 fn get_or_replace(
     hosts: &mut Hosts,
     runtime: &SshRuntime,
@@ -203,7 +190,7 @@ fn get_or_replace(
     host
 }
 
-/// Takes out `id` and all that is reached through it: that holds on to the connection of the one that goes.
+/// Removes `id` and all hosts behind it, because they hold its connection.
 fn remove_with_dependents(hosts: &mut Hosts, id: &HostId) -> Vec<Arc<Host>> {
     hosts.extract_if(|_, host| host.depends_on(id)).map(|(_, host)| host).collect()
 }
@@ -212,8 +199,8 @@ async fn close_all(hosts: Vec<Arc<Host>>) {
     futures::future::join_all(hosts.iter().map(|host| host.close())).await;
 }
 
-/// Makes `directory` for this user alone. One that stood there already must be this user's own and no link: below /tmp
-/// anybody could have put it there.
+/// Creates `directory` with mode 0700. An existing directory must be owned by this user and must not be a symlink,
+/// because anyone could have created it under `/tmp`.
 fn make_private(directory: &Path) -> Result<(), RemoteError> {
     let make = || {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
@@ -230,7 +217,7 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory).map(|listing| listing.flatten().map(|entry| entry.path()).collect()).unwrap_or_default()
 }
 
-/// Asks every ssh that an earlier console left behind to end, and removes its directory.
+/// Stops the ssh processes that an earlier console left behind, and removes their directories.
 async fn close_leftovers(control: &Path) {
     for directory in entries(control) {
         let master = directory.join("master");

@@ -1,5 +1,5 @@
-//! Whether one host reaches ports of others. Invariant: only a TCP connection is opened and closed, nothing is sent;
-//! two seconds decide for all ports together. What it means for an install is said in `domain::preflight`.
+//! Tests whether a host can reach ports on other hosts. It only opens and closes TCP connections, all in parallel, with
+//! a two-second timeout. `domain::preflight` evaluates the results.
 
 use crate::{command::Command, error::RemoteError, host::Host};
 use quorate_domain::{host::PortReachability, names::check_address};
@@ -26,10 +26,7 @@ done
 wait
 "#;
 
-/// Tries every target from `host`, at once; the answers are in the order of `targets`.
-///
-/// # Errors
-/// As `Host::run_ok`; `Invalid` for an address that is none; `Garbled` when an answer is missing.
+/// Tests all targets from `host` in parallel. The results are in the order of `targets`.
 pub async fn probe(host: &Host, targets: &[(String, u16)]) -> Result<Vec<PortReachability>, RemoteError> {
     if targets.is_empty() {
         return Ok(Vec::new());
@@ -56,7 +53,7 @@ fn parse(text: &str, count: usize) -> Result<Vec<PortReachability>, String> {
     results.into_iter().enumerate().map(|(i, result)| result.ok_or(format!("no result for target {i}"))).collect()
 }
 
-/// From bash's status and text, or curl's exit code behind a 1 and its text.
+/// Classifies a result from bash's status, or from curl's exit code prefixed with 1, and the output.
 fn classify_port(status: i32, text: &str) -> PortReachability {
     match status {
         0 => PortReachability::Open,
@@ -67,12 +64,12 @@ fn classify_port(status: i32, text: &str) -> PortReachability {
         {
             PortReachability::NoRoute
         }
-        // timeout(1): no answer in time; curl 28 while still connecting.
+        // 124 is a timeout from timeout(1). 128 is curl's timeout, which means filtered if it was still connecting.
         124 => PortReachability::Filtered,
         128 if text.contains("Connection timed out") || text.contains("Connection timeout") => {
             PortReachability::Filtered
         }
-        // curl stays connected until its time is over: the port is open.
+        // curl stayed connected until its timeout, so the port is open.
         128 => PortReachability::Open,
         _ => PortReachability::Filtered,
     }

@@ -11,8 +11,8 @@ pub(crate) fn exports(environment: &str) -> String {
         .collect()
 }
 
-/// The output of a download tool without the credentials of URLs. curl quotes a proxy URL that it cannot parse, and such a URL can
-/// lack a scheme or have spaces in its password.
+/// The output of a download tool without the credentials of URLs. curl quotes a proxy URL that it cannot parse, and
+/// such a URL can lack a scheme or have spaces in its password.
 pub fn redact(output: &str) -> String {
     let redact_line = |line: &str| {
         let (before, after) = line.rsplit_once('@')?;

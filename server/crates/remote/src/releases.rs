@@ -1,6 +1,7 @@
-//! etcd's releases: where an archive is, which digest it must have, and a verified copy of it on the console for
-//! hosts without internet. Invariants: an archive whose digest is not the wanted one never gets its final name; a
-//! mirror's own sums prove only that the download is whole, which is said (`DigestTrust::Mirror`).
+//! etcd release archives: their URLs, their expected digests, and verified downloads for hosts without internet access.
+//!
+//! An archive with the wrong digest never gets its final file name. A mirror's own checksums prove only that the
+//! download is intact, which `DigestTrust::Mirror` reports.
 
 mod digests;
 mod fetch;
@@ -9,38 +10,38 @@ pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_avail
 
 use quorate_domain::version::{Arch, Version};
 
-/// Where upstream keeps its archives.
+/// The base URL of the official releases.
 pub const OFFICIAL_BASE: &str = "https://github.com/etcd-io/etcd/releases/download";
 
-/// What a digest proves.
+/// Where a digest comes from, which determines how far it can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DigestTrust {
-    /// It came with the console: the archive is upstream's.
+    /// The digest is built into the console, so the archive is the official one.
     Shipped,
-    /// It came from the same place as the archive: this trusts that place.
+    /// The digest comes from the same mirror as the archive, so it is only as trustworthy as that mirror.
     Mirror,
 }
 
-/// Bytes so far, and in all when the server said.
+/// The progress of a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DownloadProgress {
-    /// Bytes on disk.
+    /// The bytes written so far.
     pub done: u64,
-    /// Bytes in all.
+    /// The total size, if the server reported it.
     pub total: Option<u64>,
 }
 
-/// The archive's URL in upstream's layout below `base`.
+/// Returns the archive's URL under `base`, in the official layout.
 pub fn archive_url(base: &str, version: Version, arch: Arch) -> String {
     format!("{}/v{version}/{}.tar.gz", base.trim_end_matches('/'), version.archive_stem(arch))
 }
 
-/// The URL of the version's SHA256SUMS below `base`.
+/// Returns the URL of the version's SHA256SUMS under `base`.
 pub fn sums_url(base: &str, version: Version) -> String {
     format!("{}/v{version}/SHA256SUMS", base.trim_end_matches('/'))
 }
 
-/// The digest of upstream's archive that came with the console, in hex.
+/// Returns the built-in hex digest of the official archive.
 pub fn shipped_digest(version: Version, arch: Arch) -> Option<&'static str> {
     let (_, amd64, arm64) = digests::DIGESTS.iter().find(|(known, ..)| *known == version)?;
     Some(match arch {
@@ -49,12 +50,12 @@ pub fn shipped_digest(version: Version, arch: Arch) -> Option<&'static str> {
     })
 }
 
-/// The shipped digest if `base` is upstream's; a mirror may pack archives of its own.
+/// Returns the built-in digest only if `base` is the official URL, because a mirror may repackage archives.
 pub fn expected_digest(base: &str, version: Version, arch: Arch) -> Option<&'static str> {
     (base.trim_end_matches('/') == OFFICIAL_BASE).then(|| shipped_digest(version, arch)).flatten()
 }
 
-/// Reads a SHA256SUMS file: (file name, digest in hex). Lines that are none are passed over.
+/// Parses a SHA256SUMS file into file names and hex digests. Invalid lines are skipped.
 pub fn parse_sums(text: &str) -> Vec<(String, String)> {
     text.lines()
         .filter_map(|line| {

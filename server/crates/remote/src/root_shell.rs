@@ -1,7 +1,9 @@
-//! One long-lived root process a host that runs commands one after another: a session and sudo cost 20 to 30 ms each
-//! time, this costs them once. Invariants: arguments and input travel as data and are never read as shell text; what a
-//! command prints cannot pass for the end of it; a process whose dialogue was left half-way is never used again.
-//! Whatever it cannot do is done in a session of its own, which is also where refusals are explained: see `host`.
+//! A long-lived root shell per host that runs commands sequentially. It saves the 20 to 30 ms that each new session and
+//! sudo call costs.
+//!
+//! Arguments and input are sent as data and never parsed as shell text. A command's output cannot imitate the end
+//! marker. A shell whose exchange was interrupted is never reused. If the shell is unavailable, `host` runs the command
+//! in its own session, which also diagnoses sudo failures.
 
 use crate::{
     command::{Command, Output, START_MARKER, STDERR_CAP, shell, timeout_arg},
@@ -21,11 +23,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// Reads commands and runs them. A command is a line `MARK LIMIT ARGUMENTS BYTES`, as many lines of one argument each
-/// (`\\` and `\n` stand for a backslash and a line's end), and so many bytes of input. Its end is told on stdout as
-/// `MARK STATUS` and on stderr as `MARK`, each on a line of its own.
+/// Reads and runs commands. A request is a line `MARK LIMIT ARGUMENTS BYTES`, then one line per argument (with `\\` and
+/// an escaped `n` for a backslash and a newline), then the input bytes. Completion is reported as the line `MARK
+/// STATUS` on stdout and the line `MARKER_PREFIX` on stderr.
 ///
-/// Until `begin` nothing counts: sudo asks for no password where its rules say so, and would leave it unread.
+/// Input before the line `handshake` is ignored, because sudo leaves the password unread if its rules do not require
+/// one.
 const LOOP_SCRIPT: &str = r#"while IFS= read -r line && [ "$line" != begin ]; do :; done
 while read -r mark limit args bytes; do
   set --
@@ -46,26 +49,27 @@ while read -r mark limit args bytes; do
 done
 "#;
 
-/// sudo may look up names first, which on a host with a broken resolver takes seconds.
+/// sudo may resolve names first, which takes seconds on a host with a broken resolver.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// One that was not used for so long is asked whether it still answers before a command is given to it.
+/// A shell that has been idle for this long is pinged before it gets a command.
 const PING_AFTER: Duration = Duration::from_secs(1);
-/// How long that answer may take; a session of its own is opened then.
+/// If the ping times out, the command runs in its own session.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// One that was not used for so long is ended: it would keep the connection open for ever.
+/// An idle shell is closed, because it would keep the connection open forever.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// After one that could not be started, none is tried for so long.
+/// How long to wait before another start after a shell failed to start.
 const START_BACKOFF: Duration = Duration::from_secs(60);
 
-/// A host's process and when it may be started.
+/// A host's root shell, and the earliest time at which it may be started.
 #[derive(Default)]
 pub(crate) struct RootShells {
     slot: Arc<ShellSlot>,
-    /// None until a command became root in a session of its own: who may not is told so there, once.
+    /// `None` until a command has become root in its own session, so that a sudo failure is diagnosed there and happens
+    /// only once.
     earliest_start: Mutex<Option<Instant>>,
 }
 
-/// Holds the process while no command runs on it.
+/// Holds the shell while it is not running a command.
 type ShellSlot = tokio::sync::Mutex<Option<RootShell>>;
 
 struct RootShell {
@@ -75,28 +79,27 @@ struct RootShell {
     last_used: Instant,
 }
 
-/// The three pipes of the process.
+/// The standard streams of the shell.
 struct ShellPipes<I, O, E> {
     stdin: I,
     stdout: O,
     stderr: E,
 }
 
-/// Why the process gave no output.
 pub(crate) enum RootShellError {
     /// The command certainly did not start.
     NotStarted,
-    /// It is not known whether it ran.
+    /// The exchange was interrupted, and it is unknown whether the command ran.
     Interrupted(io::Error),
 }
 
 impl RootShells {
-    /// A command became root in a session of its own.
+    /// Allows starting a shell, after a command has become root in its own session.
     pub fn allow(&self) {
         self.earliest_start.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(Instant::now);
     }
 
-    /// Ends the process, unless it runs a command: then it ends with the `Host`, or idle.
+    /// Closes the shell if it is idle. A busy shell ends with the `Host` or at its idle timeout.
     pub fn close(&self) {
         if let Ok(mut slot) = self.slot.try_lock() {
             *slot = None;
@@ -117,8 +120,8 @@ impl RootShells {
 }
 
 impl Host {
-    /// Runs `command` as root by the host's process, unless that is busy or cannot be had. Cancelling ends the process;
-    /// what it ran is left to its own time limit.
+    /// Runs `command` in the host's root shell, unless the shell is busy or unavailable. Cancelling closes the shell,
+    /// and the command runs until its own timeout.
     pub(crate) async fn run_in_root_shell(&self, command: &Command) -> Result<Output, RootShellError> {
         let shells = &self.root_shells;
         let mut slot = shells.slot.try_lock().map_err(|_| RootShellError::NotStarted)?;
@@ -131,8 +134,9 @@ impl Host {
             }
             None if !shells.may_start() => return Err(RootShellError::NotStarted),
             None => {
-                // Given up until it is there: whoever drops this future on a deadline of his own must not have the next
-                // command wait in vain too, and a refusal is explained by a session. Half of the time is left to that.
+                // Start the backoff first: if the caller drops this future at its own deadline, the next command must
+                // not wait in vain too. Half of the command's time is left for a separate session, which diagnoses the
+                // failure.
                 shells.start_backoff();
                 let start_timeout = START_TIMEOUT.min(command.deadline / 2);
                 let Ok(Some(started)) = timeout(start_timeout, self.start_root_shell()).await else {
@@ -173,7 +177,7 @@ impl Host {
 }
 
 impl RootShell {
-    /// Whether it is still there to be given a command.
+    /// Whether the shell can still accept a command.
     async fn is_responsive(&mut self) -> bool {
         if !self.connection.0.is_usable() {
             return false;
@@ -193,7 +197,7 @@ impl RootShell {
 }
 
 impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> ShellPipes<I, O, E> {
-    /// Answers sudo's question, waits for the process to come up, and tells it to listen.
+    /// Sends the sudo password, waits for the shell to start, and tells it to read commands.
     async fn handshake(&mut self, password_line: &[u8]) -> io::Result<()> {
         self.stdin.write_all(password_line).await?;
         tokio::try_join!(
@@ -223,12 +227,12 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> ShellPip
     }
 }
 
-/// Ends a process that nobody uses any more; itself ends with it.
+/// Closes the shell once it is idle, and then exits.
 async fn close_when_idle(slot: Weak<ShellSlot>) {
     loop {
         sleep(IDLE_TIMEOUT).await;
         let Some(slot) = slot.upgrade() else { return };
-        // In use: look again later.
+        // The shell is in use, so check again later.
         let Ok(mut guard) = slot.try_lock() else { continue };
         if guard.as_ref().is_none_or(|shell| shell.last_used.elapsed() >= IDLE_TIMEOUT) {
             *guard = None;
@@ -237,7 +241,7 @@ async fn close_when_idle(slot: Weak<ShellSlot>) {
     }
 }
 
-/// A word that no output can hold by chance or intent: it is made for each command and only the process knows it.
+/// Returns a random end marker. It is new for each command and known only to the shell, so no output can contain it.
 fn random_marker() -> String {
     let mut random = [0u8; 16];
     rand::rng().fill_bytes(&mut random);
@@ -254,14 +258,14 @@ fn request(command: &Command, marker: &str) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Reads to `mark` and on to the end of its line, which is returned; keeps at most `cap` bytes of what came before.
+/// Reads up to `marker`. Returns at most `cap` bytes of the preceding output, and the rest of the marker's line.
 async fn read_until_marker(
     from: &mut (impl AsyncRead + Unpin),
     marker: &str,
     cap: usize,
 ) -> io::Result<(CappedOutput, String)> {
     let mut output = CappedOutput { bytes: Vec::new(), truncated: false };
-    // Read, and may still turn out to be the beginning of the mark.
+    // Bytes that could still be the start of the marker.
     let mut pending: Vec<u8> = Vec::new();
     let marker_start = loop {
         if let Some(marker_start) = pending.windows(marker.len()).position(|window| window == marker.as_bytes()) {
@@ -309,7 +313,7 @@ mod tests {
 
     type LocalPipes = ShellPipes<process::ChildStdin, process::ChildStdout, process::ChildStderr>;
 
-    /// LOOP, run by this machine's own shell.
+    /// Starts the root shell's script in the local shell.
     async fn local_shell(password: &[u8]) -> (process::Child, LocalPipes) {
         let mut child = process::Command::new("/bin/sh")
             .args(["-c", "echo banner; echo banner >&2; exec \"$@\"", "login"])

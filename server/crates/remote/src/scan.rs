@@ -1,5 +1,5 @@
-//! First contact: which host keys an address offers. Invariant: nothing but the key exchange happens here, no login
-//! is tried and nothing is trusted; a person decides, and `ssh_config` pins.
+//! Fetches and verifies host keys. Only the key exchange runs: no login is attempted and no key is trusted. A user
+//! decides which keys to pin.
 
 use crate::{
     connection::{SharedConnection, SshRuntime, connect_error, ssh_command, write_private},
@@ -13,15 +13,12 @@ use ssh_agent_lib::ssh_key::{HashAlg, PublicKey};
 use std::{fs, io, path::Path, process::Stdio, time::Duration};
 use tokio::{net::TcpStream, process, time::timeout};
 
-/// Asks `address` for its public host keys, Ed25519 first. One that takes connections gets three times the `deadline` to show them.
-///
-/// # Errors
-/// `NoRoute`, `UnknownName`, `ConnectionRefused`, `ConnectTimeout` as the network answers; `NotSsh` when something
-/// listens that shows no key; `Invalid` for an address that is none. Cancelling ends the helper process.
+/// Returns the host keys of `address`, Ed25519 first. Once the port accepts a connection, the key exchange may take
+/// three times `deadline`. Cancelling kills ssh-keyscan.
 pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<Vec<HostKey>, RemoteError> {
     check_address(address).map_err(|message| RemoteError::Invalid { message })?;
     let endpoint = format!("{}:{port}", quorate_domain::names::url_host(address));
-    // ssh-keyscan is silent about why it found nothing, so the network is asked first.
+    // ssh-keyscan does not report why it failed, so test the TCP connection first.
     match timeout(deadline, TcpStream::connect((address, port))).await {
         Err(_) => {
             let host = address.to_owned();
@@ -30,7 +27,7 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
         Ok(Err(error)) => return Err(dial_failure(address, &endpoint, deadline, &error)),
         Ok(Ok(_)) => {}
     }
-    // It is there: a busy host may take its time with the key exchange.
+    // The host is reachable, but a busy host can be slow in the key exchange.
     let deadline = deadline * 3;
     let child = process::Command::new("ssh-keyscan")
         .args(["-T", &deadline.as_secs().max(1).to_string(), "-p", &port.to_string()])
@@ -56,15 +53,12 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
     Ok(keys)
 }
 
-/// What ssh is asked for, one key a time: as many as ssh-keyscan shows.
+/// One ssh run per entry, each of which fetches one key. These are the key types that ssh-keyscan fetches.
 const SCANNED_ALGORITHMS: [&str; 3] =
     ["ssh-ed25519", "ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521", "rsa-sha2-512,rsa-sha2-256"];
 
-/// Asks `target` for its public host keys through `jump`, the open connection to its jump host: ssh-keyscan can only
-/// dial. The ssh that asks offers no key and no password, and what it wrote down is thrown away here.
-///
-/// # Errors
-/// As [`scan_keys`], as the network beyond the jump host answers.
+/// Fetches the host keys of `target` through `jump`, because ssh-keyscan can only connect directly. No key or password
+/// is offered, and the temporary `known_hosts` files are deleted.
 pub(crate) async fn scan_through(
     runtime: &SshRuntime,
     target: &Target,
@@ -81,7 +75,7 @@ pub(crate) async fn scan_through(
     if !keys.is_empty() {
         return Ok(keys);
     }
-    // A key type that the host does not have is no reason of its own.
+    // A missing key type does not explain the failure.
     let is_informative = |log: &&str| !log.contains("no matching host key type");
     let log = results.iter().map(|result| result.log.as_str()).find(is_informative).unwrap_or_default();
     if log.is_empty() {
@@ -91,10 +85,8 @@ pub(crate) async fn scan_through(
     Err(connect_error(target, log, Some((jump, log_offset)), deadline))
 }
 
-/// Sees whether `target` shows what is pinned for it, with nothing to log in with.
-///
-/// # Errors
-/// `HostKeyChanged` or `Certificate` when it does not; else why it was not reached.
+/// Checks the key of `target` against its pinned keys, without offering credentials. Fails with `HostKeyChanged` or
+/// `Certificate` on a mismatch.
 pub(crate) async fn verify_host_key(
     runtime: &SshRuntime,
     target: &Target,
@@ -120,13 +112,13 @@ pub(crate) async fn verify_host_key(
     }
     let log = fs::read_to_string(path_of("log")).unwrap_or_default();
     match connect_error(target, &log, jump.map(|jump| (jump, log_offset)), deadline) {
-        // It came as far as the login: the key was accepted.
+        // ssh reached authentication, so it accepted the host key.
         RemoteError::AuthRefused { .. } => Ok(()),
         error => Err(error),
     }
 }
 
-/// What one ssh came to: the key it wrote down, and what it logged.
+/// The keys that one ssh run recorded, and its log.
 struct ScanResult {
     keys: String,
     log: String,
@@ -144,7 +136,7 @@ async fn scan_algorithms(
     let config = ssh_config::for_key_scan(target, &path_of("keys"), algorithms, &jump.0.as_jump_proxy(path_of("way")))?;
     write_private(&path_of("config"), &config)?;
     let mut ssh = ssh_command(&path_of("config"), &path_of("log"));
-    // It ends at the login, for which nothing is offered.
+    // ssh fails at authentication, because no credentials are offered.
     let _ = timeout(deadline, ssh.args(["-S", "none", "-T", ALIAS, "true"]).status()).await;
     let read = |name: &str| fs::read_to_string(path_of(name)).unwrap_or_default();
     Ok(ScanResult { keys: read("keys"), log: read("log") })
@@ -165,7 +157,7 @@ fn dial_failure(address: &str, endpoint: &str, after: Duration, error: &io::Erro
     }
 }
 
-/// Reads ssh-keyscan's output: `address algorithm base64` lines. Lines that hold no key are passed over.
+/// Parses ssh-keyscan's `address algorithm base64` lines. Lines without a valid key are skipped.
 fn parse_scan(text: &str) -> Vec<HostKey> {
     let mut keys: Vec<HostKey> = text
         .lines()
@@ -183,10 +175,7 @@ fn parse_scan(text: &str) -> Vec<HostKey> {
     keys
 }
 
-/// A host key from its public line `algorithm base64` (a comment after it is dropped).
-///
-/// # Errors
-/// `Key` if it is not a public key line.
+/// Parses a public key line `algorithm base64`, ignoring any comment.
 pub fn host_key(line: &str) -> Result<HostKey, RemoteError> {
     let mut fields = line.split_whitespace();
     let (Some(algorithm), Some(base64)) = (fields.next(), fields.next()) else {

@@ -1,6 +1,8 @@
-//! The ssh configuration of one connection. Invariants: the user's own and the system's configuration never apply
-//! (`-F`), only pinned keys are accepted, only the key of the host's login is offered, nothing is forwarded but the console's
-//! own tunnels. A jump host is passed over its own connection, which has a configuration and pinned keys of its own.
+//! Generates the SSH configuration of one connection.
+//!
+//! The user's and the system's configuration never apply (`-F`). Only pinned host keys are accepted, only the host's
+//! login key is offered, and only the console's own tunnels are forwarded. A jump host is used through its own
+//! connection, with its own configuration and pinned keys.
 
 use crate::{error::RemoteError, target::Target};
 use std::{
@@ -8,37 +10,37 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What `ssh` is told to connect to; the real address stands in the configuration.
+/// The host name on ssh's command line. The real address is in the configuration.
 pub(crate) const ALIAS: &str = "quorate";
 /// Seconds for TCP and the SSH banner.
 pub(crate) const CONNECT_SECONDS: u64 = 10;
-/// A connection without sessions and tunnels is closed by ssh itself after this long, even if the console is dead.
+/// ssh closes a connection without sessions or tunnels after this time, even if the console has crashed.
 pub(crate) const IDLE_SECONDS: u64 = 60;
 
-/// OpenSSH's default ciphers with AES-GCM first: on CPUs with AES instructions, snapshots transfer several times faster than with
-/// ChaCha20. The list is explicit because the `^` prefix needs OpenSSH 8.1.
+/// OpenSSH's default ciphers with AES-GCM first: on CPUs with AES instructions, snapshots transfer several times faster
+/// than with ChaCha20. The list is explicit because the `^` prefix needs OpenSSH 8.1.
 const CIPHERS: &str =
     "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
 
 /// Files that a configuration refers to.
 pub(crate) struct ConfigFiles<'a> {
     pub agent: &'a Path,
-    /// The only key of the agent that is shown to the host; none for all of them.
+    /// The only agent key that is offered to the host, or `None` for all.
     pub public_key: Option<&'a Path>,
     pub known_hosts: &'a Path,
-    /// The way there; none when ssh dials the address itself.
+    /// `None` for a direct connection.
     pub jump_proxy: Option<JumpProxy>,
 }
 
-/// The open connection to the jump host, by its files.
+/// The files of the open connection to a jump host.
 pub(crate) struct JumpProxy {
     pub config: PathBuf,
     pub master: PathBuf,
-    /// Where the ssh that passes it writes what went wrong.
+    /// The log file of the proxying ssh process.
     pub log: PathBuf,
 }
 
-/// What ssh runs in place of dialling. Were the jump host's connection gone, this would log in there by the same pinned
+/// Returns the `ProxyCommand`. If the jump host's connection is gone, the command logs in again with the same pinned
 /// configuration.
 fn proxy_command(jump_proxy: Option<&JumpProxy>) -> Result<String, RemoteError> {
     let Some(JumpProxy { config, master, log }) = jump_proxy else { return Ok("none".into()) };
@@ -50,10 +52,8 @@ fn proxy_command(jump_proxy: Option<&JumpProxy>) -> Result<String, RemoteError> 
     ))
 }
 
-/// The configuration for `target`.
-///
-/// # Errors
-/// `HostKeyUnknown` when no key is pinned, `Invalid` when a value could end its line.
+/// Returns the configuration for a key login to `target`. Fails with `HostKeyUnknown` if no key is pinned, and with
+/// `Invalid` if a value could inject a line.
 pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String, RemoteError> {
     let (algorithms, idle) = (pinned_algorithms(target)?, IDLE_SECONDS.to_string());
     let options = [
@@ -64,7 +64,7 @@ pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String,
         ("IdentitiesOnly", if files.public_key.is_some() { "yes" } else { "no" }),
         ("PreferredAuthentications", "publickey"),
         ("BatchMode", "yes"),
-        // A host that falls silent costs 15 s at most, then the connection counts as broken.
+        // An unresponsive host is detected within 15 s.
         ("ServerAliveInterval", "5"),
         ("ServerAliveCountMax", "3"),
         ("ControlPersist", idle.as_str()),
@@ -73,17 +73,14 @@ pub(crate) fn render(target: &Target, files: &ConfigFiles<'_>) -> Result<String,
         ("Ciphers", CIPHERS),
         ("StreamLocalBindMask", "0177"),
         ("StreamLocalBindUnlink", "yes"),
-        // sudo's and the tools' texts are read by `classify`.
+        // `classify` parses the messages of sudo and other tools.
         ("SetEnv", "LC_ALL=C"),
     ];
     render_with_options(target, files.known_hosts, files.jump_proxy.as_ref(), &options)
 }
 
-/// The configuration that asks `target` for its host keys of these `algorithms` and writes them to `known_hosts`: no key
-/// and no password is offered.
-///
-/// # Errors
-/// `Invalid` when a value could end its line.
+/// Returns the configuration that fetches the host keys with these `algorithms` into `known_hosts`. No key or password
+/// is offered.
 pub(crate) fn for_key_scan(
     target: &Target,
     known_hosts: &Path,
@@ -102,10 +99,7 @@ pub(crate) fn for_key_scan(
     render_with_options(target, known_hosts, Some(jump_proxy), &options)
 }
 
-/// The configuration that logs in to `target` with a password, asked for once; only its pinned keys are accepted.
-///
-/// # Errors
-/// As [`render`].
+/// Returns the configuration for a password login with a single prompt. Only pinned host keys are accepted.
 pub(crate) fn for_password_login(
     target: &Target,
     known_hosts: &Path,
@@ -125,11 +119,7 @@ pub(crate) fn for_password_login(
     render_with_options(target, known_hosts, jump_proxy, &options)
 }
 
-/// The configuration that sees whether `target` shows what is pinned for it, and ends there: no key and no password is
-/// offered.
-///
-/// # Errors
-/// As [`render`].
+/// Returns the configuration that only verifies the host key. No key or password is offered.
 pub(crate) fn for_host_key_check(
     target: &Target,
     known_hosts: &Path,
@@ -147,7 +137,8 @@ pub(crate) fn for_host_key_check(
     render_with_options(target, known_hosts, jump_proxy, &options)
 }
 
-/// What every configuration says, and what is this one's `own`. ssh takes the first value of a name: none stands in both.
+/// Renders the common options followed by `options`. ssh uses the first value of an option, so the two sets must not
+/// overlap.
 fn render_with_options(
     target: &Target,
     known_hosts: &Path,
@@ -180,13 +171,13 @@ fn render_with_options(
     Ok(text)
 }
 
-/// What the host is called where its key is checked: its id, so that a changed address changes no trust. A certificate is for
-/// names, so one that has to show one is called by its address.
+/// Returns the `HostKeyAlias`. It is the host's ID, so that changing the address does not affect trust. A host with a
+/// certificate uses its address, which must match a principal.
 fn alias(target: &Target) -> String {
     if target.uses_certificate() { target.address.to_ascii_lowercase() } else { target.id.to_string() }
 }
 
-/// A pinned key in its parts: the marker (empty for the host's own), algorithm, base64.
+/// Splits a pinned key into its marker (empty for a plain host key), algorithm and base64.
 fn split_pin(pin: &str) -> Option<[&str; 3]> {
     let fields: Vec<&str> = pin.split_whitespace().collect();
     match fields.as_slice() {
@@ -196,7 +187,7 @@ fn split_pin(pin: &str) -> Option<[&str; 3]> {
     }
 }
 
-/// The known_hosts file: what is pinned, under the host's alias.
+/// Renders the `known_hosts` file: the pinned keys under the host's alias.
 pub(crate) fn known_hosts(target: &Target) -> String {
     let (mut text, alias) = (String::new(), alias(target));
     for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {
@@ -205,7 +196,7 @@ pub(crate) fn known_hosts(target: &Target) -> String {
     text
 }
 
-/// What a host can show that has to show a certificate: whatever kind of key its authority has.
+/// The algorithms for a host with a certificate. They do not depend on the CA's key type.
 const CERTIFICATE_ALGORITHMS: [&str; 6] = [
     "ssh-ed25519-cert-v01@openssh.com",
     "ecdsa-sha2-nistp256-cert-v01@openssh.com",
@@ -215,8 +206,8 @@ const CERTIFICATE_ALGORITHMS: [&str; 6] = [
     "rsa-sha2-256-cert-v01@openssh.com",
 ];
 
-/// Only algorithms of pinned keys are negotiated: a host with more keys than were pinned stays reachable, and one
-/// that lost its pinned key is a changed one. `HostKeyUnknown` when there is none.
+/// Returns the algorithms of the pinned keys, or `HostKeyUnknown` if there are none. Negotiating only these keeps a
+/// host with additional keys reachable, and reports a host that lost its pinned key as changed.
 fn pinned_algorithms(target: &Target) -> Result<String, RemoteError> {
     let mut algorithms: Vec<&str> = Vec::new();
     for [marker, algorithm, _] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {

@@ -1,19 +1,19 @@
-//! How one host is reached. Invariant: the password is a `SecretString` and the type has no `Debug`, so neither can
-//! reach a log; who may read the password is decided where targets are made (`core::hosts`).
+//! The connection settings of one host. The password is a `SecretString` and `Target` does not implement `Debug`, so
+//! neither can be logged.
 
 use crate::key::ConsoleKey;
 use quorate_domain::{HostId, host::Elevation, names::url_host};
 use secrecy::{ExposeSecret, SecretString};
 use std::{path::PathBuf, sync::Arc};
 
-/// What a login is entered with.
+/// The credentials for a login.
 #[derive(Clone)]
 pub enum Login {
-    /// The console's own key, or the one before where the host does not know the present one yet.
+    /// The console's own key, or its previous key if the host does not accept the current one yet.
     Console,
-    /// This key alone.
+    /// Only this imported key.
     Key(ConsoleKey),
-    /// Whatever the agent at this socket of the console's machine offers.
+    /// Any key of the agent at this socket on the console's machine.
     Agent(PathBuf),
 }
 
@@ -27,7 +27,7 @@ impl Login {
         }
     }
 
-    /// For messages.
+    /// Describes the credentials for error messages.
     pub(crate) fn describe(&self) -> String {
         match self {
             Self::Console => "the console's key".into(),
@@ -37,18 +37,18 @@ impl Login {
     }
 }
 
-/// What known_hosts files mark the key of an authority with.
+/// The `known_hosts` marker for a CA key.
 const AUTHORITY: &str = "@cert-authority";
-/// What they mark a key with that is never accepted.
+/// The `known_hosts` marker for a key that is never accepted.
 const REVOKED: &str = "@revoked";
 
-/// A pinned key that is not the host's own: it signed the host's. The certificate has to be for the address that the host is
-/// registered by.
+/// Formats a pin for the CA that signed the host's key. The certificate must be valid for the host's registered
+/// address.
 pub fn authority(public_key: &str) -> String {
     format!("{AUTHORITY} {public_key}")
 }
 
-/// A key that the host must not show, whoever signed it.
+/// Formats a pin for a key that is rejected even if a CA signed it.
 pub fn revoked(public_key: &str) -> String {
     format!("{REVOKED} {public_key}")
 }
@@ -56,30 +56,29 @@ pub fn revoked(public_key: &str) -> String {
 /// A host to connect to.
 #[derive(Clone)]
 pub struct Target {
-    /// Its id; one connection per id.
+    /// The pool keeps one connection per ID.
     pub id: HostId,
-    /// Its name in the console, for messages.
+    /// The host's name in the console, for messages.
     pub name: String,
     /// Host name or IP address.
     pub address: String,
-    /// SSH port.
     pub port: u16,
-    /// Login.
+    /// The login user.
     pub user: String,
-    /// How root is reached.
+    /// How the login user becomes root.
     pub elevation: Elevation,
-    /// Pinned public keys, `algorithm base64` each; empty means not trusted yet. Among them can be [`authority`] and [`revoked`] ones.
+    /// The pinned public keys, each as `algorithm base64`, possibly including [`authority`] and [`revoked`] entries.
+    /// Empty if the host is not trusted yet.
     pub pinned: Vec<String>,
-    /// What the login is entered with.
     pub login: Login,
     /// For `Elevation::SudoPassword`.
     pub sudo_password: Option<SecretString>,
-    /// The host that it is reached through, pinned and entered like any other; none when ssh dials the address itself.
+    /// The jump host, or `None` for a direct connection.
     pub via: Option<Arc<Target>>,
 }
 
 impl Target {
-    /// Whether a connection made for `other` serves this one.
+    /// Whether a connection to `other` can be reused for this target.
     pub(crate) fn same_as(&self, other: &Self) -> bool {
         let password = |t: &Self| t.sudo_password.as_ref().map(|p| p.expose_secret().to_owned());
         self.id == other.id
@@ -98,12 +97,12 @@ impl Target {
             }
     }
 
-    /// Whether it is known by an authority, and not by a key of its own.
+    /// Whether the host is trusted through a CA instead of its own key.
     pub(crate) fn uses_certificate(&self) -> bool {
         self.pinned.iter().any(|pin| pin.starts_with(AUTHORITY))
     }
 
-    /// `address:port`, and the host that dials it if that is not the console.
+    /// Returns `address:port`, followed by the jump host if there is one.
     pub(crate) fn endpoint(&self) -> String {
         let address = format!("{}:{}", url_host(&self.address), self.port);
         match &self.via {
@@ -112,7 +111,7 @@ impl Target {
         }
     }
 
-    /// Where its address is looked up, for messages.
+    /// Names the machine that resolves the address, for messages.
     pub(crate) fn resolved_on(&self) -> String {
         self.via.as_ref().map_or_else(|| "the console".to_owned(), |via| via.name.clone())
     }

@@ -1,6 +1,7 @@
-//! Tunnels to ports and Unix sockets that only a host can reach. Invariants: the near end is a 0600 Unix socket (a TCP port would
-//! open etcd to every local user) whose path stays the same; each connection through it uses the host's present ssh
-//! connection, so a tunnel outlives a break without anybody noticing.
+//! Tunnels to ports and Unix sockets that only a host can reach.
+//!
+//! The local end is a 0600 Unix socket with a stable path, because a TCP port would expose etcd to every local user.
+//! Each new connection uses the host's current SSH connection, so a tunnel survives a reconnect.
 
 use crate::{accept::next_connection, connection::SharedConnection, error::RemoteError, host::Host};
 use openssh::{ForwardType, Socket};
@@ -24,7 +25,7 @@ use tokio::{
 
 const FORWARD_DEADLINE: Duration = Duration::from_secs(20);
 
-/// Where a tunnel ends, as the host sees it.
+/// The remote end of a tunnel, as the host addresses it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum TunnelTarget {
     Port(String, u16),
@@ -53,7 +54,7 @@ impl fmt::Display for TunnelTarget {
 pub(crate) struct Tunnels {
     directory: PathBuf,
     open: Mutex<HashMap<TunnelTarget, Tunnel>>,
-    /// How many there were: paths are not used twice.
+    /// The number of tunnels ever created, so that paths are never reused.
     created: AtomicU32,
 }
 
@@ -64,14 +65,14 @@ struct Tunnel {
 }
 
 impl Tunnel {
-    /// Nobody gets into it any more.
+    /// Stops accepting connections.
     fn close(&self) {
         self.task.abort();
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// What the connections of one tunnel share.
+/// The state that the connections of one tunnel share.
 #[derive(Default)]
 struct TunnelState {
     /// The socket that ssh forwards, and the connection that it belongs to.
@@ -106,26 +107,21 @@ impl Drop for Tunnels {
 }
 
 impl Host {
-    /// A Unix socket through which `remote_host:remote_port` is reached as the host reaches it. Asking again for the
-    /// same gives the same path. It lives until the host is forgotten or the pool is closed.
+    /// Returns a local Unix socket that forwards to `remote_host:remote_port` as seen from the host. Repeated calls
+    /// return the same path. The tunnel lasts until the host is removed or the pool is closed.
     ///
-    /// # Errors
-    /// Why the host cannot be logged in to; `Forward` or `Local` if the tunnel cannot be made. Whether something
-    /// listens beyond shows only when it is used: see `tunnel_problem`.
+    /// Whether the remote port is open shows only when the tunnel is used; see [`Self::tunnel_problem`].
     pub async fn tunnel(self: &Arc<Self>, remote_host: &str, remote_port: u16) -> Result<PathBuf, RemoteError> {
         self.tunnel_to(TunnelTarget::Port(remote_host.to_owned(), remote_port)).await
     }
 
-    /// The same to a Unix socket of the host, which the login must be allowed to connect to. It lives until
-    /// [`Host::close_tunnel_to_socket`] too.
-    ///
-    /// # Errors
-    /// As [`Host::tunnel`].
+    /// Like [`Self::tunnel`], for a Unix socket on the host that the login user may connect to. It can also be closed
+    /// with [`Host::close_tunnel_to_socket`].
     pub async fn tunnel_to_socket(self: &Arc<Self>, remote_path: &str) -> Result<PathBuf, RemoteError> {
         self.tunnel_to(TunnelTarget::Socket(remote_path.to_owned())).await
     }
 
-    /// Closes a tunnel to a Unix socket; one that is not there is fine.
+    /// Closes the tunnel to a Unix socket, if there is one.
     pub async fn close_tunnel_to_socket(&self, remote_path: &str) {
         let target = TunnelTarget::Socket(remote_path.to_owned());
         let closed = self.tunnels.lock().remove(&target);
@@ -133,7 +129,7 @@ impl Host {
         tunnel.close();
         let forward = tunnel.state.forward.lock().await.take();
         if let Some((connection, path)) = forward {
-            // Where the connection is broken, its forwards went with it.
+            // Errors are ignored, because a broken connection has no forwards left.
             let local = Socket::from(path.as_path());
             let closing = connection.close_port_forward(ForwardType::Local, local, target.socket());
             let _ = timeout(FORWARD_DEADLINE, closing).await;
@@ -150,7 +146,7 @@ impl Host {
         if let Some(tunnel) = open.get(&target) {
             return Ok(tunnel.path.clone());
         }
-        // The id keeps the path short and unique; names may be long.
+        // The ID keeps the path short and unique. Names can be long.
         let number = self.tunnels.created.fetch_add(1, Ordering::Relaxed);
         let path = self.tunnels.directory.join(format!("{}-{number}", self.id()));
         let listener = listen(&path).map_err(RemoteError::local(format!("cannot listen on {}", path.display())))?;
@@ -168,12 +164,12 @@ impl Host {
         Ok(path)
     }
 
-    /// Why the last connection through a tunnel failed; none if it went well or there is no such tunnel.
+    /// Returns the error of the last connection through a tunnel, or `None` if it succeeded or there is no such tunnel.
     pub fn tunnel_problem(&self, remote_host: &str, remote_port: u16) -> Option<String> {
         self.problem_to(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
     }
 
-    /// The same of a tunnel to a Unix socket.
+    /// Like [`Self::tunnel_problem`], for a tunnel to a Unix socket.
     pub fn tunnel_to_socket_problem(&self, remote_path: &str) -> Option<String> {
         self.problem_to(&TunnelTarget::Socket(remote_path.to_owned()))
     }
@@ -203,7 +199,7 @@ impl Host {
         }
     }
 
-    /// Connects to the forwarded socket, forwarding again when the ssh connection is another one by now.
+    /// Connects to the forwarded socket, and sets up the forward again if the SSH connection was replaced.
     async fn dial(
         &self,
         state: &TunnelState,

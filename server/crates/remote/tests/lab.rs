@@ -1,5 +1,5 @@
-//! Real ssh against the lab's hosts. Invariant: without a running lab these tests fail and say so, they are never
-//! skipped as passed; `make test-unit` leaves them out by their module name `lab`.
+//! Tests with real SSH against the lab's hosts. Without a running lab they fail, and are never skipped. `make
+//! test-unit` excludes them by the module name `lab`.
 
 mod lab {
     mod certificates;

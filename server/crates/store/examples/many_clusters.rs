@@ -1,5 +1,5 @@
-//! Fills the data directory of a stopped console for the fleet benchmark: `many_clusters DATA_DIR COUNT NOW_MILLIS URL..`.
-//! The clusters share the same real members and have no hosts. The first one gets a full metric history.
+//! Fills the data directory of a stopped console for the fleet benchmark: `many_clusters DATA_DIR COUNT NOW_MILLIS
+//! URL..`. The clusters share the same real members and have no hosts. The first one gets a full metric history.
 
 use quorate_domain::{
     ClusterId, Timestamp,
@@ -25,7 +25,7 @@ fn record(n: u32, urls: &[String]) -> ClusterRecord {
         layout: Layout { unit: String::new(), conf: String::new(), unmanaged_reason: "this is a benchmark".into() },
     };
     let mut id = [0; 10];
-    // Spread as random ids are: the console asks clusters at moments that their ids say.
+    // Spread the IDs like random ones, because a cluster's ID determines its polling offset.
     id.iter_mut().zip(n.wrapping_mul(2_654_435_761).to_le_bytes().iter().cycle()).for_each(|(to, from)| *to = *from);
     ClusterRecord {
         id: ClusterId::from_random(id),

@@ -28,18 +28,12 @@ fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
 
 impl Store {
     /// All alerts that have not resolved, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn firing_alerts(&self) -> Result<Vec<Alert>> {
         let query = sqlx::query("SELECT * FROM alerts WHERE resolved_at IS NULL ORDER BY id");
         self.reader().all(query, READING).await?.iter().map(alert_from_row).collect()
     }
 
-    /// A page of the alerts of the console and of the clusters that are `seen`, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A page of the alerts of the console and of the visible clusters, newest first.
     pub async fn alerts(
         &self,
         state: AlertState,
@@ -65,16 +59,14 @@ impl Store {
     }
 
     /// The settings of all clusters that have any.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn finding_settings(&self) -> Result<Vec<(ClusterId, FindingSettings)>> {
         let query = sqlx::query("SELECT cluster, settings FROM finding_settings");
         let rows = self.reader().all(query, "reading finding settings").await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.json("settings")?))).collect()
     }
 
-    /// Deletes the alerts that resolved before `before`, and the settings of clusters that cannot come back.
+    /// Deletes the alerts that resolved before `before`, and the settings of removed clusters that no rollback can
+    /// restore.
     pub(crate) async fn prune_alerts(&self, before: Timestamp) -> Result<()> {
         let settings = sqlx::query(
             "DELETE FROM finding_settings WHERE cluster NOT IN (SELECT id FROM clusters)
@@ -89,10 +81,7 @@ impl Store {
 }
 
 impl Tx {
-    /// Inserts an alert whose ID is 0, or updates the finding and resolution of another. Returns the ID.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Inserts the alert if its ID is 0, and otherwise updates its finding and resolution. Returns the ID.
     pub async fn save_alert(&mut self, alert: &Alert) -> Result<i64> {
         let query = sqlx::query(
             "INSERT INTO alerts (id, cluster, cluster_name, labels, finding, started_at, resolved_at)
@@ -112,9 +101,6 @@ impl Tx {
     }
 
     /// Replaces a cluster's settings.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_finding_settings(&mut self, cluster: &ClusterId, settings: &FindingSettings) -> Result<()> {
         let query = sqlx::query("INSERT OR REPLACE INTO finding_settings (cluster, settings) VALUES (?, ?)");
         let query = query.bind(cluster.as_str()).bind(cells::json("settings", settings)?);

@@ -1,6 +1,7 @@
-//! Requests for a second person's approval. Invariant: one is decided once, while it is open and in time, by a statement that says so
-//! itself; lists are read without plans, which are large. Open ones go with their cluster, decided ones stay. Who may decide, and
-//! what follows, is in `core::approvals`.
+//! Approval requests for the two-person rule.
+//!
+//! The `UPDATE` statement itself ensures that a request is decided only once, and approved only before it expires.
+//! Lists omit the plans, which are large. Open requests are deleted with their cluster; decided requests are kept.
 
 use crate::{
     Result, Store, Tx,
@@ -13,31 +14,26 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// A request with what it asks for.
+/// An approval request with its plan.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApprovalRow {
-    /// As lists show it.
     pub request: ApprovalRequest,
     /// The completed parameters of the plan, as JSON.
     pub params: String,
-    /// The plan as it was reviewed: JSON of `PlanView`; empty where it is no operation.
+    /// The reviewed `PlanView` as JSON. Empty if the request is not for an operation.
     pub view: String,
-    /// The token it was asked with, if it was one.
+    /// The API token that made the request, if any.
     pub token: Option<TokenId>,
 }
 
-/// How a request is decided.
+/// The decision on an approval request.
 #[derive(Clone, Copy, Debug)]
 pub struct ApprovalDecision<'a> {
-    /// What becomes of it.
     pub state: ApprovalState,
-    /// Who decided.
     pub decided_by: &'a str,
-    /// Why.
     pub reason: &'a str,
-    /// When.
     pub at: Timestamp,
-    /// What was started.
+    /// The operation that the approval started.
     pub operation: Option<&'a OperationId>,
 }
 
@@ -92,36 +88,22 @@ fn by_id(id: &ApprovalId) -> Query {
 }
 
 impl Store {
-    /// The request of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn approval(&self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
         self.reader().optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
-    /// The request of this id as lists show it, without its plan.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Returns a request without its plan.
     pub async fn approval_request(&self, id: &ApprovalId) -> Result<Option<ApprovalRequest>> {
         let query = select!("", "WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(request_from_row).transpose()
     }
 
-    /// The request by which an operation was approved.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn approval_of_operation(&self, operation: &OperationId) -> Result<Option<ApprovalId>> {
         let query = sqlx::query("SELECT id FROM approvals WHERE operation = ?").bind(operation.as_str());
         self.reader().optional(query, READING).await?.map(|row| row.parsed("id")).transpose()
     }
 
-    /// At most `limit` requests of a cluster, or of all that are `seen`: open ones first, then the newest.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// At most `limit` requests of one cluster or of all visible clusters. Open requests come first, then the newest.
     pub async fn approvals(
         &self,
         cluster: Option<&ClusterId>,
@@ -138,20 +120,13 @@ impl Store {
         self.reader().all(query, READING).await?.iter().map(request_from_row).collect()
     }
 
-    /// All open requests with the token each was asked with, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All open requests, oldest first, each with the API token that made it.
     pub async fn open_approvals(&self) -> Result<Vec<(ApprovalRequest, Option<TokenId>)>> {
         let query = select!(", token", "WHERE state = 'open' ORDER BY seq");
         let rows = self.reader().all(query, READING).await?;
         rows.iter().map(|row| Ok((request_from_row(row)?, row.parsed_opt("token")?))).collect()
     }
 
-    /// The clusters that have the two-person rule.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn clusters_with_two_person_rule(&self) -> Result<Vec<ClusterId>> {
         let query = sqlx::query("SELECT cluster FROM cluster_notes WHERE two_persons = 1");
         self.reader().all(query, READING).await?.iter().map(|row| row.parsed("cluster")).collect()
@@ -159,28 +134,17 @@ impl Store {
 }
 
 impl Tx {
-    /// The request of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn approval(&mut self, id: &ApprovalId) -> Result<Option<ApprovalRow>> {
         self.optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
-    /// The open requests of a cluster, or of all, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The open requests of one cluster or of all clusters, oldest first.
     pub async fn open_approvals(&mut self, cluster: Option<&ClusterId>) -> Result<Vec<ApprovalRequest>> {
         let query = select!("", "WHERE state = 'open' AND (?1 IS NULL OR cluster = ?1) ORDER BY seq");
         let query = query.bind(cluster.map(|id| id.as_str().to_owned()));
         self.all(query, READING).await?.iter().map(request_from_row).collect()
     }
 
-    /// Keeps a new request.
-    ///
-    /// # Errors
-    /// The database failed, or it is there already.
     pub async fn insert_approval(&mut self, new: &ApprovalRow) -> Result<()> {
         let request = &new.request;
         let query = sqlx::query(
@@ -208,10 +172,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Decides a request that is open. Nobody approves one whose time is over. Says whether it did.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Records the decision on an open request. An expired request cannot be approved. Returns whether the request was
+    /// updated.
     pub async fn decide_approval(&mut self, id: &ApprovalId, decision: ApprovalDecision<'_>) -> Result<bool> {
         let ApprovalDecision { state, decided_by, reason, at, operation } = decision;
         let query = sqlx::query(

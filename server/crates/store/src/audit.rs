@@ -1,6 +1,5 @@
-//! The audit trail. Invariant: rows are only ever added (the database itself refuses to change or delete one), kept for ever, and
-//! each carries a hash over the one before it (`chain`), so that a change behind the console's back is found. What is written
-//! when lives in `core::audit`.
+//! The audit log. It is append-only: the database itself rejects updates and deletes. Each entry's hash covers the
+//! previous entry (`chain`), so that changes made outside the console are detected.
 
 mod chain;
 mod cursors;
@@ -22,27 +21,22 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// Rows that one step of a walk reads.
+/// The number of rows that one query reads when scanning the log.
 const BATCH_ROWS: i64 = 2000;
 const READING: &str = "reading the audit log";
 const WRITING: &str = "writing the audit log";
 
-/// An audit event before it has its number; the fields are those of [`AuditEvent`].
+/// An [`AuditEvent`] that has no sequence number yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAudit {
-    /// When.
     pub at: Timestamp,
-    /// Who.
     pub actor: String,
-    /// Where from.
     pub source: String,
-    /// What, as `noun.verb`.
+    /// In the form `noun.verb`.
     pub action: String,
-    /// About what.
     pub object: String,
-    /// How it ended.
     pub outcome: AuditOutcome,
-    /// More for a reader; never a secret.
+    /// Must never contain a secret.
     pub detail: String,
 }
 
@@ -60,7 +54,7 @@ fn event_from_row(row: &SqliteRow) -> Result<AuditEvent> {
     })
 }
 
-/// All columns of all rows after one, oldest first.
+/// Selects the next batch of entries after `after`, oldest first.
 fn batch_after(after: i64) -> Query {
     sqlx::query(
         "SELECT seq, at, actor, source, action, object, outcome, detail, form, hash FROM audit
@@ -70,7 +64,7 @@ fn batch_after(after: i64) -> Query {
     .bind(BATCH_ROWS)
 }
 
-/// The highest number that a row ever had: rows that were deleted do not give theirs back.
+/// The highest sequence number that was ever assigned, including those of deleted rows.
 async fn highest_seq(db: &mut impl Db) -> Result<i64> {
     let query = sqlx::query(
         "SELECT max(COALESCE((SELECT seq FROM sqlite_sequence WHERE name = 'audit'), 0),
@@ -79,34 +73,26 @@ async fn highest_seq(db: &mut impl Db) -> Result<i64> {
     db.optional(query, READING).await?.map_or(Ok(0), |row| row.cell("seq"))
 }
 
-/// Number and hash of the newest row.
+/// The sequence number and hash of the newest entry.
 async fn newest_entry(db: &mut impl Db) -> Result<Option<(i64, Option<String>)>> {
     let query = sqlx::query("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1");
     db.optional(query, READING).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
 }
 
 impl Store {
-    /// Events before `before` (or from the end), newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A page of entries before `before`, or the latest page, newest first.
     pub async fn audit_page(&self, before: Option<i64>, limit: u32) -> Result<Vec<AuditEvent>> {
         self.search_audit(&AuditFilter::default(), None, before, limit).await
     }
 
-    /// The number of the newest row and what can be kept elsewhere of it (`v1:<seq>:<hash>`); none while there is no row.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The newest entry's sequence number and anchor (`v1:<seq>:<hash>`), or `None` if the log is empty.
     pub async fn audit_head(&self) -> Result<Option<(i64, String)>> {
         let newest = newest_entry(&mut self.reader()).await?;
         Ok(newest.map(|(seq, hash)| (seq, chain::anchor(seq, &hash.unwrap_or_default()))))
     }
 
-    /// Goes through the whole chain and says what fits first not; `anchor` is a head or a hash that was kept elsewhere.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Verifies the hash chain and reports the first inconsistency. `anchor` is a head or hash that was stored outside
+    /// the console.
     pub async fn verify_audit(&self, anchor: Option<AuditAnchor>) -> Result<AuditVerdict> {
         let highest_seq = highest_seq(&mut self.reader()).await?;
         let mut verifier = ChainVerifier::new(anchor);
@@ -123,10 +109,7 @@ impl Store {
         }
     }
 
-    /// Gives rows of older releases their hashes, and says so in a row; nothing when all have theirs.
-    ///
-    /// # Errors
-    /// The database failed; nothing was changed then.
+    /// Adds hashes to entries that older releases wrote, and logs that it did. Does nothing if all entries have hashes.
     pub async fn backfill_audit_hashes(&self, now: Timestamp) -> Result<()> {
         if !matches!(newest_entry(&mut self.reader()).await?, Some((_, None))) {
             return Ok(());
@@ -138,16 +121,13 @@ impl Store {
 }
 
 impl Tx {
-    /// Adds an event; answers its number.
-    ///
-    /// # Errors
-    /// The database failed; the change must not be committed then.
+    /// Appends an entry and returns its sequence number. If this fails, the transaction must not be committed.
     pub async fn insert_audit(&mut self, new: &NewAudit) -> Result<i64> {
         let previous_hash = self.head_of_chain(new.at).await?;
         Ok(self.append_audit(new, &previous_hash).await?.seq)
     }
 
-    /// The hash of the newest row, after rows that have none got theirs.
+    /// Returns the newest entry's hash, after backfilling any missing hashes.
     async fn head_of_chain(&mut self, now: Timestamp) -> Result<String> {
         match newest_entry(self).await? {
             None => Ok(String::new()),
@@ -170,7 +150,7 @@ impl Tx {
         }
     }
 
-    /// Gives all rows without a hash theirs; answers the last one.
+    /// Computes the missing hashes and returns the last hash.
     async fn backfill_hashes(&mut self) -> Result<String> {
         let (mut previous_hash, mut last) = (String::new(), 0);
         loop {

@@ -1,5 +1,5 @@
-//! Reading cells of rows into domain types and writing domain words into cells. Invariant: a cell that does not parse
-//! is `Corrupt` and names its column; nothing is guessed.
+//! Converts between database cells and domain types. A cell that does not parse causes a `Corrupt` error that names the
+//! column.
 
 use crate::{Result, StoreError, tx::Query};
 use quorate_domain::{ClusterVisibility, Timestamp};
@@ -9,43 +9,37 @@ use std::{fmt::Display, str::FromStr};
 
 /// Typed access to one row.
 pub(crate) trait Cells {
-    /// A cell of a plain type.
     fn cell<'r, T>(&'r self, column: &'static str) -> Result<T>
     where
         T: Decode<'r, Sqlite> + Type<Sqlite>;
 
-    /// A moment.
     fn timestamp(&self, column: &'static str) -> Result<Timestamp> {
         self.cell(column).map(Timestamp)
     }
 
-    /// A moment or nothing.
     fn timestamp_opt(&self, column: &'static str) -> Result<Option<Timestamp>> {
         Ok(self.cell::<Option<i64>>(column)?.map(Timestamp))
     }
 
-    /// Text that parses: ids, roles, versions.
+    /// Parses a text cell, such as an ID, a role or a version.
     fn parsed<T: FromStr<Err: Display>>(&self, column: &'static str) -> Result<T> {
         parse(column, &self.cell::<String>(column)?)
     }
 
-    /// Text that parses, or nothing.
     fn parsed_opt<T: FromStr<Err: Display>>(&self, column: &'static str) -> Result<Option<T>> {
         self.cell::<Option<String>>(column)?.map(|text| parse(column, &text)).transpose()
     }
 
-    /// JSON.
     fn json<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
         from_json(column, &self.cell::<String>(column)?)
     }
 
-    /// A number that is not negative.
     fn unsigned(&self, column: &'static str) -> Result<u32> {
         let number: i64 = self.cell(column)?;
         u32::try_from(number).map_err(|_| StoreError::Corrupt { detail: format!("{column} is {number}") })
     }
 
-    /// The serialized name of a unit variant.
+    /// Reads a unit enum variant from its serialized name.
     fn variant<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
         let text: String = self.cell(column)?;
         serde_json::from_value(serde_json::Value::String(text)).map_err(|error| corrupt(column, error))
@@ -76,7 +70,7 @@ pub(crate) fn from_json<T: DeserializeOwned>(column: &str, text: &str) -> Result
     serde_json::from_str(text).map_err(|error| corrupt(column, error))
 }
 
-/// The serialized name of a unit variant, as `Cells::word` reads it.
+/// Serializes a unit enum variant for [`Cells::variant`].
 pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<String> {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(name)) => Ok(name),
@@ -85,13 +79,13 @@ pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<Stri
     }
 }
 
-/// JSON text, as `Cells::json` reads it.
+/// Serializes a value for [`Cells::json`].
 pub(crate) fn json<T: Serialize>(column: &str, value: &T) -> Result<String> {
     serde_json::to_string(value).map_err(|error| corrupt(column, error))
 }
 
-/// Binds which clusters are seen: their ids, or those of the others, and which of the two it is. The statement says
-/// `(cluster IN (SELECT value FROM json_each(?n))) = ?n+1`.
+/// Binds two parameters: a list of cluster IDs, and whether these are the visible or the hidden clusters. The statement
+/// must contain `(cluster IN (SELECT value FROM json_each(?n))) = ?n+1`.
 pub(crate) fn bind_visibility(query: Query, visibility: &ClusterVisibility) -> Result<Query> {
     let (clusters, is_allowlist) = match visibility {
         ClusterVisibility::AllExcept(clusters) => (clusters, false),

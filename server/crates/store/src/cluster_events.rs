@@ -1,5 +1,5 @@
-//! What happened to clusters. Invariant: numbers rise within the console and are never given twice; events go with
-//! their cluster and after 90 days (`prune`). What counts as an event is decided in `core::live`.
+//! The cluster timeline. Sequence numbers increase across all clusters and are never reused. Events are deleted with
+//! their cluster, or after 90 days (`prune`).
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -12,16 +12,13 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// An event before it has its number.
+/// An event that has no sequence number yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewClusterEvent {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// When the console noticed.
+    /// When the console noticed the event.
     pub at: Timestamp,
-    /// What.
     pub kind: ClusterEventKind,
-    /// In words.
     pub text: String,
 }
 
@@ -36,10 +33,7 @@ fn event_from_row(row: &SqliteRow) -> Result<ClusterEvent> {
 }
 
 impl Store {
-    /// Events of a cluster before `before` (or from the end), newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A page of a cluster's events before `before`, or the latest page, newest first.
     pub async fn cluster_events(
         &self,
         cluster: &ClusterId,
@@ -56,10 +50,7 @@ impl Store {
         self.reader().all(query, "reading events").await?.iter().map(event_from_row).collect()
     }
 
-    /// Keeps events in a transaction of their own. Those of a cluster that was forgotten meanwhile are left out.
-    ///
-    /// # Errors
-    /// The database failed; none was kept then.
+    /// Stores events in a transaction of their own. Skips the events of clusters that were removed in the meantime.
     pub async fn append_cluster_events(&self, new: &[NewClusterEvent]) -> Result<Vec<ClusterEvent>> {
         if new.is_empty() {
             return Ok(Vec::new());
@@ -79,10 +70,7 @@ impl Store {
 }
 
 impl Tx {
-    /// Keeps an event.
-    ///
-    /// # Errors
-    /// `NotFound` when the cluster is not under management.
+    /// Stores an event. Fails with `NotFound` if the cluster is not registered.
     pub async fn insert_cluster_event(&mut self, new: &NewClusterEvent) -> Result<ClusterEvent> {
         let query = sqlx::query(
             "INSERT INTO cluster_events (cluster, at, kind, text) VALUES (?, ?, ?, ?)

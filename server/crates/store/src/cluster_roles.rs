@@ -1,5 +1,5 @@
-//! Roles of users in single clusters. Invariant: a user's are replaced whole; they go with their user and outlive their
-//! cluster. What they allow is decided in `quorate_domain::access`.
+//! Users' roles in individual clusters. A user's roles are replaced as a set. They are deleted with the user, but
+//! outlive their cluster. `quorate_domain::access` defines their permissions.
 
 use crate::{
     Result, Store, Tx,
@@ -10,12 +10,12 @@ use quorate_domain::{ClusterId, RoleAssignment, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
-/// What a cluster has from one before it of the roles and rules there.
+/// Which roles and key rules a cluster inherits from a predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleInheritance {
-    /// All: its keys are known to be those.
+    /// All of them, because the cluster is known to hold the predecessor's keys.
     All,
-    /// What takes something away from what a user is in the console, and nothing that adds to it: a name proves nothing.
+    /// Only those that restrict a user's console role. A matching name alone must not grant access.
     RestrictionsOnly,
 }
 
@@ -31,18 +31,11 @@ fn select_by_user(user: &UserId) -> Query {
 }
 
 impl Store {
-    /// The clusters in which a user has a role of its own.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn cluster_roles(&self, user: &UserId) -> Result<Vec<RoleAssignment>> {
         self.reader().all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
     }
 
-    /// The same for all users that have any.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The cluster roles of all users who have any.
     pub async fn all_cluster_roles(&self) -> Result<BTreeMap<UserId, Vec<RoleAssignment>>> {
         let query = sqlx::query("SELECT user, cluster, role FROM cluster_roles ORDER BY user, cluster");
         let mut all: BTreeMap<UserId, Vec<RoleAssignment>> = BTreeMap::new();
@@ -54,10 +47,7 @@ impl Store {
 }
 
 impl Store {
-    /// The clusters that carried `name` and are not registered any more, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The clusters that had this name and are no longer registered, newest first.
     pub async fn former_clusters_named(&self, name: &str) -> Result<Vec<ClusterId>> {
         let query = sqlx::query(
             "SELECT cluster FROM operations
@@ -69,11 +59,8 @@ impl Store {
 }
 
 impl Tx {
-    /// Lets each user have in `heir` the role and the rules for keys that he has in `from`, and lets its keys be handled alike;
-    /// what `heir` has already stays, and [`Handed::Limits`] leaves out what would be more than the user has in the console.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Copies the cluster roles, key rules and key settings of `from` to `successor`, without overwriting existing
+    /// entries. [`RoleInheritance::RestrictionsOnly`] omits anything that exceeds a user's console role.
     pub async fn inherit_roles(
         &mut self,
         successor: &ClusterId,
@@ -100,18 +87,11 @@ impl Tx {
         Ok(())
     }
 
-    /// The clusters in which a user has a role of its own, as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn cluster_roles(&mut self, user: &UserId) -> Result<Vec<RoleAssignment>> {
         self.all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
     }
 
-    /// Replaces them, and raises the user's epoch: no session outlives it.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such user.
+    /// Replaces a user's cluster roles and increments the user's epoch, which ends all of the user's sessions.
     pub async fn set_cluster_roles(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
         self.savepoint().await?;
         let result = self.set_cluster_roles_inner(user, roles).await;

@@ -1,5 +1,5 @@
-//! Clusters under management and where their members are expected. Invariant: names are unique whatever their case; a
-//! host carries at most one member. What is true right now comes from `core::live`, not from here.
+//! Registered clusters and their expected members. Names are unique, ignoring case, and a host has at most one member.
+//! This is the inventory, not the live status.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -14,7 +14,7 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-// The members come in the same statement, so that a cluster is never read in two states.
+// The members are read in the same statement, so that the result is consistent.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
@@ -63,60 +63,38 @@ fn by_name(name: &str) -> Query {
 }
 
 impl Store {
-    /// All clusters by name, with their members in the order of their install.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All clusters, sorted by name. Members are in installation order.
     pub async fn clusters(&self) -> Result<Vec<ClusterRecord>> {
         fetch_all(&mut self.reader()).await
     }
 
-    /// The cluster of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>> {
         fetch_optional(&mut self.reader(), by_id(id)).await
     }
 
-    /// The cluster of this name, whatever its case.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a cluster by name, ignoring case.
     pub async fn cluster_by_name(&self, name: &str) -> Result<Option<ClusterRecord>> {
         fetch_optional(&mut self.reader(), by_name(name)).await
     }
 }
 
 impl Tx {
-    /// All clusters, as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn clusters(&mut self) -> Result<Vec<ClusterRecord>> {
         fetch_all(self).await
     }
 
-    /// The cluster of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn cluster(&mut self, id: &ClusterId) -> Result<Option<ClusterRecord>> {
         fetch_optional(self, by_id(id)).await
     }
 
-    /// The cluster of this name, whatever its case, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a cluster by name, ignoring case.
     pub async fn cluster_by_name(&mut self, name: &str) -> Result<Option<ClusterRecord>> {
         fetch_optional(self, by_name(name)).await
     }
 
-    /// Takes a cluster under management; false when one of this id is there already, which stays as it is.
+    /// Registers a cluster. Returns `false` and changes nothing if the ID already exists.
     ///
-    /// # Errors
-    /// `Conflict` at `name`, `host` or `members`; `NotFound` when a host is not registered.
+    /// Fails with `Conflict` on `name`, `host` or `members`, or with `NotFound` if a host is not registered.
     pub async fn insert_cluster(&mut self, new: &ClusterRecord) -> Result<bool> {
         if self.optional(by_id(&new.id), READING).await?.is_some() {
             return Ok(false);
@@ -161,7 +139,7 @@ impl Tx {
             .bind(member.data_dir.as_str())
             .bind(cells::json("layout", &member.layout)?);
             self.execute(query, "adding a member").await?;
-            // What an earlier member left there is this one's now.
+            // Files that an earlier member left on the host now belong to the new member.
             if let Some(host) = &member.host {
                 self.delete_tasks_of_host(host).await?;
             }
@@ -169,10 +147,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Replaces the expected members.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` at `host` or `members`.
+    /// Replaces the expected members. Fails with `Conflict` on `host` or `members`.
     pub async fn set_cluster_members(&mut self, id: &ClusterId, members: &[ClusterMemberRecord]) -> Result<()> {
         if self.optional(by_id(id), READING).await?.is_none() {
             return Err(StoreError::not_found("cluster", id));
@@ -188,9 +163,6 @@ impl Tx {
     }
 
     /// Sets the quota in bytes and the `initial-cluster-token`. `None` keeps the current value.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn update_cluster(&mut self, id: &ClusterId, quota: Option<JsonU64>, token: Option<&str>) -> Result<()> {
         let query =
             sqlx::query("UPDATE clusters SET quota = coalesce(?, quota), token = coalesce(?, token) WHERE id = ?");
@@ -198,10 +170,6 @@ impl Tx {
         self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", id)).await
     }
 
-    /// Sets the etcd version.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_cluster_version(&mut self, id: &ClusterId, version: Version) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET version = ? WHERE id = ?");
         let query = query.bind(version.to_string()).bind(id.as_str());
@@ -209,9 +177,6 @@ impl Tx {
     }
 
     /// Sets the connection mode, and the credentials unless they are `None`.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_cluster_connection(
         &mut self,
         id: &ClusterId,
@@ -224,11 +189,8 @@ impl Tx {
         self.execute_one(query, "changing a cluster's connection", || StoreError::not_found("cluster", id)).await
     }
 
-    /// Takes back what an operation registered, which claims the cluster itself; one that is not there is fine. An operation
-    /// that is undone may bring it back under its id, so whoever was narrowed there stays so.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Unregisters a cluster for the operation that claims it. A missing cluster is not an error. Key rules and notes
+    /// are kept, because a rollback may register the cluster again with the same ID.
     pub async fn unregister_cluster(&mut self, id: &ClusterId) -> Result<()> {
         if self.cluster(id).await?.is_none() {
             return Ok(());
@@ -238,11 +200,8 @@ impl Tx {
         self.execute_one(query, "rolling back a cluster registration", || StoreError::not_found("cluster", id)).await
     }
 
-    /// Forgets a cluster with its members, its events, what was noted about it and the rules for its keys: it never comes back under
-    /// its id. Its operations and audit rows stay; nothing happens on hosts.
-    ///
-    /// # Errors
-    /// `NotFound`; `Claimed` by an unfinished operation.
+    /// Permanently deletes a cluster with its members, events, notes and key rules. Its operations and audit entries
+    /// are kept, and the hosts are not changed. Fails with `Claimed` if the cluster has an unfinished operation.
     pub async fn delete_cluster(&mut self, id: &ClusterId) -> Result<()> {
         let record = self.cluster(id).await?.ok_or_else(|| StoreError::not_found("cluster", id))?;
         if let Some(holder) = self.claim_of_cluster(Some(id), &record.name).await? {

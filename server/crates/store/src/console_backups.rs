@@ -1,5 +1,5 @@
-//! Copies of the database: which there are, and when they are made by themselves. Invariant: a run of the schedule is begun once; rows
-//! that say little more (failures, files elsewhere) are bounded. What a copy is, is `copies`'.
+//! The records and the schedule of console backups. Each scheduled run starts only once. `database_backup` creates the
+//! files.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -16,7 +16,7 @@ use quorate_domain::{
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading console backups";
-/// Of failures, and of files elsewhere, so many are remembered.
+/// How many records are kept of failed backups, and of backups outside any vault.
 const MAX_UNMANAGED_RECORDS: i64 = 20;
 
 macro_rules! select {
@@ -48,44 +48,28 @@ async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<ConsoleBackup>>
 }
 
 impl Store {
-    /// The newest copies, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The latest backups, newest first.
     pub async fn console_backups(&self, limit: u32) -> Result<Vec<ConsoleBackup>> {
         fetch_all(&mut self.reader(), select!("ORDER BY at DESC, rowid DESC LIMIT ?").bind(limit)).await
     }
 
-    /// The newest copy in a state.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn newest_console_backup(&self, state: SnapshotState) -> Result<Option<ConsoleBackup>> {
         let query = select!("WHERE state = ? ORDER BY at DESC, rowid DESC LIMIT 1").bind(state.as_str());
         Ok(fetch_all(&mut self.reader(), query).await?.pop())
     }
 
-    /// Those that are being made, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The backups in progress, oldest first.
     pub async fn console_backups_in_progress(&self) -> Result<Vec<ConsoleBackup>> {
         fetch_all(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
     }
 
-    /// The good ones in a vault, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The successful backups in a vault, newest first.
     pub async fn console_backups_in(&self, vault: &VaultId) -> Result<Vec<ConsoleBackup>> {
         let query = select!("WHERE vault = ? AND state = 'good' ORDER BY at DESC, rowid DESC").bind(vault.as_str());
         fetch_all(&mut self.reader(), query).await
     }
 
-    /// When they are made by themselves; none where nobody ever said.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The backup schedule, or `None` if it was never configured.
     pub async fn console_schedule(&self) -> Result<Option<ConsoleSchedule>> {
         let query = sqlx::query("SELECT given, next_at, last_at FROM console_schedule");
         let row = self.reader().optional(query, READING).await?;
@@ -99,20 +83,13 @@ impl Store {
         row.map(schedule).transpose()
     }
 
-    /// What this database says of itself, if it is a copy that nobody has worked with yet.
-    ///
-    /// # Errors
-    /// `Corrupt` when it says something else.
+    /// The backup stamp, if this database is a backup that has not been put into service yet.
     pub async fn backup_stamp(&self) -> Result<Option<BackupStamp>> {
         self.setting(STAMP_SETTING).await
     }
 }
 
 impl Tx {
-    /// Keeps a copy's row.
-    ///
-    /// # Errors
-    /// `NotFound` when its vault is not there.
     pub async fn insert_console_backup(&mut self, new: &ConsoleBackup) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO console_backups (id, vault, name, state, at, actor, bytes, sha256, encrypted, problem)
@@ -132,10 +109,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Says how a copy ended, and forgets what nobody needs to remember.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records the result of a backup, and prunes old records.
     pub async fn finish_console_backup(&mut self, backup: &ConsoleBackup) -> Result<()> {
         let query =
             sqlx::query("UPDATE console_backups SET state = ?, bytes = ?, sha256 = ?, problem = ? WHERE id = ?")
@@ -155,20 +129,12 @@ impl Tx {
         Ok(())
     }
 
-    /// Forgets a copy.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn delete_console_backup(&mut self, id: &ConsoleBackupId) -> Result<()> {
         let query = sqlx::query("DELETE FROM console_backups WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "deleting a console backup record", || StoreError::not_found("console backup", id))
             .await
     }
 
-    /// Says when copies are made by themselves.
-    ///
-    /// # Errors
-    /// `NotFound` when the vault is not there.
     pub async fn set_console_schedule(&mut self, new: &ConsoleSchedule) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO console_schedule (id, vault, given, next_at, last_at) VALUES (1, ?, ?, ?, ?)
@@ -183,10 +149,8 @@ impl Tx {
         Ok(())
     }
 
-    /// One began at `last_at`, the next begins at `next_at`; only where it was still to begin at `due`, so that one run is one.
-    ///
-    /// # Errors
-    /// `NotFound` when somebody else began it, or changed when, meanwhile.
+    /// Records that the run due at `due` started at `last_at`, and schedules the next run. Fails with `NotFound` if the
+    /// run was already started or rescheduled.
     pub async fn start_scheduled_console_backup(
         &mut self,
         due: Timestamp,
@@ -200,10 +164,7 @@ impl Tx {
         self.execute_one(query, "starting a console backup", || StoreError::not_found("scheduled run at", due.0)).await
     }
 
-    /// From now on this database is worked with: it does not say any more that it is a copy.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes the backup stamp, which marks the database as in service.
     pub async fn delete_backup_stamp(&mut self) -> Result<bool> {
         self.delete_setting(STAMP_SETTING).await
     }

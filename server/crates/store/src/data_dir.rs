@@ -1,5 +1,5 @@
-//! The data directory and who uses it. Invariant: it is made with mode 0700, files in it that this crate makes with
-//! 0600; one `serve` at a time holds its lock, command line tools work beside it.
+//! The data directory and its locks. The directory is created with mode 0700, and this crate's files with 0600. Only
+//! one `serve` process can hold the lock; command-line tools can run alongside it.
 
 use crate::{Result, StoreError};
 use std::{
@@ -9,24 +9,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Name of the database in the data directory.
 pub const DATABASE_FILE: &str = "quorate.db";
-/// Name of the master key's file in the data directory.
 pub const KEY_FILE: &str = "master.key";
 const SERVE_LOCK: &str = "serve.lock";
 const OPEN_LOCK: &str = "open.lock";
 
-/// Held by `serve` for as long as it runs; free again when dropped or when the process dies, however it dies.
+/// The lock that `serve` holds while it runs. It is released on drop, or when the process exits for any reason.
 #[derive(Debug)]
 pub struct DataDirLock {
     _file: File,
 }
 
 impl DataDirLock {
-    /// Takes the lock; makes the directory if it is not there.
-    ///
-    /// # Errors
-    /// `Locked` with the holder's process id; `ReadOnly`, `DiskFull` or `Io` when the directory cannot be used.
+    /// Acquires the lock, creating the directory if needed. Fails with `Locked` if another process holds it.
     pub fn acquire(data_dir: &Path) -> Result<Self> {
         prepare(data_dir)?;
         let path = data_dir.join(SERVE_LOCK);
@@ -68,7 +63,7 @@ fn open_private_file(path: &Path) -> Result<File> {
         .map_err(StoreError::io("opening", path))
 }
 
-/// Makes the directory unless it is there.
+/// Creates the directory if it does not exist.
 pub(crate) fn prepare(data_dir: &Path) -> Result<()> {
     DirBuilder::new()
         .recursive(true)
@@ -77,8 +72,8 @@ pub(crate) fn prepare(data_dir: &Path) -> Result<()> {
         .map_err(StoreError::io("creating the directory", data_dir))
 }
 
-/// Lets one process at a time migrate; two that find an empty directory would make the same tables.
-/// Waits for the other one, so it belongs on a blocking thread.
+/// Serializes migrations between processes, which would otherwise both create the tables of a new database. Blocks, so
+/// call it on a blocking thread.
 pub(crate) fn lock_for_open(data_dir: &Path) -> Result<File> {
     let path = data_dir.join(OPEN_LOCK);
     let file = open_private_file(&path)?;
@@ -86,7 +81,7 @@ pub(crate) fn lock_for_open(data_dir: &Path) -> Result<File> {
     Ok(file)
 }
 
-/// Makes the database file with mode 0600 unless it is there; SQLite gives its WAL the same mode.
+/// Creates the database file with mode 0600 if it does not exist. SQLite gives the WAL the same mode.
 pub(crate) fn prepare_database(data_dir: &Path) -> Result<PathBuf> {
     let path = data_dir.join(DATABASE_FILE);
     if !path.exists() {
@@ -95,12 +90,12 @@ pub(crate) fn prepare_database(data_dir: &Path) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Flushes the directory, so that a file made in it is there after a power cut.
+/// Syncs the directory, so that new files survive a power failure.
 pub(crate) fn sync(data_dir: &Path) -> Result<()> {
     fs::File::open(data_dir).and_then(|dir| dir.sync_all()).map_err(StoreError::io("flushing", data_dir))
 }
 
-/// The file beside another whose name goes on with `suffix`.
+/// Appends `suffix` to the file name.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);

@@ -1,6 +1,7 @@
-//! Copies of the database, made beside whoever reads and writes it. Invariant: a copy is consistent and was gone through before anybody
-//! gets it; it holds sealed secrets only, no session, no code, and never the master key; its last line proves every byte before it.
-//! Bringing one back is `restore`'s.
+//! Online backups of the console's database.
+//!
+//! A backup is consistent, and is verified before it is returned. It contains secrets only in encrypted form, and no
+//! sessions, one-time codes or master key. Its last line is a checksum of all preceding bytes. `restore` restores it.
 
 use crate::{
     Result, Store, StoreError, data_dir,
@@ -21,60 +22,54 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// Begins the names of copies in the data directory that are on their way to where they are wanted.
+/// The name prefix of temporary backup files in the data directory.
 const TEMP_FILE_PREFIX: &str = "console-copy-";
-/// Stays free besides the copy: the database itself must be able to grow meanwhile.
+/// The space that must stay free after a backup, so that the database can still grow.
 const RESERVED_BYTES: u64 = 64 << 20;
-/// The migration that made the table of copies.
+/// The migration that created the `console_backups` table.
 const BACKUPS_TABLE_MIGRATION: i64 = 7;
-/// The setting that a copy says what it is by; no database that is worked with has it.
+/// The setting that marks a database as a backup. A database in service never has it.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
 
-/// What a copy says of itself.
+/// The metadata that is stored inside a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupStamp {
-    /// When it was made.
     pub at: Timestamp,
-    /// The release that made it.
+    /// The Quorate release that created the backup.
     pub release: String,
 }
 
-/// The last line of a copy, with the SHA-256 of what is before it. SQLite itself does not notice a flipped bit in a cell, nor
-/// anything behind the last page.
+/// The last line of a backup, which holds the SHA-256 of all preceding bytes. SQLite itself detects neither a flipped
+/// bit in a cell nor data after the last page.
 pub(crate) mod checksum_line {
     use sha2::{Digest, Sha256};
 
     const PREFIX: &str = "\nquorate copy, sha256 ";
-    /// Bytes of the line.
     pub(crate) const LENGTH: usize = PREFIX.len() + 64 + 1;
 
-    /// The line for what was hashed.
     pub(crate) fn format(hasher: Sha256) -> String {
         format!("{PREFIX}{}\n", hex::encode(hasher.finalize()))
     }
 
-    /// Whether `tail` is such a line at all.
     pub(crate) fn matches_format(tail: &[u8]) -> bool {
         tail.len() == LENGTH && tail.starts_with(PREFIX.as_bytes()) && tail.ends_with(b"\n")
     }
 }
 
-/// A copy in the data directory, gone when this is dropped; a killed process leaves it for [`sweep`].
+/// A temporary backup file in the data directory, deleted on drop. After a crash, [`remove_stale_files`] deletes it.
 #[derive(Debug)]
 pub struct DatabaseBackup {
     path: PathBuf,
-    /// Holds the lock that says that somebody needs it.
+    /// Holds the file lock that marks the backup as in use.
     _lock: File,
-    /// Bytes of the file.
     pub bytes: u64,
-    /// SHA-256 of the file in hex.
+    /// The SHA-256 of the file, in hex.
     pub sha256: String,
-    /// The newest migration in it.
+    /// The version of the newest migration in the backup.
     pub schema: i64,
 }
 
 impl DatabaseBackup {
-    /// The file.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -86,7 +81,7 @@ impl Drop for DatabaseBackup {
     }
 }
 
-/// A file that is removed unless it became a copy.
+/// An unfinished backup file, deleted on drop.
 struct PartialBackup {
     path: PathBuf,
     lock: Option<File>,
@@ -101,11 +96,11 @@ impl Drop for PartialBackup {
 }
 
 impl Store {
-    /// Makes a copy of the database as it is now, beside it, and goes through it. Readers and writers go on meanwhile.
+    /// Creates and verifies a backup in the data directory, without blocking readers or writers. No file remains after
+    /// an error.
     ///
-    /// # Errors
-    /// `DiskFull` when there is no room for it besides what the database itself may need; `Corrupt` when the database does not hang
-    /// together any more; `ReadOnly`, `Io`, `Driver`. Nothing is left then.
+    /// Fails with `DiskFull` if the backup would leave too little space for the database, and with `Corrupt` if the
+    /// integrity check fails.
     pub async fn create_backup(&self, stamp: &BackupStamp) -> Result<DatabaseBackup> {
         let database = self.path().to_owned();
         let partial = run_blocking(move || create_partial(&database)).await?;
@@ -116,9 +111,9 @@ impl Store {
                 message: "the path of the data directory is not UTF-8".into(),
             });
         };
-        // A connection of its own: it takes long, and nobody who writes waits for it.
+        // Use a separate connection, so that writers do not wait for the backup.
         let pool = single_connection_pool(base_options(self.path()));
-        // SQLite fills an empty file, and this one is private from its first moment.
+        // SQLite writes into the existing empty file, which was created with private permissions.
         let copied = sqlx::query("VACUUM INTO ?").bind(name.to_owned()).execute(&pool).await;
         pool.close().await;
         copied.map_err(|error| StoreError::driver("backing up the database", error))?;
@@ -127,7 +122,7 @@ impl Store {
     }
 }
 
-/// Removes copies that killed processes left in the data directory.
+/// Deletes the temporary backup files that crashed processes left in the data directory.
 pub(crate) fn remove_stale_files(data_dir: &Path) {
     let Ok(entries) = fs::read_dir(data_dir) else { return };
     for entry in entries.flatten().filter(|entry| entry.file_name().to_string_lossy().starts_with(TEMP_FILE_PREFIX)) {
@@ -139,7 +134,7 @@ pub(crate) fn remove_stale_files(data_dir: &Path) {
     }
 }
 
-/// An empty file for a copy of `database`, if there is room for one.
+/// Creates an empty, locked backup file, if there is enough free space.
 fn create_partial(database: &Path) -> Result<PartialBackup> {
     let dir = database.parent().unwrap_or(Path::new("/"));
     remove_stale_files(dir);
@@ -159,7 +154,8 @@ fn create_partial(database: &Path) -> Result<PartialBackup> {
     Ok(PartialBackup { path, lock: Some(file) })
 }
 
-/// Takes out of a copy what nobody may find in it, writes into it what it is, and goes through it; its newest migration.
+/// Deletes sessions and one-time codes from the backup, adds the stamp, and checks its integrity. Returns the schema
+/// version.
 async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
     const ACTION: &str = "verifying the backup";
     let to_error = |error| StoreError::driver(ACTION, error);
@@ -171,7 +167,7 @@ async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
         }
         let schema = schema_version(&backup).await?.unwrap_or_default();
         if schema >= BACKUPS_TABLE_MIGRATION {
-            // What is being copied into a vault just now is this copy, or one that it knows nothing of.
+            // A backup in progress is either this one or one whose result this backup cannot know.
             let sql = "DELETE FROM console_backups WHERE state = 'taking'";
             sqlx::query(sql).execute(&backup).await.map_err(to_error)?;
         }
@@ -186,19 +182,16 @@ async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
     result
 }
 
-/// How a database that nobody else has open is opened: one file, without a log beside it.
+/// Options for a database that no other connection uses: a single file without a WAL.
 pub(crate) fn standalone_options(path: &Path) -> SqliteConnectOptions {
     base_options(path)
         .journal_mode(SqliteJournalMode::Delete)
         .synchronous(SqliteSynchronous::Full)
-        // What is deleted is overwritten: a copy is handed on.
+        // Overwrite deleted rows, because the backup leaves this machine.
         .pragma("secure_delete", "ON")
 }
 
-/// Whether a database hangs together.
-///
-/// # Errors
-/// `Corrupt` with SQLite's own words.
+/// Runs SQLite's integrity and foreign key checks.
 pub(crate) async fn check_integrity(pool: &SqlitePool) -> Result<()> {
     const ACTION: &str = "checking the database";
     let to_error = |error| StoreError::driver(ACTION, error);
@@ -214,11 +207,11 @@ pub(crate) async fn check_integrity(pool: &SqlitePool) -> Result<()> {
     Ok(())
 }
 
-/// Hashes a copy and writes its last line.
+/// Hashes the backup and appends the checksum line.
 fn append_checksum(mut partial: PartialBackup, schema: i64) -> Result<DatabaseBackup> {
     let to_error = StoreError::io("reading", &partial.path);
     let mut hash = Sha256::new();
-    // The file that was locked: SQLite wrote into it.
+    // SQLite wrote into the same file that was locked.
     let mut file = OpenOptions::new().read(true).append(true).open(&partial.path).map_err(to_error)?;
     let database_bytes = io::copy(&mut file, &mut hash).map_err(StoreError::io("reading", &partial.path))?;
     let line = checksum_line::format(hash.clone());
@@ -237,11 +230,11 @@ fn append_checksum(mut partial: PartialBackup, schema: i64) -> Result<DatabaseBa
     })
 }
 
-/// Copies `source` into a new file at `target`, all but its last line, which must be the proof of the rest; answers the bytes
-/// written and the SHA-256 of all that came.
+/// Copies `source` to a new file at `target`, verifying and removing the checksum line. Returns the number of bytes
+/// written and the SHA-256 of the complete input.
 ///
-/// # Errors
-/// `Copy` when it is no copy, or not whole; `Io`, `DiskFull`. `unproven` takes a database without such a line, too.
+/// Fails with `InvalidBackup` if the input is not an intact backup. `allow_unverified` also accepts a database without
+/// a checksum line.
 pub(crate) fn extract_backup(mut source: impl Read, target: &Path, allow_unverified: bool) -> Result<(u64, String)> {
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(target);
     let mut file = file.map_err(StoreError::io("making", target))?;
@@ -261,7 +254,7 @@ pub(crate) fn extract_backup(mut source: impl Read, target: &Path, allow_unverif
         if written == 0 && pending.len() >= MAGIC_BYTES {
             check_file_type(&pending)?;
         }
-        // The last bytes may be the line.
+        // Hold back the last bytes, which may be the checksum line.
         let body_len = pending.len().saturating_sub(checksum_line::LENGTH);
         body_hash.update(&pending[..body_len]);
         file.write_all(&pending[..body_len]).map_err(StoreError::io("writing", target))?;
@@ -290,7 +283,7 @@ pub(crate) fn extract_backup(mut source: impl Read, target: &Path, allow_unverif
     Ok((written, hex::encode(file_hash.finalize())))
 }
 
-/// So many bytes tell what a file is.
+/// The number of bytes needed to identify the file type.
 const MAGIC_BYTES: usize = 21;
 
 fn check_file_type(head: &[u8]) -> Result<()> {
@@ -309,7 +302,7 @@ fn invalid_backup(message: &str) -> StoreError {
     StoreError::InvalidBackup { message: message.to_owned() }
 }
 
-/// Runs what blocks where that may be.
+/// Runs a job on a blocking thread.
 pub(crate) async fn run_blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let result = spawn_blocking(job).await;
     result.unwrap_or_else(|error| Err(StoreError::io("accessing", data_dir::DATABASE_FILE)(io::Error::other(error))))

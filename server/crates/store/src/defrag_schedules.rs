@@ -23,19 +23,12 @@ fn schedule_from_row(row: &SqliteRow) -> Result<DefragSchedule> {
 }
 
 impl Store {
-    /// The schedule of a cluster.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn defrag_schedule(&self, cluster: &ClusterId) -> Result<Option<DefragSchedule>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE cluster = ?").bind(cluster.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
     }
 
     /// The schedules whose next run is at or before `now`.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn due_defrag_schedules(&self, now: Timestamp) -> Result<Vec<(ClusterId, DefragSchedule)>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE next_at <= ? ORDER BY next_at").bind(now.0);
         let rows = self.reader().all(query, READING).await?;
@@ -45,9 +38,6 @@ impl Store {
 
 impl Tx {
     /// Creates or changes a schedule, and keeps its last run.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_defrag_schedule(
         &mut self,
         cluster: &ClusterId,
@@ -64,9 +54,6 @@ impl Tx {
     }
 
     /// Records the run that was `due`, unless a user has moved the schedule since.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn record_defrag_run(
         &mut self,
         cluster: &ClusterId,
@@ -85,9 +72,6 @@ impl Tx {
     }
 
     /// Deletes a schedule; false if there was none.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn delete_defrag_schedule(&mut self, cluster: &ClusterId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM defrag_schedules WHERE cluster = ?").bind(cluster.as_str());
         Ok(self.execute(query, "deleting a defragmentation schedule").await? > 0)

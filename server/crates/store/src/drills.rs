@@ -1,6 +1,6 @@
-//! Restores that were tried out. Invariant: a drill outlives its snapshot, its cluster and its host; one that runs has no end, and one that
-//! ended has one for ever; `of_cluster` says for ever whose it is, `cluster` while that is under management. What a drill does is
-//! `core::drills`'.
+//! Restore drills. A drill outlives its snapshot, cluster and host. `ended_at` is null while it runs and never changes
+//! afterwards. The column `of_cluster` keeps the cluster ID permanently, and `cluster` only while the cluster is
+//! registered.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -50,7 +50,7 @@ async fn fetch_optional(db: &mut impl Db, query: Query) -> Result<Option<Drill>>
     db.optional(query, READING).await?.as_ref().map(drill_from_row).transpose()
 }
 
-/// The newest drill of each cluster that is under management that ended and was not cancelled; `well`: and found nothing wrong.
+/// The latest finished, uncancelled drill of each registered cluster.
 pub(crate) async fn newest_per_cluster(db: &mut impl Db, successful_only: bool) -> Result<Vec<Drill>> {
     let query = select!(
         "WHERE rowid IN (SELECT (
@@ -64,18 +64,12 @@ pub(crate) async fn newest_per_cluster(db: &mut impl Db, successful_only: bool) 
 
 impl Store {
     /// Whether a drill was interrupted by a console restart and then started again.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn drill_was_restarted(&self, id: &DrillId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM drills WHERE restarted AND id = ?").bind(id.as_str());
         Ok(self.reader().optional(query, READING).await?.is_some())
     }
 
-    /// At most `limit` drills of a cluster, or of all that are `seen`, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// At most `limit` drills of one cluster or of all visible clusters, newest first.
     pub async fn drills(
         &self,
         cluster: Option<&ClusterId>,
@@ -92,36 +86,23 @@ impl Store {
         self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
     }
 
-    /// The drill of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn drill(&self, id: &DrillId) -> Result<Option<Drill>> {
         fetch_optional(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
     }
 
-    /// All that run: at boot, those that an ended console left.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The running drills. At startup, these are the drills that the last shutdown interrupted.
     pub async fn drills_running(&self) -> Result<Vec<Drill>> {
         let query = select!("WHERE ended_at IS NULL ORDER BY at, rowid");
         self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
     }
 
-    /// Those that ended and of which something may still be on a host that is registered, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finished drills that may have left files on a registered host, oldest first.
     pub async fn drills_with_leftovers(&self) -> Result<Vec<Drill>> {
         let query = select!("WHERE left_there <> 0 AND host IS NOT NULL AND ended_at IS NOT NULL ORDER BY at, rowid");
         self.reader().all(query, READING).await?.iter().map(drill_from_row).collect()
     }
 
-    /// The newest drill of a cluster that ended and was not cancelled; `well`: and found nothing wrong.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The latest finished, uncancelled drill of a cluster.
     pub async fn newest_drill(&self, cluster: &ClusterId, successful_only: bool) -> Result<Option<Drill>> {
         let query = select!(
             "WHERE cluster = ? AND ended_at IS NOT NULL AND NOT cancelled AND (NOT ? OR problem = '')
@@ -132,10 +113,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Begins a drill.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn insert_drill(&mut self, new: &Drill) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO drills (id, snapshot, snapshot_name, of_cluster, cluster, at, ended_at, recovered_millis, content, problem,
@@ -155,10 +132,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Ends a drill at `ended_at` with what it found.
-    ///
-    /// # Errors
-    /// `NotFound` when it has ended already.
+    /// Records the result of a drill. Fails with `NotFound` if the drill has already finished.
     pub async fn finish_drill(&mut self, drill: &Drill, ended_at: Timestamp) -> Result<()> {
         let millis = drill.recovered_millis.map(|millis| i64::try_from(millis.0).unwrap_or(i64::MAX));
         let content = drill.content.as_ref().map(|content| cells::json("content", content)).transpose()?;
@@ -180,18 +154,12 @@ impl Tx {
     }
 
     /// Records that an interrupted drill is started again.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn mark_drill_restarted(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET restarted = 1 WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "restarting a restore drill", || StoreError::not_found("restore drill", id)).await
     }
 
-    /// Notes that nothing of a drill is on its host any more.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records that the drill's files have been removed from its host.
     pub async fn mark_drill_cleaned_up(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET left_there = 0 WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "recording the leftover files of a restore drill", || {

@@ -1,5 +1,5 @@
-//! Sealing of secrets. Invariant: a sealed value opens only with the key that made it and only in the place it was
-//! made for: table, row and purpose are authenticated with it. The key's file lives in `key`.
+//! Encrypts secrets with the master key. The table, row and purpose are authenticated with each value, so that it can
+//! be decrypted only where it was stored.
 
 use crate::{MasterKey, Result, StoreError};
 use chacha20poly1305::{
@@ -11,11 +11,11 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroize;
 
-/// First byte of every sealed value: which scheme made it.
+/// The first byte of every encrypted value, which identifies the encryption scheme.
 const SCHEME: u8 = 1;
 const NONCE_BYTES: usize = 24;
 
-/// Where a sealed value stands.
+/// The location that an encrypted value is bound to.
 #[derive(Clone, Copy)]
 pub(crate) struct EncryptionContext<'a> {
     pub table: &'a str,
@@ -29,13 +29,13 @@ impl EncryptionContext<'_> {
     }
 }
 
-/// A sealed value as it is stored.
+/// An encrypted value as it is stored.
 pub(crate) struct EncryptedValue {
     pub key_id: String,
     pub bytes: Vec<u8>,
 }
 
-/// Seals and unseals with one master key.
+/// Encrypts and decrypts with one master key.
 pub(crate) struct Cipher {
     aead: XChaCha20Poly1305,
     key_id: String,
@@ -54,12 +54,12 @@ impl Cipher {
         }
     }
 
-    /// Which key it is.
+    /// A fingerprint of the key.
     pub(crate) fn key_id(&self) -> &str {
         &self.key_id
     }
 
-    /// Where the key came from.
+    /// The file that the key was read from.
     pub(crate) fn key_path(&self) -> &Path {
         &self.path
     }
@@ -98,7 +98,7 @@ impl Cipher {
         })
     }
 
-    /// Lengths stand before the parts, so that no two places give the same bytes.
+    /// Each field has a length prefix, so that different contexts never produce the same bytes.
     fn associated_data(&self, context: EncryptionContext<'_>) -> Vec<u8> {
         let mut bytes = b"quorate".to_vec();
         for part in [self.key_id.as_str(), context.table, context.row, context.purpose] {

@@ -1,154 +1,104 @@
-//! Why the storage refused or failed. Invariant: the text says what happened and what to do, and never holds a bound
-//! value; the driver's own words stand in `source` only. Mapping to a `Problem` lives in `core::error`.
+//! Store errors. A message says what happened and what to do, and never contains a bound value. The driver's own text
+//! appears only in `source`.
 
 use quorate_domain::OperationId;
 use sqlx::error::ErrorKind;
 use std::{io, path::PathBuf};
 
-/// Why a call to the store did not do.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// Another writer held the database for too long. Trying again helps.
+    /// Another writer held the database for too long. A retry can succeed.
     #[error("the database is busy; try again")]
     Busy,
-    /// The file or its file system cannot be written.
+    /// The database file or its file system is not writable.
     #[error("the database is read-only; check the data directory's owner, permissions and mount")]
     ReadOnly,
-    /// There is no room for the change; nothing of it was kept.
+    /// The disk is full, and the change was rolled back.
     #[error("the disk of the data directory is full; free some space")]
     DiskFull,
-    /// A unique name, address or id is taken, or something still refers to the row.
+    /// A unique name, address or ID is taken, or the row is still referenced.
     #[error("{message}")]
     Conflict {
-        /// The field that clashes (`name`, `target`, `host` …), or empty.
+        /// The conflicting field, such as `name`, `target` or `host`. May be empty.
         field: &'static str,
-        /// What clashes, as a sentence.
         message: String,
     },
-    /// An unfinished operation holds what this change needs.
+    /// An unfinished operation has claimed an object that this change needs.
     #[error("{object} is locked by the unfinished operation {holder}")]
     Claimed {
-        /// The holder.
         holder: OperationId,
-        /// What it holds: `host lab1`, `cluster demo`.
+        /// For example `host lab1` or `cluster demo`.
         object: String,
     },
-    /// The row that was to be changed, or one that it refers to, is not there.
+    /// The row, or a row that it references, does not exist.
     #[error("{object} not found")]
-    NotFound {
-        /// What is missing: `user u-…`.
-        object: String,
-    },
-    /// The entry may not follow what is in the operation's log; nothing was written.
+    NotFound { object: String },
+    /// The entry is not valid after the current end of the operation's log. Nothing was written.
     #[error("invalid log entry for operation {operation}: {reason}")]
-    IllegalOrder {
-        /// The operation.
-        operation: OperationId,
-        /// Both sides, in words.
-        reason: String,
-    },
-    /// A row holds what this console cannot read.
+    IllegalOrder { operation: OperationId, reason: String },
+    /// The database contains data that this release cannot read.
     #[error("invalid data in the database: {detail}")]
-    Corrupt {
-        /// Where and why.
-        detail: String,
-    },
-    /// An earlier fault ended this transaction; nothing of it was kept.
+    Corrupt { detail: String },
+    /// An earlier error rolled this transaction back.
     #[error("the transaction was rolled back after an earlier error")]
     Aborted,
-    /// There is a database, and not the key that opens its secrets. Nothing was written.
+    /// The database exists, but its master key does not. Nothing was written.
     #[error(
         "the database {} exists but its master key {} is missing; restore the key from your copy (nothing was \
          changed)",
         database.display(), path.display()
     )]
-    KeyMissing {
-        /// Where the key was looked for.
-        path: PathBuf,
-        /// The database.
-        database: PathBuf,
-    },
-    /// The key file does not hold a key.
+    KeyMissing { path: PathBuf, database: PathBuf },
+    /// The key file does not contain a valid key.
     #[error("{} is not a valid master key: it must contain exactly 64 hex digits", path.display())]
-    KeyInvalid {
-        /// The file.
-        path: PathBuf,
-    },
-    /// Others than the owner may read the key file.
+    KeyInvalid { path: PathBuf },
+    /// Users other than the owner can read the key file.
     #[error("{} can be read by others (mode {mode:o}); run: chmod 600 {}", path.display(), path.display())]
-    KeyExposed {
-        /// The file.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
-    /// The key is not the one this database was sealed with. Nothing was written.
+    KeyExposed { path: PathBuf, mode: u32 },
+    /// The database was encrypted with a different key. Nothing was written.
     #[error(
         "{} is not the master key of this database; restore the correct key or, if `quorate secrets rotate` \
          was interrupted, run it again (nothing was changed)",
         path.display()
     )]
-    KeyWrong {
-        /// Where the key came from.
-        path: PathBuf,
-    },
-    /// There is nothing that a key could be changed of.
+    KeyWrong { path: PathBuf },
+    /// Key rotation found no database or no key.
     #[error("{} has no {missing}, so there is nothing to rotate", path.display())]
-    NothingToRotate {
-        /// Where was looked.
-        path: PathBuf,
-        /// What is not there.
-        missing: &'static str,
-    },
-    /// A sealed value does not open: it was moved from another row or was altered.
+    NothingToRotate { path: PathBuf, missing: &'static str },
+    /// An encrypted value was modified or moved from another row.
     #[error("cannot decrypt {object}: the value was modified or moved from another row")]
-    Decrypt {
-        /// Which value.
-        object: String,
-    },
-    /// Another console runs on this data directory.
+    Decrypt { object: String },
+    /// Another console is using this data directory.
     #[error("another console ({holder}) uses {}; stop it first or use another data directory", path.display())]
     Locked {
-        /// The data directory.
         path: PathBuf,
         /// `process 123`, or `unknown process`.
         holder: String,
     },
     /// The database was written by a later release, or by one with other migrations.
     #[error("{} was written by another release of Quorate; start that one or a later one (nothing was changed)", path.display())]
-    NewerSchema {
-        /// The database.
-        path: PathBuf,
-    },
-    /// What was to be restored is no whole copy of a console's database, or not one for here. Nothing was written.
+    NewerSchema { path: PathBuf },
+    /// The file to restore is not an intact console backup, or does not suit this console. Nothing was written.
     #[error("{message}")]
-    InvalidBackup {
-        /// What is wrong with it, and what to do.
-        message: String,
-    },
-    /// The file system refused.
+    InvalidBackup { message: String },
+    /// A file system error.
     #[error("{action} {} failed", path.display())]
     Io {
-        /// What was being done.
         action: &'static str,
-        /// With what.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// Any other fault of the database.
+    /// Any other database error.
     #[error("{action} failed")]
     Driver {
-        /// What was being done.
         action: &'static str,
-        /// Why.
         #[source]
         source: sqlx::Error,
     },
 }
 
-/// Which field a broken unique rule belongs to, by the columns that SQLite names.
+/// Maps the column in SQLite's unique constraint error to a field and a message.
 const UNIQUE_RULES: [(&str, &str, &str); 14] = [
     ("users.name", "name", "a user with this name already exists"),
     ("hosts.name", "name", "a host with this name already exists"),
@@ -180,7 +130,7 @@ impl StoreError {
         Self::NotFound { object: format!("{noun} {id}") }
     }
 
-    /// What the driver's error means to a caller.
+    /// Classifies a driver error.
     pub(crate) fn driver(action: &'static str, source: sqlx::Error) -> Self {
         let sqlx::Error::Database(error) = &source else {
             return match source {
@@ -195,7 +145,8 @@ impl StoreError {
             }
             _ => {}
         }
-        // Extended codes carry the primary one in their low byte; growing the -shm file fails with a code of its own.
+        // The low byte of an extended code is the primary code. A failure to grow the -shm file has its own extended
+        // code.
         const IOERR_SHMSIZE: i32 = 4874;
         match error.code().and_then(|code| code.parse::<i32>().ok()) {
             Some(IOERR_SHMSIZE) => Self::DiskFull,
@@ -210,12 +161,12 @@ impl StoreError {
         }
     }
 
-    /// Whether the same change may land later: the fault is the database's and not the change's own.
+    /// Whether a retry may succeed, because the database failed and the change itself was not rejected.
     pub fn is_transient(&self) -> bool {
         !self.is_rejection()
     }
 
-    /// Whether it leaves a transaction as it was before the call.
+    /// Whether the change was rejected, which leaves the transaction as it was before the call.
     pub(crate) fn is_rejection(&self) -> bool {
         matches!(
             self,

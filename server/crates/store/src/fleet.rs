@@ -1,6 +1,5 @@
-//! What people noted about clusters, the filters that users keep, and what a page of all clusters needs of other tables in few
-//! statements. Invariant: notes go with a cluster that is forgotten, filters with their user; a page costs the same number of
-//! statements however many clusters there are.
+//! Cluster notes, users' saved filters, and batch queries for the fleet page. Notes are deleted with their cluster, and
+//! filters with their user. The page needs a fixed number of statements, regardless of the number of clusters.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -20,18 +19,18 @@ const READING: &str = "reading cluster metadata";
 const UPDATING: &str = "updating cluster metadata";
 const UPDATING_FILTERS: &str = "changing saved filters";
 
-/// What says how the backups of all clusters stand: at most one row a cluster in each list but `schedules`.
+/// The rows that determine the backup status of all clusters. Each list except `schedules` has at most one row per
+/// cluster.
 #[derive(Clone, Debug, Default)]
 pub struct BackupRows {
-    /// All schedules.
     pub schedules: Vec<Schedule>,
-    /// The newest good snapshot of each, uploads aside.
+    /// The newest good snapshot, excluding uploads.
     pub good_snapshots: Vec<Snapshot>,
-    /// The newest one of each whatever became of it, uploads aside.
+    /// The newest snapshot in any state, excluding uploads.
     pub newest_snapshots: Vec<Snapshot>,
-    /// The newest drill of each that ended well.
+    /// The newest successful drill.
     pub successful_drills: Vec<Drill>,
-    /// The newest drill of each that ended.
+    /// The newest finished drill.
     pub drills: Vec<Drill>,
 }
 
@@ -45,7 +44,7 @@ fn notes_from_row(row: &SqliteRow) -> Result<ClusterNotes> {
     })
 }
 
-// Requests are only where the rule is, so that a row of notes is there.
+// Open requests exist only under the two-person rule, so their cluster always has a row of notes.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
@@ -69,45 +68,28 @@ async fn fetch_filters(db: &mut impl Db, user: &UserId) -> Result<Vec<SavedFilte
 }
 
 impl Store {
-    /// What was noted about a cluster; nothing for one without, or that is none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A cluster's notes. Empty if it has none or does not exist.
     pub async fn notes_of(&self, id: &ClusterId) -> Result<ClusterNotes> {
         notes_of(&mut self.reader(), id).await
     }
 
-    /// The notes of all clusters that have any.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn all_notes(&self) -> Result<BTreeMap<ClusterId, ClusterNotes>> {
         let rows = self.reader().all(select!(""), READING).await?;
         rows.iter().map(|row| Ok((row.parsed("cluster")?, notes_from_row(row)?))).collect()
     }
 
-    /// The filters of a user, by name.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A user's saved filters, sorted by name.
     pub async fn saved_filters(&self, user: &UserId) -> Result<Vec<SavedFilter>> {
         fetch_filters(&mut self.reader(), user).await
     }
 
-    /// The names of all hosts, in their order.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The IDs and names of all hosts, sorted by name.
     pub async fn host_names(&self) -> Result<Vec<(HostId, String)>> {
         let rows =
             self.reader().all(sqlx::query("SELECT id, name FROM hosts ORDER BY name"), "reading host names").await?;
         rows.iter().map(|row| Ok((row.parsed("id")?, row.cell("name")?))).collect()
     }
 
-    /// What says how the backups of all clusters stand.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn backup_rows(&self) -> Result<BackupRows> {
         Ok(BackupRows {
             schedules: self.schedules().await?,
@@ -120,18 +102,10 @@ impl Store {
 }
 
 impl Tx {
-    /// What was noted about a cluster, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn notes_of(&mut self, id: &ClusterId) -> Result<ClusterNotes> {
         notes_of(self, id).await
     }
 
-    /// Replaces the labels of a cluster.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_labels(&mut self, id: &ClusterId, labels: &[String]) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO cluster_notes (cluster, labels) VALUES (?, ?)
@@ -141,10 +115,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Puts a cluster under maintenance, or ends that.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Starts or ends a cluster's maintenance window.
     pub async fn set_maintenance(&mut self, id: &ClusterId, maintenance: Option<&Maintenance>) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO cluster_notes (cluster, maintenance) VALUES (?, ?)
@@ -155,10 +126,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Gives a cluster the two-person rule, or takes it away.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Enables or disables the two-person rule.
     pub async fn set_two_person_rule(&mut self, id: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO cluster_notes (cluster, two_persons) VALUES (?, ?)
@@ -173,18 +141,11 @@ impl Tx {
         Ok(())
     }
 
-    /// The filters of a user, as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn saved_filters(&mut self, user: &UserId) -> Result<Vec<SavedFilter>> {
         fetch_filters(self, user).await
     }
 
-    /// Keeps a filter for a user, in place of one of its name.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such user.
+    /// Saves a filter, replacing the user's filter of the same name.
     pub async fn save_filter(&mut self, user: &UserId, filter: &SavedFilter) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO saved_filters (user, name, query) VALUES (?, ?, ?)
@@ -195,10 +156,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Drops a filter of a user, whatever the case of its name.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Deletes a user's filter by name, ignoring case.
     pub async fn delete_filter(&mut self, user: &UserId, name: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM saved_filters WHERE user = ? AND name = ?");
         let query = query.bind(user.as_str()).bind(name.to_owned());

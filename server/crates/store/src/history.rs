@@ -1,5 +1,5 @@
-//! Metric history. It has a database file of its own, so that it is absent from console backups and its writes never delay
-//! an operation. Samples are kept per minute for a day and per hour for 30 days.
+//! Metric history. It has a database file of its own, so that it is absent from console backups and its writes never
+//! delay an operation. Samples are kept per minute for a day and per hour for 30 days.
 
 use crate::{
     Result, Store, StoreError,
@@ -35,7 +35,8 @@ const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS samples (
     PRIMARY KEY (cluster, step, at, member)
 ) STRICT, WITHOUT ROWID";
 
-/// Summarizes the rows of cluster `?1` and step `?2`, from time `?3`, in intervals of `?4` seconds. Maxima keep short peaks visible.
+/// Summarizes the rows of cluster `?1` and step `?2`, from time `?3`, in intervals of `?4` seconds. Maxima keep short
+/// peaks visible.
 macro_rules! downsample {
     ($head:literal) => {
         sqlx::query(concat!(
@@ -53,9 +54,6 @@ pub struct MetricStore(SqlitePool);
 
 impl MetricStore {
     /// Opens or creates the file.
-    ///
-    /// # Errors
-    /// The file cannot be written or is not a database.
     pub async fn open(data_dir: &Path) -> Result<Self> {
         data_dir::prepare(data_dir)?;
         let path = data_dir.join(HISTORY_FILE);
@@ -71,10 +69,8 @@ impl MetricStore {
         Ok(Self(pool))
     }
 
-    /// Stores samples, oldest first, and updates their hours. A sample replaces an earlier one of the same member and minute.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Stores samples, oldest first, and updates their hours. A sample replaces an earlier one of the same member and
+    /// minute.
     pub async fn save(&self, cluster: &ClusterId, samples: &[Sample]) -> Result<()> {
         let minute = |sample: &Sample| sample.at.0 / 1000 / MINUTE * MINUTE;
         let Some(first) = samples.iter().map(minute).min() else { return Ok(()) };
@@ -91,9 +87,6 @@ impl MetricStore {
     }
 
     /// One sample for each member and interval of the range that has data.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn samples(&self, cluster: &ClusterId, range: MetricRange, now: Timestamp) -> Result<Vec<Sample>> {
         let interval = i64::from(range.resolution().0);
         let step = if interval < HOUR { MINUTE } else { HOUR };
@@ -104,10 +97,8 @@ impl MetricStore {
             .map_err(|error| StoreError::driver(READING, error))
     }
 
-    /// Deletes expired samples, also those of removed clusters. Works on one cluster at a time, so that charts need not wait.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes expired samples, also those of removed clusters. Works on one cluster at a time, so that charts need not
+    /// wait.
     pub async fn prune(&self, now: Timestamp) -> Result<()> {
         let mut cluster = String::new();
         loop {
@@ -144,9 +135,6 @@ fn sample_from_row(row: &SqliteRow) -> sqlx::Result<Sample> {
 
 impl Store {
     /// The latest 200 elections and operations of a cluster since `from`, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn metric_marks(&self, cluster: &ClusterId, from: Timestamp) -> Result<Vec<MetricMark>> {
         let query = sqlx::query(
             "SELECT at, text, NULL AS operation FROM cluster_events WHERE cluster = ?1 AND at >= ?2 AND kind = 'leader_changed'

@@ -1,5 +1,5 @@
-//! Authorities that sign host keys, and what pasted known_hosts lines say of hosts. Invariant: public keys only; an authority that a
-//! host is trusted by stays. What they mean for a host's trust is judged in `core::hosts::trust`.
+//! SSH host CAs, and the host keys from pasted known_hosts lines. Only public keys are stored. A CA cannot be deleted
+//! while a host is trusted through it.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -14,29 +14,26 @@ use quorate_domain::{
 use serde::{Deserialize, Serialize};
 use sqlx::sqlite::SqliteRow;
 
-/// An authority that signs host keys.
+/// A CA that signs SSH host keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostCaRow {
-    /// Id.
     pub id: HostCaId,
-    /// Its name.
     pub name: String,
-    /// The addresses that it may vouch for, as in known_hosts.
+    /// The addresses that the CA may certify, as known_hosts patterns.
     pub patterns: String,
-    /// Its public key, without a comment.
+    /// The public key, without a comment.
     pub key: SshPublicKey,
-    /// When it was added.
     pub created_at: Timestamp,
 }
 
-/// What pasted lines say of one host.
+/// The keys of one host from pasted known_hosts lines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct PastedKeys {
-    /// What it should show; none once it is trusted.
+    /// The expected host keys. Empty once the host is trusted.
     pub keys: Vec<HostKey>,
-    /// What must never be trusted.
+    /// Keys that must never be trusted.
     pub revoked: Vec<HostKey>,
-    /// Who pasted them, as the trail names people.
+    /// The actor who pasted the lines, as named in the audit log.
     #[serde(rename = "by")]
     pub pasted_by: String,
 }
@@ -70,45 +67,28 @@ async fn fetch_pasted_keys(db: &mut impl Db, host: &HostId) -> Result<PastedKeys
 }
 
 impl Store {
-    /// All authorities by name.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All host CAs, sorted by name.
     pub async fn host_cas(&self) -> Result<Vec<HostCaRow>> {
         fetch_all(&mut self.reader()).await
     }
 
-    /// The authority of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn host_ca(&self, id: &HostCaId) -> Result<Option<HostCaRow>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(ca_from_row).transpose()
     }
 
-    /// What pasted lines say of a host; nothing of one that is not there.
-    ///
-    /// # Errors
-    /// `Corrupt`.
+    /// A host's pasted keys. Empty if the host does not exist.
     pub async fn pasted_keys(&self, host: &HostId) -> Result<PastedKeys> {
         fetch_pasted_keys(&mut self.reader(), host).await
     }
 }
 
 impl Tx {
-    /// All authorities by name, as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn host_cas(&mut self) -> Result<Vec<HostCaRow>> {
         fetch_all(self).await
     }
 
-    /// Adds an authority.
-    ///
-    /// # Errors
-    /// `Conflict` at `name`.
+    /// Adds a host CA. Fails with `Conflict` on `name`.
     pub async fn insert_host_ca(&mut self, row: &HostCaRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO host_cas (id, name, patterns, public_key, fingerprint, created_at) VALUES (?, ?, ?, ?, ?, ?)",
@@ -123,10 +103,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Forgets an authority.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` while hosts are trusted by it.
+    /// Deletes a host CA. Fails with `Conflict` while a host is trusted through it.
     pub async fn delete_host_ca(&mut self, id: &HostCaId) -> Result<()> {
         let uses_this_ca = |trust: &Trust| matches!(trust, Trust::Trusted { ca: Some(ca), .. } if ca == id);
         if let Some(host) = self.hosts().await?.into_iter().find(|host| uses_this_ca(&host.trust)) {
@@ -139,18 +116,11 @@ impl Tx {
         self.execute_one(query, "removing a host CA", || StoreError::not_found("host CA", id)).await
     }
 
-    /// What pasted lines say of a host, as this change sees it.
-    ///
-    /// # Errors
-    /// `Corrupt`.
     pub async fn pasted_keys(&mut self, host: &HostId) -> Result<PastedKeys> {
         fetch_pasted_keys(self, host).await
     }
 
-    /// Keeps what pasted lines say of a host, in place of what was kept.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Replaces a host's pasted keys.
     pub async fn set_pasted_keys(&mut self, host: &HostId, keys: &PastedKeys) -> Result<()> {
         let has_keys = !keys.keys.is_empty() || !keys.revoked.is_empty();
         let text = has_keys.then(|| cells::json("pasted_keys", keys)).transpose()?;

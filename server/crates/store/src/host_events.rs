@@ -1,6 +1,7 @@
-//! What happened to hosts, with the operations that worked on them. Invariant: an event is written in the transaction of what it tells
-//! of; events go with their host and after 90 days (`prune`); what tells of a cluster's etcd is read by who sees that cluster. What is
-//! worth an event is decided in `domain::host_history`.
+//! The history of hosts: their events and operations.
+//!
+//! An event is written in the same transaction as the change that it describes. Events are deleted with their host, or
+//! after 90 days (`prune`). Events about etcd are visible only to users who can see that cluster.
 
 use crate::{
     Result, Store, Tx,
@@ -13,16 +14,13 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// An event before it has its number.
+/// An event that has no sequence number yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewHostEvent<'a> {
-    /// When.
     pub at: Timestamp,
-    /// What kind.
     pub kind: HostEventKind,
-    /// Who did it; empty for what the console noticed.
+    /// Empty for changes that the console detected itself.
     pub actor: &'a str,
-    /// In words.
     pub text: &'a str,
 }
 
@@ -40,11 +38,7 @@ fn event_from_row(row: &SqliteRow) -> Result<HostEvent> {
 }
 
 impl Store {
-    /// What happened to a host before `before`, newest first: its events, and the operations that worked on it. What belongs to a
-    /// cluster that is not `seen` is left out.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A page of a host's events and operations before `before`, newest first. Entries of hidden clusters are omitted.
     pub async fn host_history(
         &self,
         host: &HostId,
@@ -52,7 +46,7 @@ impl Store {
         limit: u32,
         visibility: &ClusterVisibility,
     ) -> Result<Vec<HostEvent>> {
-        // Each half ends at the limit, so that neither is read whole for one page.
+        // Each half of the union has its own limit, so that one page does not scan either table completely.
         let query = sqlx::query(
             "SELECT * FROM (
                  SELECT at, 0 AS operated, seq, kind, actor, text, NULL AS operation, NULL AS state FROM host_events
@@ -79,11 +73,8 @@ impl Store {
 }
 
 impl Tx {
-    /// Keeps an event of a host. One that tells of its etcd belongs to the cluster that the host carries, or that it was last worked
-    /// on for.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Stores a host event. An event about etcd is assigned to the host's cluster, or else to the cluster of its latest
+    /// operation.
     pub async fn insert_host_event(&mut self, host: &HostId, new: NewHostEvent<'_>) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO host_events (host, at, kind, actor, text, cluster) VALUES (?1, ?2, ?3, ?4, ?5,

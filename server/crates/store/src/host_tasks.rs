@@ -1,6 +1,5 @@
-//! What is still to be done on hosts. Invariant: one task a host and data directory; it goes with its host, and is void as
-//! soon as the host carries a member again (`clusters` asks for that in the same transaction). Whether one may be done now
-//! is decided in `core::host_tasks`.
+//! Pending cleanup tasks on hosts. There is one task per host and data directory. A task is deleted with its host, or
+//! in the transaction that gives the host a new member.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -10,7 +9,7 @@ use crate::{
 use quorate_domain::{ClusterId, HostId, HostTaskId, host_task::HostTask};
 use sqlx::sqlite::SqliteRow;
 
-// Who left a task and who set about it is seen in the operations themselves: there is no second place that could say something else.
+// `fences_member` and `attempt` are derived from the operations table, so that they cannot disagree with it.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
@@ -55,35 +54,23 @@ async fn fetch_by_id(db: &mut impl Db, id: &HostTaskId) -> Result<Option<HostTas
 
 impl Store {
     /// All tasks, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn host_tasks(&self) -> Result<Vec<HostTask>> {
         self.reader().all(select!("ORDER BY t.created_at, t.id"), READING).await?.iter().map(task_from_row).collect()
     }
 
-    /// Those of one host, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The tasks of a host, oldest first.
     pub async fn host_tasks_of(&self, host: &HostId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.host = ? ORDER BY t.created_at, t.id").bind(host.as_str());
         self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
     }
 
-    /// Those that removals from one cluster left, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The tasks left by member removals from a cluster, oldest first.
     pub async fn host_tasks_left_by(&self, cluster: &ClusterId) -> Result<Vec<HostTask>> {
         let query = select!("WHERE t.cluster = ? ORDER BY t.created_at, t.id").bind(cluster.as_str());
         self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
     }
 
-    /// Tokens that operations gave to the cluster of a task until the one that left it began, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The cluster tokens that operations assigned to the task's cluster before the task's own operation, oldest first.
     pub async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>> {
         let query = sqlx::query(
             "SELECT given FROM (SELECT seq, cluster, coalesce(json_extract(view_json, '$.params.token'),
@@ -95,29 +82,18 @@ impl Store {
         self.reader().all(query, "reading cluster tokens").await?.iter().map(|row| row.cell("given")).collect()
     }
 
-    /// The task of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>> {
         fetch_by_id(&mut self.reader(), id).await
     }
 }
 
 impl Tx {
-    /// The task of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn host_task(&mut self, id: &HostTaskId) -> Result<Option<HostTask>> {
         fetch_by_id(self, id).await
     }
 
-    /// Leaves a task. The same one (by host, data directory and token) stays as it is; one of an earlier removal gives
-    /// way. `host_name`, `rescued` and `attempt` are ignored: they follow from other rows.
-    ///
-    /// # Errors
-    /// `NotFound` when the host is not registered.
+    /// Stores a task. An existing task with the same host, data directory and token is kept; a task of an earlier
+    /// removal is replaced. The derived fields `host_name`, `fences_member` and `attempt` are ignored.
     pub async fn insert_host_task(&mut self, new: &HostTask) -> Result<()> {
         self.savepoint().await?;
         let result = self.insert_host_task_inner(new).await;
@@ -153,10 +129,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Closes the task of one removal; one that is not there is fine.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes the completed task of one removal, if it exists.
     pub async fn close_host_task(&mut self, host: &HostId, data_dir: &str, token: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ? AND data_dir = ? AND token = ?")
             .bind(host.as_str())
@@ -166,25 +139,19 @@ impl Tx {
         Ok(())
     }
 
-    /// Drops a task that nobody will do.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Discards a task without running it.
     pub async fn delete_host_task(&mut self, id: &HostTaskId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "deleting a host task", || StoreError::not_found("task", id)).await
     }
 
-    /// Notes why a task is left alone; empty: nothing is wrong any more.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records why a task cannot run. An empty text clears the problem.
     pub async fn set_host_task_problem(&mut self, id: &HostTaskId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE host_tasks SET problem = ? WHERE id = ?").bind(problem).bind(id.as_str());
         self.execute_one(query, "recording a host task error", || StoreError::not_found("task", id)).await
     }
 
-    /// Drops the tasks of a host that carries a member again.
+    /// Deletes the tasks of a host that has a member again.
     pub(crate) async fn delete_tasks_of_host(&mut self, host: &HostId) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ?").bind(host.as_str());
         self.execute(query, "deleting host tasks").await?;

@@ -1,5 +1,5 @@
-//! Hosts. Invariant: name and address:port are unique; a host that carries a member or is claimed by an unfinished
-//! operation, or that others are reached through, stays; its sudo password is sealed for this very host. Trust and facts are judged elsewhere.
+//! Registered hosts. Names and address-port pairs are unique. A host cannot be deleted while it has a member, is
+//! claimed by an unfinished operation, or is a jump host. Its encrypted sudo password is bound to its ID.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -14,22 +14,21 @@ use quorate_domain::{
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// Where a host is and how it is entered: what a person may edit.
+/// The editable connection settings of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostAddress {
-    /// Name in the console.
+    /// The display name.
     pub name: String,
     /// Host name or IP address.
     pub address: String,
-    /// SSH port.
     pub port: u16,
-    /// Login.
+    /// The SSH user.
     pub user: String,
-    /// The host that it is reached through.
+    /// The jump host.
     pub jump: Option<HostId>,
-    /// The key that its login is entered with.
+    /// The SSH key to log in with.
     pub key: Option<SshKeyId>,
-    /// How root is reached.
+    /// How to become root.
     pub elevation: Elevation,
 }
 
@@ -77,32 +76,22 @@ async fn fetch_by_id(db: &mut impl Db, id: &HostId) -> Result<Option<HostSummary
     db.optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?.as_ref().map(host_from_row).transpose()
 }
 
-/// What a sudo password is sealed for: moving it to another host's row makes it unreadable.
+/// The encryption context of a sudo password. The password cannot be decrypted for another host.
 fn password_purpose(host: &HostId) -> String {
     format!("sudo password of {host}")
 }
 
 impl Store {
-    /// All hosts by name.
-    ///
-    /// # Errors
-    /// `Corrupt` when a later release wrote facts this one cannot read.
+    /// All hosts, sorted by name. Fails with `Corrupt` if a later release wrote facts that this release cannot read.
     pub async fn hosts(&self) -> Result<Vec<HostSummary>> {
         fetch_all(&mut self.reader()).await
     }
 
-    /// The host of this id.
-    ///
-    /// # Errors
-    /// `Corrupt`.
     pub async fn host(&self, id: &HostId) -> Result<Option<HostSummary>> {
         fetch_by_id(&mut self.reader(), id).await
     }
 
-    /// The host's sudo password, unsealed; none when none is kept.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
+    /// The host's decrypted sudo password, if one is stored.
     pub async fn host_password(&self, id: &HostId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT sudo_secret FROM hosts WHERE id = ? AND sudo_secret IS NOT NULL");
         match self.reader().optional(query.bind(id.as_str()), READING).await? {
@@ -113,26 +102,16 @@ impl Store {
 }
 
 impl Tx {
-    /// All hosts by name, as this change sees them.
-    ///
-    /// # Errors
-    /// `Corrupt`.
     pub async fn hosts(&mut self) -> Result<Vec<HostSummary>> {
         fetch_all(self).await
     }
 
-    /// The host of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// `Corrupt`.
     pub async fn host(&mut self, id: &HostId) -> Result<Option<HostSummary>> {
         fetch_by_id(self, id).await
     }
 
-    /// Adds a host. `has_password`, `cluster` and `operation` are ignored: they follow from other rows.
-    ///
-    /// # Errors
-    /// `Conflict` at `name` or `target`.
+    /// Adds a host. The derived fields `has_password`, `cluster` and `operation` are ignored. Fails with `Conflict` on
+    /// `name` or `target`.
     pub async fn insert_host(&mut self, host: &HostSummary) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO hosts (id, name, address, port, login, jump, login_key, labels, elevation, trust, contact, facts,
@@ -156,10 +135,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Changes where a host is and how it is entered. Trust stays as it is: the caller decides about it.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` at `name` or `target`.
+    /// Updates a host's connection settings. The caller must update its trust if needed. Fails with `Conflict` on
+    /// `name` or `target`.
     pub async fn edit_host(&mut self, id: &HostId, settings: &HostAddress) -> Result<()> {
         let query = sqlx::query(
             "UPDATE hosts SET name = ?, address = ?, port = ?, login = ?, jump = ?, login_key = ?, elevation = ? WHERE id = ?",
@@ -174,46 +151,30 @@ impl Tx {
         self.update_host(id, query).await
     }
 
-    /// Replaces the labels.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_host_labels(&mut self, id: &HostId, labels: &[String]) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET labels = ? WHERE id = ?").bind(cells::json("labels", &labels)?);
         self.update_host(id, query).await
     }
 
     /// Sets the trusted and offered keys.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_host_trust(&mut self, id: &HostId, trust: &Trust) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET trust = ? WHERE id = ?").bind(cells::json("trust", trust)?);
         self.update_host(id, query).await
     }
 
-    /// Sets what the last contact came to.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Stores the result of the last connection attempt.
     pub async fn set_host_contact(&mut self, id: &HostId, contact: &Contact) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET contact = ? WHERE id = ?").bind(cells::json("contact", contact)?);
         self.update_host(id, query).await
     }
 
     /// Sets the facts of the last check.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_host_facts(&mut self, id: &HostId, facts: Option<&HostFacts>) -> Result<()> {
         let facts = facts.map(|facts| cells::json("facts", facts)).transpose()?;
         self.update_host(id, sqlx::query("UPDATE hosts SET facts = ? WHERE id = ?").bind(facts)).await
     }
 
-    /// Seals and keeps a sudo password under a fresh id, or takes it away. The one before is deleted.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Deletes the current sudo password, and stores the new one, if any, encrypted under a new ID.
     pub async fn set_host_password(
         &mut self,
         id: &HostId,
@@ -243,11 +204,10 @@ impl Tx {
         self.update_host(id, query.bind(secret.as_ref().map(SecretId::as_str))).await
     }
 
-    /// Forgets a host and its sudo password. Nothing happens on the host itself.
+    /// Deletes a host and its sudo password, without changing the host itself.
     ///
-    /// # Errors
-    /// `NotFound`; `Claimed` by an unfinished operation; `Conflict` while it carries a member or others are reached
-    /// through it.
+    /// Fails with `Claimed` during an unfinished operation, and with `Conflict` while the host has a member or is a
+    /// jump host.
     pub async fn delete_host(&mut self, id: &HostId) -> Result<()> {
         let host = self.host(id).await?.ok_or_else(|| StoreError::not_found("host", id))?;
         if let Some(holder) = host.operation {
@@ -278,7 +238,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Binds the id last.
+    /// Runs `query` with the host ID bound as its last parameter.
     async fn update_host(&mut self, id: &HostId, query: Query) -> Result<()> {
         self.execute_one(query.bind(id.as_str()), "changing a host", || StoreError::not_found("host", id)).await
     }

@@ -1,6 +1,8 @@
-//! Files of keys that the console keeps. Invariant: a part is sealed and bound to its file and its place in it; a file is there
-//! for readers only once all of its parts are; files go when their time is over (`prune`) and no unfinished operation needs them, and with
-//! their cluster. What is in a part, whole lines of NDJSON, is `quorate_keys`' business.
+//! Key files: uploaded imports and the keys that operations save before changing them.
+//!
+//! A file is stored in parts of complete NDJSON lines. Each part is encrypted and bound to its file and position. A
+//! file becomes visible once all parts are stored. It is deleted with its cluster, or when it has expired and no
+//! unfinished operation needs it (`prune`).
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -18,23 +20,22 @@ use quorate_domain::{
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// A file that is whole.
+/// A completely stored key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredKeyFile {
-    /// What is shown of it.
     pub file: KeyFile,
-    /// How many parts it has, numbered from 0.
+    /// The number of parts, which are numbered from 0.
     pub parts: u32,
-    /// What all of its keys start with; empty for nothing, or where that is not known.
+    /// The common prefix of all keys. Empty if there is none or it is unknown.
     pub prefix: Key,
 }
 
-/// Why a file is kept that somebody brought.
+/// The value of the `why` column for an uploaded file.
 pub const UPLOADED: &str = "uploaded";
 
 const READING: &str = "reading key files";
 
-/// A file whose keys an unfinished operation writes, or that one kept before it changed some.
+/// SQL condition: an unfinished operation imports this file, or saved it before changing keys.
 macro_rules! needed {
     () => {
         "EXISTS (SELECT 1 FROM operations o WHERE o.state NOT IN ('done', 'unwound', 'handed_over')
@@ -42,8 +43,8 @@ macro_rules! needed {
     };
 }
 
-/// Drops one whose time is over at a moment, of at most so many. What an unfinished operation needs stays: it may rest for weeks, and
-/// this is its only way back.
+/// Deletes one expired file. Files of unfinished operations are kept, because an operation can stay paused for weeks
+/// and needs them to roll back.
 pub(crate) const DELETE_EXPIRED_FILE: &str = concat!(
     "DELETE FROM key_files WHERE rowid IN (SELECT rowid FROM key_files WHERE until <= ? AND NOT ",
     needed!(),
@@ -79,10 +80,9 @@ fn stored_file_from_row(row: &SqliteRow) -> Result<StoredKeyFile> {
     Ok(StoredKeyFile { file, parts: row.unsigned("parts")?, prefix: Key(row.cell("prefix")?) })
 }
 
-/// What every part is sealed for.
 pub(crate) const PURPOSE: &str = "part of a file of keys";
 
-/// Which row a part is, in words that no other part has.
+/// The unique row ID that an encrypted part is bound to.
 pub(crate) fn row_id(file: impl std::fmt::Display, number: u32) -> String {
     format!("{file}/{number}")
 }
@@ -95,8 +95,8 @@ fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Of (id, bytes, whether it may go), oldest first: which go so that `bytes` more fit into `most`, and how many bytes are missing
-/// if all that may go did.
+/// Chooses the files to delete so that `bytes` more fit within `quota`. `files` holds (ID, size, deletable), oldest
+/// first. Returns the IDs or, if deleting cannot free enough, no IDs and the shortfall.
 fn files_to_evict(files: &[(String, u64, bool)], bytes: u64, quota: u64) -> (Vec<&str>, u64) {
     let total = files.iter().fold(bytes, |sum, (_, bytes, _)| sum.saturating_add(*bytes));
     let mut excess = total.saturating_sub(quota);
@@ -112,30 +112,21 @@ fn files_to_evict(files: &[(String, u64, bool)], bytes: u64, quota: u64) -> (Vec
 }
 
 impl Store {
-    /// The files of a cluster at `now`, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The files of a cluster that are available at `now`, newest first.
     pub async fn key_files(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyFile>> {
         let query = select!("cluster = ? ORDER BY at DESC, rowid DESC LIMIT ?");
         let rows = self.reader().all(query.bind(now.0).bind(cluster.as_str()).bind(limit), READING).await?;
         rows.iter().map(|row| stored_file_from_row(row).map(|stored| stored.file)).collect()
     }
 
-    /// One of them; none when there is none of this id, it is not whole (yet), or its time is over at `now` and no unfinished operation
-    /// needs it.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Returns `None` if the file does not exist, is incomplete, or has expired and is not needed by an unfinished
+    /// operation.
     pub async fn key_file(&self, id: &KeyFileId, now: Timestamp) -> Result<Option<StoredKeyFile>> {
         let query = select!("id = ?").bind(now.0).bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(stored_file_from_row).transpose()
     }
 
-    /// A part of a file.
-    ///
-    /// # Errors
-    /// `NotFound` when it was dropped meanwhile; `Unseal` when it was altered or moved; `KeyWrong`.
+    /// Decrypts one part of a file. Fails with `NotFound` if the file was deleted in the meantime.
     pub async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString> {
         let query = sqlx::query("SELECT key_id, sealed FROM key_file_parts WHERE file = ? AND number = ?");
         let row = self.reader().optional(query.bind(id.as_str()).bind(number), READING).await?;
@@ -145,12 +136,11 @@ impl Store {
 }
 
 impl Tx {
-    /// Drops the oldest uploaded files of a cluster until `bytes` more fit into `most` with those that stay; how many bytes are
-    /// missing even then, and in that case none is dropped. Files of the operation `by` are not counted; those that an unfinished
-    /// operation needs, and those that operations kept, stay until their time is over.
+    /// Deletes a cluster's oldest uploads until `bytes` more fit within `quota`. If that is impossible, deletes nothing
+    /// and returns the shortfall in bytes.
     ///
-    /// # Errors
-    /// The database failed.
+    /// The files of `actor` (the calling operation) are not counted. Files that operations saved or still need are
+    /// never evicted.
     pub async fn evict_key_files(
         &mut self,
         cluster: &ClusterId,
@@ -180,18 +170,12 @@ impl Tx {
     }
 
     /// Whether an unfinished operation needs a file.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn key_file_is_needed(&mut self, id: &KeyFileId) -> Result<bool> {
         let query = sqlx::query(concat!("SELECT 1 FROM key_files WHERE id = ? AND ", needed!()));
         Ok(self.optional(query.bind(id.as_str()), READING).await?.is_some())
     }
 
-    /// Begins a file; one of the same id that was begun before goes. Without an end it is dropped when `until` is over.
-    ///
-    /// # Errors
-    /// `NotFound` when the cluster is not registered any more.
+    /// Starts a file, replacing an earlier one with the same ID. If it is never finished, it is deleted at `until`.
     pub async fn start_key_file(&mut self, new: &KeyFile) -> Result<()> {
         self.delete_key_file(&new.id).await?;
         let query = sqlx::query(
@@ -208,10 +192,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Seals a part and puts it at its place.
-    ///
-    /// # Errors
-    /// `NotFound` when the file was dropped; `Conflict` when the part is there already.
+    /// Encrypts and stores one part.
     pub async fn insert_key_file_part(&mut self, id: &KeyFileId, number: u32, text: &SecretString) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(&row_id(id, number)), text)?;
         let query = sqlx::query("INSERT INTO key_file_parts (file, number, key_id, sealed) VALUES (?, ?, ?, ?)")
@@ -223,10 +204,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Ends a file: from now on, until `until`, it is there, with so many parts, bytes and keys, which all start with `prefix`.
-    ///
-    /// # Errors
-    /// `NotFound`: it was dropped, or not all of its parts were kept.
+    /// Completes a file, which makes it available until `until`. Fails with `NotFound` if the file was deleted or a
+    /// part is missing.
     pub async fn finish_key_file(
         &mut self,
         id: &KeyFileId,
@@ -250,19 +229,13 @@ impl Tx {
     }
 
     /// Records how an uploaded file was parsed.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_key_file_report(&mut self, id: &KeyFileId, report: &ParseReport) -> Result<()> {
         let query = sqlx::query("UPDATE key_files SET parsed_json = ? WHERE id = ?");
         self.execute(query.bind(json("parsed_json", report)?).bind(id.as_str()), "recording a file's format").await?;
         Ok(())
     }
 
-    /// Drops a file. One that is not there is fine.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a file if it exists.
     pub async fn delete_key_file(&mut self, id: &KeyFileId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_files WHERE id = ?").bind(id.as_str());
         self.execute(query, "deleting a key file").await?;

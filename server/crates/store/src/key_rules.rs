@@ -1,6 +1,5 @@
-//! Rules of users for keys, and how the keys of clusters are handled. Invariant: a user's rules are replaced whole, and
-//! cannot be read without their order; they go with their user, and those for a cluster when it is forgotten. What they
-//! allow is decided in `quorate_domain::access`.
+//! Users' key rules and clusters' key settings. A user's rules are ordered, and are replaced as a set. They are deleted
+//! with the user, or with the cluster that they name. `quorate_domain::access` evaluates them.
 
 use crate::{
     Result, Store, Tx,
@@ -38,18 +37,12 @@ fn select_settings(cluster: &ClusterId) -> Query {
 }
 
 impl Store {
-    /// The rules of a user, in the order in which they were given; none for a user without, or that is none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A user's rules, in order. Empty if the user has none or does not exist.
     pub async fn key_rules(&self, user: &UserId) -> Result<Vec<KeyRule>> {
         fetch_rules(&mut self.reader(), user).await
     }
 
-    /// How the keys of a cluster are handled; none when nobody ever said.
-    ///
-    /// # Errors
-    /// `Corrupt` when they have another shape.
+    /// A cluster's key settings, or `None` if they were never set.
     pub async fn key_settings(&self, cluster: &ClusterId) -> Result<Option<KeySettings>> {
         let row = self.reader().optional(select_settings(cluster), "reading key settings").await?;
         row.map(|row| row.json("settings")).transpose()
@@ -57,18 +50,10 @@ impl Store {
 }
 
 impl Tx {
-    /// The rules of a user as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn key_rules(&mut self, user: &UserId) -> Result<Vec<KeyRule>> {
         fetch_rules(self, user).await
     }
 
-    /// Replaces the rules of a user.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such user and there are rules.
     pub async fn set_key_rules(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
         self.savepoint().await?;
         let result = self.set_key_rules_inner(user, rules).await;
@@ -95,17 +80,13 @@ impl Tx {
         Ok(())
     }
 
-    /// Drops what all users' rules say of one cluster. Rules for every cluster stay, and the others keep their order.
+    /// Deletes all users' rules for one cluster. Rules that apply to every cluster are kept, in order.
     pub(crate) async fn delete_key_rules_of(&mut self, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_rules WHERE cluster = ?").bind(cluster.as_str());
         self.execute(query, UPDATING).await?;
         Ok(())
     }
 
-    /// Says how the keys of a cluster are handled from now on.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_key_settings(&mut self, cluster: &ClusterId, settings: &KeySettings) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO key_settings (cluster, settings) VALUES (?, ?)

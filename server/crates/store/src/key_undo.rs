@@ -1,7 +1,8 @@
-//! What the console keeps of keys that it overwrote or deleted. Invariant: a value is sealed and bound to its row; a row is
-//! there before its change is sent, with revision 0 until etcd has said what became of it. When a change can be taken back
-//! is decided in `core::keys`; rows go when their time is over (`prune`), with their cluster, and the oldest ones where a
-//! cluster's take too much room.
+//! Undo records: the previous values of keys that the console overwrote or deleted.
+//!
+//! A value is encrypted and bound to its row. The row is stored before the change is sent, and has revision 0 until
+//! etcd responds. Rows are deleted when they expire (`prune`), with their cluster, or oldest first when the cluster
+//! exceeds its quota.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -21,29 +22,26 @@ use secrecy::{ExposeSecret, SecretString};
 use sqlx::sqlite::SqliteRow;
 use zeroize::Zeroizing;
 
-/// The bytes of a value that was kept. No `Debug`: they must not reach a log.
+/// A previous value. Does not implement `Debug`, to keep it out of logs.
 pub struct PreviousValue(Zeroizing<Vec<u8>>);
 
 impl PreviousValue {
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 }
 
-/// A change that can be taken back, with the value as it was before. No `Debug`, for its value's sake.
+/// An undo record with the previous value. Does not implement `Debug`, to keep the value out of logs.
 pub struct UndoRecord {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// What is shown of it.
     pub undo: KeyUndo,
-    /// The value before.
     pub value: PreviousValue,
 }
 
-/// Bytes that what is kept of one cluster may take.
+/// The maximum total size of one cluster's undo records.
 pub(crate) const UNDO_QUOTA_BYTES: i64 = 256 << 20;
-/// A value of so many bytes makes room at once; for smaller ones `prune` does, because it looks at every row.
+/// A value of this size enforces the quota immediately. For smaller values this is left to `prune`, because it scans
+/// all rows.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
 
 const READING: &str = "reading undo records";
@@ -54,7 +52,6 @@ macro_rules! columns {
     };
 }
 
-/// What every value is sealed for.
 pub(crate) const PURPOSE: &str = "value of a key";
 
 fn encryption_context(id: &KeyUndoId) -> EncryptionContext<'_> {
@@ -75,10 +72,7 @@ fn undo_from_row(row: &SqliteRow) -> Result<KeyUndo> {
 }
 
 impl Store {
-    /// What can be taken back of a cluster at `now`, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A cluster's unexpired undo records, newest first.
     pub async fn key_undos(&self, cluster: &ClusterId, now: Timestamp, limit: u32) -> Result<Vec<KeyUndo>> {
         let query = sqlx::query(columns!(
             " FROM key_undo WHERE cluster = ? AND until > ? ORDER BY at DESC, rowid DESC LIMIT ?"
@@ -87,10 +81,7 @@ impl Store {
         self.reader().all(query, READING).await?.iter().map(undo_from_row).collect()
     }
 
-    /// One of them with its value; none when there is none of this id, or its time is over at `now`.
-    ///
-    /// # Errors
-    /// `Unseal` when it was altered or moved; `KeyWrong`.
+    /// An undo record with its decrypted value, or `None` if it does not exist or has expired.
     pub async fn key_undo(&self, id: &KeyUndoId, now: Timestamp) -> Result<Option<UndoRecord>> {
         let query = sqlx::query(columns!(", key_id, sealed FROM key_undo WHERE id = ? AND until > ?"));
         let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), READING).await?;
@@ -105,10 +96,7 @@ impl Store {
 }
 
 impl Tx {
-    /// Seals and keeps the value that a change is about to overwrite or delete.
-    ///
-    /// # Errors
-    /// `NotFound` when the cluster is not registered any more.
+    /// Encrypts and stores the value that a change is about to overwrite or delete.
     pub async fn insert_key_undo(&mut self, cluster: &ClusterId, new: &KeyUndo, value: &[u8]) -> Result<()> {
         let encrypted =
             self.encrypt(encryption_context(&new.id), &SecretString::from(BASE64_STANDARD.encode(value)))?;
@@ -134,10 +122,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Drops the oldest of a cluster that do not fit into `room` bytes with the younger ones; how many.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a cluster's oldest undo records until the rest fit within `quota` bytes. Returns the number deleted.
     pub async fn evict_key_undos(&mut self, cluster: &ClusterId, quota: i64) -> Result<u64> {
         let query = sqlx::query(
             "DELETE FROM key_undo WHERE rowid IN (SELECT id FROM (
@@ -148,20 +133,15 @@ impl Tx {
         self.execute(query, "deleting the oldest undo records").await
     }
 
-    /// Notes the revision of a change that was done.
-    ///
-    /// # Errors
-    /// `NotFound`: its time was over, or its cluster was forgotten.
+    /// Records the revision of the applied change. Fails with `NotFound` if the record has expired or its cluster was
+    /// removed.
     pub async fn set_key_undo_revision(&mut self, id: &KeyUndoId, revision: JsonU64) -> Result<()> {
         let query =
             sqlx::query("UPDATE key_undo SET revision = ? WHERE id = ?").bind(to_i64(revision)).bind(id.as_str());
         self.execute_one(query, "recording the revision of a change", || StoreError::not_found("change", id)).await
     }
 
-    /// Drops what was kept: the change was not done, or was taken back. One that is not there is fine.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes an undo record, if it exists, after the change failed or was undone.
     pub async fn delete_key_undo(&mut self, id: &KeyUndoId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_undo WHERE id = ?").bind(id.as_str());
         self.execute(query, "deleting an undo record").await?;
@@ -169,7 +149,7 @@ impl Tx {
     }
 }
 
-/// A revision as SQLite's signed number; etcd's are signed too.
+/// Converts a revision to SQLite's signed integer. etcd's revisions are signed too.
 fn to_i64(revision: JsonU64) -> i64 {
     i64::try_from(revision.0).unwrap_or(i64::MAX)
 }

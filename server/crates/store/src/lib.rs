@@ -1,10 +1,10 @@
-//! The console's storage: one SQLite file, and the sealing of what must not be read from it.
+//! The console's storage: a SQLite file, and the encryption of the secrets in it.
 //!
-//! Invariant: this is the only crate with SQL. Reads are methods of [`Store`], writes are methods of [`Tx`], so that a
-//! change, its audit row and its operation land in one transaction or not at all. Secrets leave memory sealed only.
-//! What the rows mean is decided in `quorate-domain`; who may read or write them, in `quorate-core`.
+//! This is the only crate with SQL. Reads are methods of [`Store`] and writes are methods of [`Tx`], so that a change,
+//! its audit entry and its operation commit together. Secrets are written only in encrypted form. `quorate-core`
+//! decides who may read or write.
 //!
-//! Opening goes in this order: [`DataDirLock`] (only for `serve`), [`MasterKey`], [`Store::open`].
+//! Open in this order: [`DataDirLock`] (only for `serve`), [`MasterKey`], [`Store::open`].
 
 mod alerts;
 mod approvals;
@@ -91,5 +91,4 @@ pub use tx::Tx;
 pub use users::UserRow;
 pub use vaults::{VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 
-/// What every method of this crate answers with.
 type Result<T, E = StoreError> = std::result::Result<T, E>;

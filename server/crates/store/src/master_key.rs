@@ -1,6 +1,5 @@
-//! The master key. Invariant: it is made once, before there is a database, and changed by a rotation only; a database
-//! without its key is an error and nothing is overwritten. Sealing with it lives in `seal`, another key for all that is sealed in
-//! `rotate`.
+//! The master key. It is created once, before the database, and changes only through rotation (`rotate`). A database
+//! without its key is an error, and nothing is overwritten.
 
 use crate::{
     Result, StoreError,
@@ -14,21 +13,19 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// The 32 bytes that seal every secret of the console. No `Debug`: it must not reach a log.
+/// The 32-byte key that encrypts all secrets of the console. Does not implement `Debug`, to keep it out of logs.
 pub struct MasterKey {
     bytes: Zeroizing<[u8; 32]>,
     path: PathBuf,
 }
 
-/// 64 hex digits and room for white space around them.
+/// Enough for 64 hex digits and surrounding whitespace.
 const MAX_FILE_BYTES: u64 = 256;
 
 impl MasterKey {
-    /// Reads the key from `credential` (systemd's `LoadCredential=`) if given, else from `master.key` in `data_dir`,
-    /// which is made with mode 0600 when there is neither a key nor a database yet.
-    ///
-    /// # Errors
-    /// `KeyMissing` when there is a database without its key; `KeyInvalid`, `KeyExposed`; `Io`, `ReadOnly`, `DiskFull`.
+    /// Reads the key from `credential` (systemd's `LoadCredential=`) if given, or else from `master.key` in `data_dir`.
+    /// Creates that file with mode 0600 if neither a key nor a database exists. Fails with `KeyMissing` if only the
+    /// database exists.
     pub fn load_or_create(data_dir: &Path, credential: Option<&Path>) -> Result<Self> {
         if let Some(path) = credential {
             return Self::read(path);
@@ -46,19 +43,13 @@ impl MasterKey {
         create(data_dir, path)
     }
 
-    /// Reads the key from a file, wherever it is and whoever may read it.
-    ///
-    /// # Errors
-    /// `KeyInvalid`; `Io` when it is not there or cannot be read.
+    /// Reads the key from a file without checking its permissions.
     pub fn read(path: &Path) -> Result<Self> {
         read(path)?
             .ok_or_else(|| StoreError::io("reading the master key", path)(io::Error::from(io::ErrorKind::NotFound)))
     }
 
-    /// Reads the key from `credential` if given, else from `master.key` in `data_dir`; makes none.
-    ///
-    /// # Errors
-    /// `KeyMissing`, `KeyInvalid`, `KeyExposed`; `Io` when it cannot be read.
+    /// Like [`Self::load_or_create`], but never creates a key.
     pub fn load(data_dir: &Path, credential: Option<&Path>) -> Result<Self> {
         let path = data_dir.join(KEY_FILE);
         if credential.is_none() {
@@ -70,10 +61,8 @@ impl MasterKey {
         Self::read(credential.unwrap_or(&path))
     }
 
-    /// Writes this key to `master.key` in `data_dir`, 0600, unless it is there already.
-    ///
-    /// # Errors
-    /// `Conflict` when another key is there; `Io`, `ReadOnly`, `DiskFull`.
+    /// Writes this key to `master.key` in `data_dir` with mode 0600, unless the file exists. Fails with `Conflict` if
+    /// the file has a different key.
     pub(crate) fn install(&self, data_dir: &Path) -> Result<()> {
         let existing = write_if_absent(data_dir, &data_dir.join(KEY_FILE), &self.bytes)?;
         match existing {
@@ -85,7 +74,7 @@ impl MasterKey {
         }
     }
 
-    /// Reads the key that is there; makes none.
+    /// Reads the key if the file exists.
     pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Self>> {
         let key = read(path)?;
         if key.is_some() {
@@ -94,7 +83,8 @@ impl MasterKey {
         Ok(key)
     }
 
-    /// Makes another key and writes it to `path`, for the owner of `like` and nobody else; what was there is replaced.
+    /// Generates a key and writes it to `path`, replacing any existing file. Only the owner of `owner_file` can read
+    /// it.
     pub(crate) fn generate(path: &Path, owner_file: &Path) -> Result<Self> {
         let write_error = || StoreError::io("writing the new master key", path);
         let bytes = random_key();
@@ -107,17 +97,15 @@ impl MasterKey {
         Ok(Self { bytes, path: path.to_owned() })
     }
 
-    /// The same key under the name that it has from now on.
     pub(crate) fn with_path(self, path: &Path) -> Self {
         Self { path: path.to_owned(), ..self }
     }
 
-    /// The raw key.
     pub(crate) fn bytes(&self) -> &[u8; 32] {
         &self.bytes
     }
 
-    /// Where it came from.
+    /// The file that the key was read from.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -142,14 +130,13 @@ fn check_mode(path: &Path) -> Result<()> {
     if mode & 0o077 == 0 { Ok(()) } else { Err(StoreError::KeyExposed { path: path.to_owned(), mode }) }
 }
 
-/// A new key.
 fn random_key() -> Zeroizing<[u8; 32]> {
     let mut bytes = Zeroizing::new([0u8; 32]);
     rand::Rng::fill(&mut rand::rng(), bytes.as_mut_slice());
     bytes
 }
 
-/// How a key's file reads.
+/// The content of a key file.
 fn encode_key(bytes: &Zeroizing<[u8; 32]>) -> Zeroizing<String> {
     let mut text = Zeroizing::new(hex::encode(bytes.as_slice()));
     text.push('\n');
@@ -161,13 +148,13 @@ fn create(data_dir: &Path, path: PathBuf) -> Result<MasterKey> {
     Ok(write_if_absent(data_dir, &path, &bytes)?.unwrap_or(MasterKey { bytes, path }))
 }
 
-/// Writes a key where none is; answers the one that is there instead.
+/// Writes the key unless the file exists. If it does, returns the existing key.
 fn write_if_absent(data_dir: &Path, path: &Path, bytes: &Zeroizing<[u8; 32]>) -> Result<Option<MasterKey>> {
     let text = encode_key(bytes);
     let temp_path = data_dir.join(format!("{KEY_FILE}.{}.part", std::process::id()));
     let written =
         write_private_file(&temp_path, text.as_bytes()).map_err(StoreError::io("writing the master key", path));
-    // A hard link never overwrites: of two processes that start at once, one makes the key and both use it.
+    // A hard link never overwrites. If two processes start at once, one creates the key and both use it.
     let linked = written.and_then(|()| match fs::hard_link(&temp_path, path) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),

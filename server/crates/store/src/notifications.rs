@@ -46,15 +46,12 @@ fn channel_not_found(id: &ChannelId) -> StoreError {
 }
 
 impl Store {
-    /// All channels, by name.
+    /// All channels, sorted by name.
     pub async fn channels(&self) -> Result<Vec<Channel>> {
         self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel_from_row).collect()
     }
 
     /// A channel with its decrypted secrets.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn channel(&self, id: &ChannelId) -> Result<(Channel, SecretString)> {
         let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?;
         let row = row.ok_or_else(|| channel_not_found(id))?;
@@ -72,10 +69,8 @@ impl Store {
 }
 
 impl Tx {
-    /// Creates or updates a channel. `secret` is the ID and content of its new secrets.
-    ///
-    /// # Errors
-    /// `Conflict` at `name`.
+    /// Creates or updates a channel, and replaces its secrets with `secret` under `secret_id`. Fails with `Conflict` on
+    /// `name`.
     pub async fn put_channel(
         &mut self,
         id: &ChannelId,
@@ -101,9 +96,6 @@ impl Tx {
     }
 
     /// Deletes a channel with its secrets and its queue, and returns its name.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn delete_channel(&mut self, id: &ChannelId) -> Result<String> {
         self.delete_channel_secret(id).await?;
         let query = sqlx::query("DELETE FROM notification_channels WHERE id = ? RETURNING name").bind(id.as_str());
@@ -143,7 +135,7 @@ impl Tx {
         self.execute(query.bind(id.as_str()).bind(before.0), "removing expired notifications").await
     }
 
-    /// Records a delivery attempt. `error` is none for a success.
+    /// Records a delivery attempt. `error` is `None` for a success.
     pub async fn record_delivery(&mut self, id: &ChannelId, error: Option<&str>, now: Timestamp) -> Result<()> {
         let query = match error {
             None => sqlx::query(

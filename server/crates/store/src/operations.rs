@@ -1,6 +1,6 @@
-//! Operations. Invariant: one unfinished operation a cluster (by id and by name) and one a host: unique indexes hold
-//! it, whoever comes second learns who was first; one of a kind that is about neither. The log is written in `operations::log`, output in
-//! `operations::output`; lists are read in `operations::lists`. What a plan means is known to `quorate-operations` only.
+//! Operations and their claims. Unique indexes allow one unfinished operation per cluster (by ID and by name) and per
+//! host, and a conflict names the holder. Operations that claim neither are limited to one per kind. Plans are opaque
+//! to this crate.
 
 mod lists;
 mod log;
@@ -18,79 +18,64 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// An operation that is accepted.
+/// An operation to insert.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewOperation {
-    /// Id.
     pub id: OperationId,
-    /// Kind.
     pub kind: String,
-    /// Version of the kind that made the plan.
+    /// The version of the planner for this kind.
     pub kind_version: u32,
-    /// How it can harm.
     pub class: OperationClass,
-    /// Title of the plan.
     pub title: String,
-    /// The cluster it is about or will make.
+    /// The cluster that the operation changes or creates.
     pub cluster: Option<ClusterId>,
-    /// Its name; empty when it is about none.
+    /// Empty if the operation has no cluster.
     pub cluster_name: String,
-    /// Who started it.
     pub actor: String,
-    /// Who approved it; empty where nobody was asked.
+    /// Empty if no approval was required.
     pub approved_by: String,
-    /// The plan as the engine reads it.
+    /// The plan that the engine executes.
     pub plan_json: String,
-    /// The plan as it was reviewed: JSON of `PlanView`.
+    /// The reviewed `PlanView`.
     pub view_json: String,
-    /// Number of steps.
     pub step_count: u32,
-    /// The hosts it claims; each must be registered.
+    /// The hosts to claim. Each must be registered.
     pub hosts: Vec<HostId>,
-    /// When.
     pub started_at: Timestamp,
 }
 
-/// An operation as it is kept.
+/// A stored operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationRow {
-    /// Rising number, the paging cursor.
+    /// An increasing number, used as the paging cursor.
     pub seq: i64,
-    /// Id.
     pub id: OperationId,
-    /// Kind.
     pub kind: String,
-    /// Version of the kind that made the plan.
+    /// The version of the planner for this kind.
     pub kind_version: u32,
-    /// How it can harm.
     pub class: OperationClass,
-    /// Title of the plan.
     pub title: String,
-    /// The cluster it is about.
     pub cluster: Option<ClusterId>,
-    /// Its name; empty when it is about none.
+    /// Empty if the operation has no cluster.
     pub cluster_name: String,
-    /// Who started it.
     pub actor: String,
-    /// The plan as the engine reads it.
+    /// The plan that the engine executes.
     pub plan_json: String,
-    /// The plan as it was reviewed: JSON of `PlanView`.
+    /// The reviewed `PlanView`.
     pub view_json: String,
-    /// Number of steps.
     pub step_count: u32,
-    /// State that the log leads to.
+    /// A cache of the state that is derived from the log.
     pub state: OperationState,
-    /// Why it is stuck; empty otherwise.
+    /// Why the operation is paused or waiting. Empty otherwise.
     pub reason: String,
-    /// Steps done or skipped.
+    /// Includes skipped steps.
     pub steps_done: u32,
-    /// The step it is at.
+    /// The index of the current step.
     pub at_step: u32,
-    /// Whether the result held after `done`; none before that is known.
+    /// Whether the result stayed healthy during the soak period after `done`. `None` until that is known.
     pub soaked: Option<bool>,
-    /// When it was accepted.
     pub started_at: Timestamp,
-    /// When the log last grew.
+    /// The time of the latest log entry.
     pub updated_at: Timestamp,
 }
 
@@ -142,18 +127,11 @@ async fn fetch_by_id(db: &mut impl Db, id: &OperationId) -> Result<Option<Operat
 }
 
 impl Store {
-    /// The operation of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn operation(&self, id: &OperationId) -> Result<Option<OperationRow>> {
         fetch_by_id(&mut self.reader(), id).await
     }
 
-    /// Where it is, without reading its plan; none when there is no such operation.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Reads only the state, without the large plan.
     pub async fn operation_state(&self, id: &OperationId) -> Result<Option<OperationState>> {
         let query = sqlx::query("SELECT state FROM operations WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(state_from_row).transpose()
@@ -161,18 +139,10 @@ impl Store {
 }
 
 impl Tx {
-    /// The operation of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn operation(&mut self, id: &OperationId) -> Result<Option<OperationRow>> {
         fetch_by_id(self, id).await
     }
 
-    /// The unfinished operation that works on a cluster, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn unfinished_operation_on(&mut self, cluster: &ClusterId) -> Result<Option<OperationRow>> {
         match self.claim_of_cluster(Some(cluster), "").await? {
             Some(id) => self.operation(&id).await,
@@ -180,10 +150,7 @@ impl Tx {
         }
     }
 
-    /// An unfinished operation whose plan names this word (the id of something that it needs), as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds an unfinished operation whose plan contains `text`, such as the ID of an object that it needs.
     pub async fn unfinished_operation_referencing(&mut self, text: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND instr(plan_json, ?) > 0
@@ -193,10 +160,8 @@ impl Tx {
         row.map(|row| row.parsed("id")).transpose()
     }
 
-    /// Accepts an operation: it is `running`, and claims its cluster (by id and by name) and its hosts.
-    ///
-    /// # Errors
-    /// `Claimed` by another unfinished operation; `NotFound` for a host that is not registered. Nothing was written.
+    /// Inserts a running operation and claims its cluster (by ID and by name) and its hosts. Fails with `Claimed` if
+    /// another unfinished operation holds one of them.
     pub async fn insert_operation(&mut self, new: &NewOperation) -> Result<()> {
         self.check_claims(new).await?;
         self.savepoint().await?;
@@ -223,7 +188,7 @@ impl Tx {
         Ok(())
     }
 
-    /// The unfinished operation of this kind that claims neither a cluster nor a host: it is about the console itself, and alone.
+    /// The unfinished operation of this kind that claims neither a cluster nor a host. Only one may exist.
     async fn claim_of_console(&mut self, kind: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over') AND cluster_name = '' AND kind = ?
@@ -232,7 +197,7 @@ impl Tx {
         self.optional(query.bind(kind.to_owned()), READING).await?.map(|row| row.parsed("id")).transpose()
     }
 
-    /// The unfinished operation on a cluster, found by its id or its name.
+    /// The unfinished operation on a cluster, matched by ID or by name.
     pub(crate) async fn claim_of_cluster(&mut self, id: Option<&ClusterId>, name: &str) -> Result<Option<OperationId>> {
         let query = sqlx::query(
             "SELECT id FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over')
@@ -273,16 +238,14 @@ impl Tx {
         Ok(())
     }
 
-    /// Notes whether the result held for its 30 s after `done`.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records whether the result stayed healthy for the 30 s after `done`.
     pub async fn set_soaked(&mut self, id: &OperationId, stayed_healthy: bool) -> Result<()> {
         let query = sqlx::query("UPDATE operations SET soaked = ? WHERE id = ?").bind(stayed_healthy);
         self.update_operation(id, query).await
     }
 
-    /// Writes the cache of the log. Ending frees the claims of hosts by a trigger, that of the cluster by its index.
+    /// Updates the cached progress. A final state releases the host claims through a trigger, and the cluster claim
+    /// through its partial index.
     async fn set_progress(
         &mut self,
         id: &OperationId,
@@ -302,7 +265,7 @@ impl Tx {
         self.update_operation(id, query).await
     }
 
-    /// Binds the id last.
+    /// Runs `query` with the operation ID bound as its last parameter.
     async fn update_operation(&mut self, id: &OperationId, query: Query) -> Result<()> {
         let query = query.bind(id.as_str());
         self.execute_one(query, "changing an operation", || StoreError::not_found("operation", id)).await

@@ -17,7 +17,6 @@ const READING: &str = "reading certificates";
 /// Identifies a certificate within its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateName {
-    /// A CA.
     Ca(CaSlot),
     /// The uploaded certificate of this member.
     Member(String),
@@ -57,9 +56,6 @@ fn select(cluster: &ClusterId, name: &CertificateName) -> (Query, String) {
 
 impl Store {
     /// The certificates of a cluster in PEM, without their keys.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn certificates(&self, cluster: &ClusterId) -> Result<Vec<(CertificateName, String)>> {
         let query = sqlx::query("SELECT name, certificate FROM cluster_certificates WHERE cluster = ?");
         let rows = self.reader().all(query.bind(cluster.as_str()), READING).await?;
@@ -69,9 +65,6 @@ impl Store {
     }
 
     /// A certificate with its decrypted key.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
     pub async fn certificate_with_key(
         &self,
         cluster: &ClusterId,
@@ -83,9 +76,6 @@ impl Store {
     }
 
     /// Whether a cluster's certificates are renewed automatically. True for a cluster that is not registered yet.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn auto_renew(&self, cluster: &ClusterId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM clusters WHERE id = ? AND NOT auto_renew").bind(cluster.as_str());
         Ok(self.reader().optional(query, READING).await?.is_none())
@@ -94,9 +84,6 @@ impl Store {
 
 impl Tx {
     /// A certificate with its decrypted key, as this transaction sees it.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
     pub async fn certificate_with_key(
         &mut self,
         cluster: &ClusterId,
@@ -108,9 +95,6 @@ impl Tx {
     }
 
     /// Stores or replaces a certificate with its key.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn put_certificate(
         &mut self,
         cluster: &ClusterId,
@@ -128,36 +112,24 @@ impl Tx {
     }
 
     /// Deletes a certificate with its key. Returns whether it existed.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn delete_certificate(&mut self, cluster: &ClusterId, name: &CertificateName) -> Result<bool> {
         let query = sqlx::query("DELETE FROM cluster_certificates WHERE cluster = ? AND name = ?");
         Ok(self.execute(query.bind(cluster.as_str()).bind(name.text()), "deleting a certificate").await? > 0)
     }
 
     /// Deletes all certificates and keys of a cluster.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn delete_certificates(&mut self, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM cluster_certificates WHERE cluster = ?").bind(cluster.as_str());
         self.execute(query, "deleting certificates").await.map(drop)
     }
 
     /// Switches automatic renewal on or off.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_auto_renew(&mut self, cluster: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET auto_renew = ? WHERE id = ?").bind(enabled).bind(cluster.as_str());
         self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
     }
 
     /// Sets the scheme and the credentials of a cluster. `None` keeps the current value.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn set_cluster_tls(
         &mut self,
         cluster: &ClusterId,

@@ -1,6 +1,8 @@
-//! What is thrown away. Invariant: events of clusters and hosts, marks of revisions and rows of snapshots that came to nothing after 90 days, output of ended operations after 30, whatever has
-//! expired at once, and the oldest of kept values where there are too many; audit rows, operations and their logs never. Deletes go in small transactions, so that nobody who
-//! writes waits long.
+//! Deletes old and expired data.
+//!
+//! Events, revision marks and failed snapshots are kept for 90 days, and the output of finished operations for 30.
+//! Audit entries, operations and their logs are never deleted. Deletes run in small transactions, so that other writers
+//! do not wait long.
 
 use crate::{
     DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError, key_files::DELETE_EXPIRED_FILE, key_undo::UNDO_QUOTA_BYTES,
@@ -9,46 +11,35 @@ use crate::{
 use quorate_domain::Timestamp;
 use sqlx::{Executor, Row};
 
-/// Days that status events are kept.
+/// The retention of events, in days.
 pub const EVENT_DAYS: i64 = 90;
-/// Days that output of ended operations is kept.
+/// The retention of the output of finished operations, in days.
 pub const OUTPUT_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
 const BATCH_ROWS: i64 = 2000;
-/// Pages given back to the file system at once; 4 KiB each.
+/// Returns one batch of 4 KiB pages to the file system.
 const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
 
-/// How many rows went.
+/// The number of deleted rows of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct PruneCounts {
-    /// Status events of clusters.
+    /// Cluster events.
     pub events: u64,
-    /// Events of hosts.
     pub host_events: u64,
-    /// Lines of output.
     pub output_lines: u64,
-    /// Sessions.
     pub sessions: u64,
-    /// One-time codes.
     pub codes: u64,
-    /// Accesses to clusters that no cluster needs.
+    /// Credentials that no cluster uses.
     pub credentials: u64,
-    /// Values that were kept so that changes of keys could be taken back.
     pub key_undos: u64,
-    /// Files of keys.
     pub key_files: u64,
-    /// Marks of revisions: too old ones, and of older hours all but the last.
+    /// Expired marks, and old marks that were thinned out to one per hour.
     pub revision_marks: u64,
-    /// Snapshots that came to nothing.
     pub failed_snapshots: u64,
 }
 
 impl Store {
-    /// Throws away what is old at `now` and gives its space back to the file system. Cancelling it between two
-    /// transactions does no harm; the next call goes on.
-    ///
-    /// # Errors
-    /// The database failed; what was deleted before stays deleted.
+    /// Deletes old data and returns the space to the file system. Safe to cancel: the next call continues the work.
     pub async fn prune(&self, now: Timestamp) -> Result<PruneCounts> {
         let days_ago = |days: i64| now.0.saturating_sub(days * DAY_MILLIS);
         let events = self
@@ -86,7 +77,7 @@ impl Store {
             .await?;
         let credentials = self
             .delete_in_batches(now.0.saturating_sub(DAY_MILLIS), || {
-                // An unfinished operation may bring a cluster back with the access that it had.
+                // An unfinished operation may register a cluster again with its previous credentials.
                 sqlx::query(
                     "DELETE FROM secrets WHERE id IN (SELECT s.id FROM secrets s
                          WHERE s.purpose = 'access to a cluster' AND s.updated_at < ?
@@ -115,7 +106,7 @@ impl Store {
             })
             .await?;
         let key_undos = key_undos + over_quota;
-        // One by one: a file can be a quarter of a gigabyte.
+        // Deleted one at a time, because a file can be 256 MiB.
         let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_FILE)).await?;
         let old_marks = self
             .delete_in_batches(days_ago(MARK_DAYS), || {
@@ -134,7 +125,7 @@ impl Store {
             })
             .await?;
         let revision_marks = old_marks + dense_marks;
-        // One that was good once has a digest, and perhaps bytes in its vault: a person deletes it.
+        // A snapshot that was once good has a digest and may still have a file in its vault, so only a user deletes it.
         let failed_snapshots = self
             .delete_in_batches(days_ago(EVENT_DAYS), || {
                 sqlx::query(
@@ -158,7 +149,8 @@ impl Store {
         })
     }
 
-    /// An unfinished operation can still register its cluster, or bring it back by a rollback.
+    /// Keeps the certificates of unfinished operations, which may still register their cluster or restore it in a
+    /// rollback.
     async fn delete_unused_certificates(&self) -> Result<()> {
         let query = sqlx::query(
             "DELETE FROM cluster_certificates WHERE cluster NOT IN (SELECT id FROM clusters)
@@ -170,7 +162,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// Gives free pages back, some at a time, so that others write in between.
+    /// Releases free pages in batches, so that other writers can run in between.
     async fn shrink(&self) -> Result<()> {
         const ACTION: &str = "shrinking the database";
         let to_error = |error| StoreError::driver(ACTION, error);
@@ -181,7 +173,7 @@ impl Store {
             let row = sqlx::query("PRAGMA freelist_count").fetch_one(&mut *conn).await.map_err(to_error)?;
             let free_pages: i64 = row.try_get(0).map_err(to_error)?;
             if free_pages == 0 || free_pages >= previous_free_pages {
-                // The file itself shrinks when its WAL is taken over; passive, because nobody should wait for that.
+                // The file shrinks only at a checkpoint. A passive checkpoint does not block other connections.
                 conn.execute("PRAGMA wal_checkpoint(PASSIVE)").await.map_err(to_error)?;
                 return Ok(());
             }

@@ -1,6 +1,7 @@
-//! Bringing a copy of the database back. Invariant: until a copy was proven, opened with its master key and brought to this release's
-//! schema, nothing in the data directory is touched but a folder of its own; a database that is there is never overwritten, at most set
-//! aside; the key is there before the database is. What the rows of an old database must not do is told in `core::restored`.
+//! Restores a console backup.
+//!
+//! The backup stays in a staging directory until it is verified, opened with its master key and migrated. An existing
+//! database is never overwritten, only moved aside. The key is installed before the database.
 
 use crate::{
     MasterKey, Result, Store, StoreError,
@@ -17,30 +18,29 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where a copy lies until it is good.
 const STAGING_DIR: &str = "restoring";
 const DATABASE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
 
-/// A copy on its way back; it is removed if it is dropped before it is placed.
+/// A backup in the staging directory, which is deleted on drop.
 #[derive(Debug)]
 pub struct StagedBackup {
     data_dir: PathBuf,
     dir: PathBuf,
-    /// Bytes of the database.
+    /// The size of the database.
     pub bytes: u64,
-    /// SHA-256 of the whole copy.
+    /// The SHA-256 of the backup, including its checksum line.
     pub sha256: String,
 }
 
-/// Where what was there before is now; none if nothing was.
+/// The directory that the previous files were moved to, if there were any.
 pub type ReplacedDir = Option<PathBuf>;
 
 impl StagedBackup {
-    /// Reads a copy to its end and proves it. Blocks. The caller holds the data directory's lock.
+    /// Stages a backup and verifies its checksum. This blocks, and the caller must hold the data directory's lock. No
+    /// files remain after an error.
     ///
-    /// # Errors
-    /// `Conflict` when the data directory has a database and it is not to be replaced; `Copy` when it is no whole copy; `DiskFull`,
-    /// `Io`. Nothing is left then.
+    /// Fails with `Conflict` if a database exists and `replace` is not set, and with `InvalidBackup` if the backup is
+    /// not intact.
     pub fn read(data_dir: &Path, source: impl Read, allow_unverified: bool, replace: bool) -> Result<Self> {
         check_conflicts(data_dir, None, replace)?;
         let dir = data_dir.join(STAGING_DIR);
@@ -55,11 +55,10 @@ impl StagedBackup {
         self.dir.join(DATABASE_FILE)
     }
 
-    /// Goes through the copy, proves that `key` is its key, and brings it to this release's schema. `now` stands for the moment of
-    /// a copy that does not say when it was made and has no audit row either.
+    /// Checks the backup's integrity and master key, and migrates it. `now` is used as its creation time if it has
+    /// neither a stamp nor an audit entry.
     ///
-    /// # Errors
-    /// `Copy` when it does not hang together, is of something else, or of a later release; `KeyWrong`.
+    /// Fails with `InvalidBackup` if it is corrupt, is not a Quorate database, or comes from a later release.
     pub async fn open(&self, key: MasterKey, now: Timestamp) -> Result<Store> {
         self.check(now).await?;
         Store::open(&self.dir, key).await.map_err(|error| match error {
@@ -94,14 +93,11 @@ impl StagedBackup {
         result
     }
 
-    /// Puts the database, which nobody may have open any more, and its key where they belong. Without `key` the key comes from
-    /// elsewhere. What is there before is set aside below the data directory if it is to be replaced. Blocks.
-    ///
-    /// # Errors
-    /// `Conflict` when the data directory has a database, or another key, and they are not to be replaced; `DiskFull`, `Io`.
+    /// Moves the closed database into the data directory, and installs `key` unless the key is stored elsewhere. With
+    /// `replace`, existing files are moved to a subdirectory; without it, they cause a `Conflict`. This blocks.
     pub fn install(self, key: Option<&MasterKey>, replace: bool, now: Timestamp) -> Result<ReplacedDir> {
         let data_dir = self.data_dir.clone();
-        // Nobody opens the old one, or makes a new one, meanwhile.
+        // Prevents other processes from opening the old database or creating a new one.
         let _open = data_dir::lock_for_open(&data_dir)?;
         check_conflicts(&data_dir, key, replace)?;
         let staged = self.database();
@@ -134,7 +130,7 @@ fn later_release_error() -> StoreError {
     StoreError::InvalidBackup { message: message.into() }
 }
 
-/// A plain file of a console that was stopped says nothing of itself: it is as old as its newest audit row.
+/// A plain copy of the database file has no stamp, so its newest audit entry gives its age.
 async fn ensure_stamp(backup: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
     let to_error = |error| StoreError::driver("reading the backup", error);
     let row =
@@ -149,7 +145,7 @@ async fn ensure_stamp(backup: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-/// Whether the data directory has what would be overwritten.
+/// Fails if the restore would overwrite a database or a different key, unless `replace` is set.
 fn check_conflicts(data_dir: &Path, key: Option<&MasterKey>, replace: bool) -> Result<()> {
     let conflict = |existing: &str| {
         let dir = data_dir.display();
@@ -174,7 +170,8 @@ fn has_different_key(data_dir: &Path, key: &MasterKey) -> bool {
     path.exists() && MasterKey::read(&path).map_or(true, |existing| existing.bytes() != key.bytes())
 }
 
-/// Moves what is there into a folder of its own. The database goes before its log: one without its log would be an older one.
+/// Moves the existing files to a new subdirectory. The database moves before its WAL: if it stayed behind without the
+/// WAL, it would open in an older state.
 fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result<ReplacedDir> {
     let database = data_dir.join(DATABASE_FILE);
     let mut existing: Vec<PathBuf> =
@@ -186,7 +183,7 @@ fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result
     }
     let aside_dir = data_dir.join(format!("replaced-{}", now.to_compact()));
     DirBuilder::new().mode(0o700).create(&aside_dir).map_err(StoreError::io("creating the directory", &aside_dir))?;
-    // The old key also goes along where it stays: the old database is nothing without it.
+    // If the key stays in place, copy it too, because the old database is unusable without it.
     if !existing.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {
         fs::copy(data_dir.join(KEY_FILE), aside_dir.join(KEY_FILE))
             .map_err(StoreError::io("copying the key to", &aside_dir))?;
@@ -200,7 +197,7 @@ fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result
     Ok(Some(aside_dir))
 }
 
-/// Removes a folder; well if it is not there.
+/// Removes a directory if it exists.
 fn remove_dir(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("removing", dir)(error)),

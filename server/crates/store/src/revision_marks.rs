@@ -1,19 +1,16 @@
-//! How far clusters' revisions had come, at most a mark a minute. Invariant: what is kept is a cluster's revision at a time that
-//! it was seen; marks go with their cluster and with time (`prune`). What they are good for is `domain::snapshots::reckon_bump`.
+//! Revision marks: a cluster's revision over time, at most one per minute. They are used to calculate the revision bump
+//! of a restore. Marks are deleted with their cluster, or when they are old (`prune`).
 
 use crate::{Result, Store, Tx, cells::Cells, tx::Db};
 use quorate_domain::{ClusterId, Timestamp, json_u64::JsonU64};
 
-/// Days that marks are kept.
+/// The retention of marks, in days.
 pub const MARK_DAYS: i64 = 90;
-/// After so many days one an hour is left: the last.
+/// After this many days, only the last mark of each hour is kept.
 pub const DENSE_MARK_DAYS: i64 = 2;
 
 impl Store {
     /// All marks of a cluster, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
         let query = sqlx::query("SELECT at, revision FROM revision_marks WHERE cluster = ? ORDER BY at");
         let rows = self.reader().all(query.bind(cluster.as_str()), "reading revision timestamps").await?;
@@ -26,10 +23,7 @@ impl Store {
 }
 
 impl Tx {
-    /// Notes how far a cluster's revision has come; a second mark of the same moment replaces the first.
-    ///
-    /// # Errors
-    /// `NotFound` when the cluster is not registered any more.
+    /// Records a cluster's revision, replacing any mark with the same time.
     pub async fn mark_revision(&mut self, cluster: &ClusterId, at: Timestamp, revision: JsonU64) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO revision_marks (cluster, at, revision) VALUES (?, ?, ?)

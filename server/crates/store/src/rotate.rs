@@ -1,9 +1,10 @@
-//! Another master key for all that is sealed. Invariant: at every moment there is a file that holds the key which opens the
-//! database, and whoever opens it next finds that file, wherever a rotation was interrupted: the new key lies beside the old one
-//! (`.new`) before anything is sealed with it; all values change keys in one transaction; then the new key takes the old one's
-//! name at once, and the old one stays as `.old` until the console was started with the new one.
+//! Rotates the master key.
 //!
-//! A table with a column `sealed` that is not known here makes a rotation fail before it has changed anything.
+//! Wherever a rotation is interrupted, the next start finds a file with the right key. The new key is written to `.new`
+//! before it is used. All values are re-encrypted in one transaction. The new key then atomically takes the key's file
+//! name, and the previous key stays in `.old` until the console has started with the new one.
+//!
+//! If an unknown table has a `sealed` column, the rotation fails before it changes anything.
 
 use crate::{
     DataDirLock, MasterKey, NewAudit, Result, Store, StoreError, Tx,
@@ -23,20 +24,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a rotation did.
+/// The result of a key rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotationReport {
-    /// How many values are sealed with the new key.
+    /// The number of re-encrypted values.
     pub values: u64,
-    /// It only ended what an interrupted one had begun.
+    /// Whether this run only completed an interrupted rotation.
     pub resumed: bool,
-    /// Where the new key is.
     pub key_path: PathBuf,
-    /// Where the key before is, until the console was started with the new one.
+    /// The previous key, which is kept until the console has started with the new one.
     pub old_key_path: PathBuf,
 }
 
-/// Where the new key lies until it is used.
+/// The path of the new key during a rotation.
 pub(crate) fn new_key_path(key: &Path) -> PathBuf {
     data_dir::with_suffix(key, ".new")
 }
@@ -45,12 +45,10 @@ fn old_key_path(key: &Path) -> PathBuf {
     data_dir::with_suffix(key, ".old")
 }
 
-/// Makes another master key and seals everything with it, while no console runs. `key_file` is where the key is, if not in the
-/// data directory. Run again after it was interrupted, it goes on.
+/// Generates a new master key and re-encrypts all secrets. `key_file` is the key's path if it is outside the data
+/// directory. Running this again completes an interrupted rotation.
 ///
-/// # Errors
-/// `Locked` while a console runs; `NothingToRotate`; `KeyWrong`, `KeyInvalid`, `KeyExposed`; `Unseal` when a value does not open
-/// with the key that is there: nothing was changed then.
+/// Fails with `Locked` while a console runs. If a value cannot be decrypted, nothing is changed.
 pub async fn rotate_master_key(
     data_dir: &Path,
     key_file: Option<&Path>,
@@ -67,7 +65,7 @@ pub async fn rotate_master_key(
         current_key.ok_or_else(|| StoreError::NothingToRotate { path: path.clone(), missing: "master key" })?;
     let previous_key_id = Cipher::new(&current_key).key_id().to_owned();
     let store = Store::open(data_dir, current_key).await?;
-    // Opening ends what was interrupted after everything was sealed anew.
+    // Opening the store completes a rotation that was interrupted after its transaction committed.
     let resumed = store.key_id() != previous_key_id;
     let values = if resumed { 0 } else { reencrypt(&store, &path, actor, now).await? };
     store.close().await;
@@ -77,10 +75,10 @@ pub async fn rotate_master_key(
     Ok(RotationReport { values, resumed, old_key_path: old_key_path(&path), key_path: path })
 }
 
-/// Writes the new key beside the old one and seals everything with it.
+/// Writes the new key next to the old one, and re-encrypts all values with it.
 async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Result<u64> {
     let cipher = Cipher::new(&MasterKey::generate(&new_key_path(path), path)?);
-    // What is overwritten must not stay readable in the file for whoever has the old key.
+    // Otherwise the old ciphertext would stay in the file, readable with the old key.
     let to_error = |error| StoreError::driver("preparing the database", error);
     store.writer().execute("PRAGMA secure_delete = ON").await.map_err(to_error)?;
     let mut tx = store.begin().await?;
@@ -100,7 +98,7 @@ async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> R
     Ok(values)
 }
 
-/// Gives the new key the name that the console looks for. The old one has both names for a moment, so that there is always one.
+/// Renames the new key to the key's path. The old key is hard-linked first, so that the path always exists.
 pub(crate) fn install_new_key(key: &Path) -> Result<()> {
     let (new, backup) = (new_key_path(key), old_key_path(key));
     remove_if_exists(&backup)?;
@@ -109,14 +107,14 @@ pub(crate) fn install_new_key(key: &Path) -> Result<()> {
     data_dir::sync(key.parent().unwrap_or(Path::new("/")))
 }
 
-/// Removes what a rotation left.
+/// Removes the `.old` and `.new` key files of a rotation.
 pub(crate) fn remove_rotation_files(key: &Path) -> Result<()> {
     remove_if_exists(&old_key_path(key))?;
     remove_if_exists(&new_key_path(key))
 }
 
 fn remove_if_exists(path: &Path) -> Result<()> {
-    // Looked for first: systemd's credentials lie where even removing nothing is refused.
+    // Check first: in systemd's read-only credentials directory, even removing a missing file fails.
     let removed = fs::symlink_metadata(path).and_then(|_| fs::remove_file(path));
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("removing", path)(error)),
@@ -124,12 +122,12 @@ fn remove_if_exists(path: &Path) -> Result<()> {
     }
 }
 
-/// A table with sealed values: how its rows are read and written, and where a value stands in it.
+/// A table with encrypted values, and the queries that read and update them.
 struct EncryptedTable {
     name: &'static str,
     read: fn() -> Query,
     write: fn() -> Query,
-    /// Row and purpose.
+    /// Returns the row ID and the purpose that a value is bound to.
     context: fn(&SqliteRow) -> Result<(String, String)>,
 }
 
@@ -169,7 +167,7 @@ const TABLES: [EncryptedTable; 7] = [
 const ACTION: &str = "re-encrypting with the new master key";
 
 impl Tx {
-    /// Unseals every value with the key that it was opened with, and seals it with another; answers how many there were.
+    /// Re-encrypts all values with `new_cipher`. Returns their number.
     async fn reencrypt_all(&mut self, new_cipher: &Cipher) -> Result<u64> {
         self.ensure_all_tables_known().await?;
         let mut values = 0;
@@ -190,7 +188,7 @@ impl Tx {
                 }
             }
         }
-        // The check is nobody's secret.
+        // The key check value does not count as a secret.
         Ok(values - 1)
     }
 

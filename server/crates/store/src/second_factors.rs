@@ -1,6 +1,5 @@
-//! Second factors and their recovery codes. Invariant: the key is sealed and bound to its user, of recovery codes only
-//! hashes are kept; taking a code spends it in one statement, so that of two who try at once one is let in. When a code is
-//! right is decided in `core::second_factor`.
+//! TOTP second factors and recovery codes. The TOTP key is encrypted and bound to its user, and recovery codes are
+//! stored as hashes. A single statement consumes a code, so that only one of two concurrent attempts succeeds.
 
 use crate::{
     Result, Store, Tx,
@@ -17,17 +16,16 @@ const READING: &str = "reading a second factor";
 const UPDATING: &str = "changing a second factor";
 const CONSUMING: &str = "marking a code as used";
 
-/// A user's second factor. No `Debug`: it holds the key.
+/// A user's second factor. Does not implement `Debug`, because it contains the key.
 pub struct SecondFactorRow {
-    /// The key that codes are made with, as base32.
+    /// The TOTP key in base32.
     pub key: SecretString,
-    /// Since when it counts; none before a code was given.
+    /// `None` until the user has confirmed it with a code.
     pub confirmed_at: Option<Timestamp>,
-    /// How many recovery codes are left.
+    /// The number of unused recovery codes.
     pub recovery_codes: u32,
 }
 
-/// What every key is sealed for.
 pub(crate) const PURPOSE: &str = "key";
 
 fn encryption_context(user: &UserId) -> EncryptionContext<'_> {
@@ -52,10 +50,7 @@ fn second_factor_from_row(row: &SqliteRow, key: SecretString) -> Result<SecondFa
 }
 
 impl Store {
-    /// A user's second factor, one that does not count yet too.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
+    /// A user's second factor, even if it is unconfirmed.
     pub async fn second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>> {
         match self.reader().optional(select(user), READING).await? {
             Some(row) => Ok(Some(second_factor_from_row(
@@ -66,19 +61,13 @@ impl Store {
         }
     }
 
-    /// Whether a user has a second factor that counts; its key stays sealed.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Whether a user has a confirmed second factor. Does not decrypt the key.
     pub async fn has_second_factor(&self, user: &UserId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM second_factors WHERE user = ? AND confirmed_at IS NOT NULL");
         Ok(self.reader().optional(query.bind(user.as_str()), READING).await?.is_some())
     }
 
-    /// Those whose second factor counts.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The users who have a confirmed second factor.
     pub async fn users_with_second_factor(&self) -> Result<Vec<UserId>> {
         let query = sqlx::query("SELECT user FROM second_factors WHERE confirmed_at IS NOT NULL");
         self.reader().all(query, READING).await?.iter().map(|row| row.parsed("user")).collect()
@@ -86,10 +75,6 @@ impl Store {
 }
 
 impl Tx {
-    /// As [`Store::second_factor`], as of this change.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
     pub async fn second_factor(&mut self, user: &UserId) -> Result<Option<SecondFactorRow>> {
         match self.optional(select(user), READING).await? {
             Some(row) => Ok(Some(second_factor_from_row(
@@ -100,10 +85,8 @@ impl Tx {
         }
     }
 
-    /// Keeps the key of a second factor to be, in place of one that never counted; false when there is one that counts.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such user.
+    /// Stores an unconfirmed second factor, replacing an earlier unconfirmed one. Returns `false` if the user already
+    /// has a confirmed one.
     pub async fn propose_second_factor(&mut self, user: &UserId, key: &SecretString) -> Result<bool> {
         let encrypted = self.encrypt(encryption_context(user), key)?;
         let query = sqlx::query(
@@ -117,10 +100,8 @@ impl Tx {
         Ok(self.execute(query, UPDATING).await? > 0)
     }
 
-    /// Makes the proposed one count, by the code of `step`; false when there is none to confirm.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Confirms the second factor with the code of the TOTP time step `step`. Returns `false` if there is nothing to
+    /// confirm.
     pub async fn confirm_second_factor(&mut self, user: &UserId, at: Timestamp, step: i64) -> Result<bool> {
         let query = sqlx::query(
             "UPDATE second_factors SET confirmed_at = ?, last_step = ? WHERE user = ? AND confirmed_at IS NULL",
@@ -129,10 +110,8 @@ impl Tx {
         Ok(self.execute(query, UPDATING).await? > 0)
     }
 
-    /// Spends the code of `step`; false when that one, or one of a later step, was taken before.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Consumes the code of the TOTP time step `step`. Returns `false` if a code of this or a later step was already
+    /// used.
     pub async fn consume_totp_step(&mut self, user: &UserId, step: i64) -> Result<bool> {
         let query = sqlx::query(
             "UPDATE second_factors SET last_step = ?1 WHERE user = ?2 AND confirmed_at IS NOT NULL AND last_step < ?1",
@@ -140,19 +119,12 @@ impl Tx {
         Ok(self.execute(query.bind(step).bind(user.as_str()), CONSUMING).await? > 0)
     }
 
-    /// Spends a recovery code; false for one that is unknown or was used.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Consumes a recovery code. Returns `false` if it is unknown or already used.
     pub async fn consume_recovery_code(&mut self, user: &UserId, hash: &str) -> Result<bool> {
         let query = sqlx::query("DELETE FROM recovery_codes WHERE user = ? AND hash = ?");
         Ok(self.execute(query.bind(user.as_str()).bind(hash.to_owned()), CONSUMING).await? > 0)
     }
 
-    /// Replaces a user's recovery codes.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such user.
     pub async fn set_recovery_codes(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
         self.savepoint().await?;
         let result = self.set_recovery_codes_inner(user, hashes).await;
@@ -168,19 +140,12 @@ impl Tx {
         Ok(())
     }
 
-    /// Makes all recovery codes of all users worth nothing.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn delete_all_recovery_codes(&mut self) -> Result<()> {
         self.execute(sqlx::query("DELETE FROM recovery_codes"), UPDATING).await?;
         Ok(())
     }
 
-    /// Takes a user's second factor away with its recovery codes; false when there was none that counted.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a user's second factor and recovery codes. Returns whether a confirmed second factor existed.
     pub async fn delete_second_factor(&mut self, user: &UserId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM second_factors WHERE user = ? RETURNING confirmed_at");
         let deleted = self.optional(query.bind(user.as_str()), UPDATING).await?;

@@ -1,5 +1,5 @@
-//! Sealed secrets by id. Invariant: a secret is bound to its id and its purpose; asking with another purpose, or after
-//! the sealed bytes were moved to another row, is an error and never an answer.
+//! Encrypted secrets, stored by ID. A secret is bound to its ID and purpose, so reading it with another purpose or from
+//! another row fails.
 
 use crate::{
     Result, Store, Tx,
@@ -11,7 +11,7 @@ use quorate_domain::{SecretId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// What the access to a cluster is sealed for.
+/// The purpose of a cluster's encrypted credentials.
 pub const CLUSTER_ACCESS: &str = "access to a cluster";
 
 fn encryption_context<'a>(id: &'a SecretId, purpose: &'a str) -> EncryptionContext<'a> {
@@ -27,10 +27,7 @@ pub(crate) fn encrypted_from_row(row: &SqliteRow) -> Result<EncryptedValue> {
 }
 
 impl Store {
-    /// Unseals a secret; none when there is none of this id.
-    ///
-    /// # Errors
-    /// `Unseal` when it was sealed for another purpose or row, or was altered; `KeyWrong`.
+    /// Decrypts a secret. Fails with `Decrypt` if it was modified, or encrypted for another purpose or row.
     pub async fn secret(&self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
         match self.reader().optional(select(id), "reading a secret").await? {
             Some(row) => self.decrypt(encryption_context(id, purpose), &encrypted_from_row(&row)?).map(Some),
@@ -40,10 +37,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Unseals a secret as this change sees it; none when there is none of this id.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
     pub async fn secret(&mut self, id: &SecretId, purpose: &str) -> Result<Option<SecretString>> {
         match self.optional(select(id), "reading a secret").await? {
             Some(row) => self.decrypt(encryption_context(id, purpose), &encrypted_from_row(&row)?).map(Some),
@@ -51,10 +44,7 @@ impl Tx {
         }
     }
 
-    /// Seals and keeps a secret; replaces the one of this id.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Encrypts and stores a secret, replacing any with the same ID.
     pub async fn put_secret(
         &mut self,
         id: &SecretId,
@@ -77,10 +67,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Deletes a secret; false when there was none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a secret. Returns whether it existed.
     pub async fn delete_secret(&mut self, id: &SecretId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM secrets WHERE id = ?").bind(id.as_str());
         Ok(self.execute(query, "deleting a secret").await? > 0)

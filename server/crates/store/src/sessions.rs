@@ -1,49 +1,42 @@
-//! Browser sessions. Invariant: the id, which is what the cookie proves, is kept as a hash only, and can change while the session
-//! goes on: lists and streams know it by another one that proves nothing; expiry is a number, never text. What a session means and
-//! when it ends lives in `core::sessions` and the server.
+//! Browser sessions. The secret ID in the cookie is stored only as a hash, and can be rotated during a session. Lists
+//! and event streams use a separate public ID, which grants no access. Expiry is stored as a number, never as text.
 
 use crate::{Result, Store, Tx, cells::Cells, tx::Db};
 use quorate_domain::{SessionId, Timestamp, UserId};
 use sha2::{Digest, Sha256};
 use sqlx::sqlite::SqliteRow;
 
-/// A session.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SessionRow {
-    /// The cookie's id. Only its SHA-256 is stored.
+    /// The secret ID in the cookie. Only its SHA-256 is stored.
     pub id: String,
-    /// What lists call it, as long as it lives.
+    /// The public ID, which stays the same for the session's lifetime.
     pub public_id: SessionId,
-    /// Who is logged in.
+    /// The logged-in user.
     pub user: Option<UserId>,
-    /// Whatever the server keeps in it.
+    /// The server's session data, which is opaque to the store.
     pub data: Vec<u8>,
-    /// When it began.
     pub created_at: Timestamp,
-    /// Good while this is later than now.
     pub expires_at: Timestamp,
-    /// Last request.
+    /// The time of the last request.
     pub seen_at: Timestamp,
-    /// Where it was begun from.
+    /// The client address at login.
     pub source: String,
-    /// With what it was begun, as words for a list.
+    /// A description of the browser at login.
     pub browser: String,
 }
 
-/// A session in a list: nothing of it is a proof.
+/// A session as it is listed. Contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionEntry {
-    /// What lists call it.
     pub id: SessionId,
-    /// Who is logged in.
     pub user: UserId,
-    /// When it began.
     pub created_at: Timestamp,
-    /// Last request.
+    /// The time of the last request.
     pub seen_at: Timestamp,
-    /// Where it was begun from.
+    /// The client address at login.
     pub source: String,
-    /// With what it was begun.
+    /// A description of the browser at login.
     pub browser: String,
 }
 
@@ -63,10 +56,7 @@ fn id_hash(id: &str) -> String {
 }
 
 impl Store {
-    /// The session of this id, expired or not.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a session by its secret ID, even if it has expired.
     pub async fn session(&self, id: &str) -> Result<Option<SessionRow>> {
         let query = sqlx::query(
             "SELECT listed, user, data, created_at, expires_at, seen_at, source, browser FROM sessions WHERE id_hash = ?",
@@ -86,20 +76,14 @@ impl Store {
         }))
     }
 
-    /// What is kept in the session that lists call `id`, if it is good at `now`.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The data of the unexpired session with this public ID.
     pub async fn session_data_by_public_id(&self, id: &SessionId, now: Timestamp) -> Result<Option<Vec<u8>>> {
         let query = sqlx::query("SELECT data FROM sessions WHERE listed = ? AND expires_at > ?");
         let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), "reading a session").await?;
         row.map(|row| row.cell("data")).transpose()
     }
 
-    /// The sessions that are good at `now`, of one user or of all; last used first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The unexpired sessions of one user or of all users, most recently used first.
     pub async fn sessions(&self, user: Option<&UserId>, now: Timestamp) -> Result<Vec<SessionEntry>> {
         let query = sqlx::query(
             "SELECT listed, user, created_at, seen_at, source, browser FROM sessions
@@ -112,10 +96,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Keeps a new session.
-    ///
-    /// # Errors
-    /// `Conflict` for an id that is there; `NotFound` when its user is gone.
     pub async fn insert_session(&mut self, session: &SessionRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO sessions (id_hash, listed, user, data, created_at, expires_at, seen_at, source, browser)
@@ -134,10 +114,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Updates a session, all but where and with what it was begun; false when it was deleted meanwhile, and it stays deleted.
-    ///
-    /// # Errors
-    /// `NotFound` when its user is gone.
+    /// Updates a session's user, data and timestamps. Returns `false` if it was deleted in the meantime; it is not
+    /// recreated.
     pub async fn update_session(&mut self, session: &SessionRow) -> Result<bool> {
         let query =
             sqlx::query("UPDATE sessions SET user = ?, data = ?, expires_at = ?, seen_at = ? WHERE id_hash = ?")
@@ -149,11 +127,8 @@ impl Tx {
         Ok(self.execute(query, "updating a session").await? > 0)
     }
 
-    /// Goes on with the session of the id `before` under that of `session`, with what that one holds; false when it was deleted
-    /// meanwhile, and it stays deleted.
-    ///
-    /// # Errors
-    /// `Conflict` for an id that is there.
+    /// Rotates the secret ID from `old_id` to `session.id`, and updates the session. Returns `false` if it was deleted
+    /// in the meantime; it is not recreated.
     pub async fn renew_session(&mut self, old_id: &str, session: &SessionRow) -> Result<bool> {
         let query =
             sqlx::query("UPDATE sessions SET id_hash = ?, data = ?, expires_at = ?, seen_at = ? WHERE id_hash = ?")
@@ -165,55 +140,37 @@ impl Tx {
         Ok(self.execute(query, "renewing a session").await? > 0)
     }
 
-    /// Ends a session; false when there was none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a session by its secret ID. Returns whether it existed.
     pub async fn delete_session(&mut self, id: &str) -> Result<bool> {
         let query = sqlx::query("DELETE FROM sessions WHERE id_hash = ?").bind(id_hash(id));
         Ok(self.execute(query, "ending a session").await? > 0)
     }
 
-    /// Ends a session of `user` that lists call `id`; false when there was none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a user's session by its public ID. Returns whether it existed.
     pub async fn delete_session_by_public_id(&mut self, user: &UserId, id: &SessionId) -> Result<bool> {
         let query = sqlx::query("DELETE FROM sessions WHERE user = ? AND listed = ?");
         Ok(self.execute(query.bind(user.as_str()).bind(id.as_str()), "ending a session").await? > 0)
     }
 
-    /// Ends all sessions of a user but the one that lists call `kept`; answers how many.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes all of a user's sessions except `current`. Returns the number deleted.
     pub async fn delete_other_sessions(&mut self, user: &UserId, current: Option<&SessionId>) -> Result<u64> {
         let query = sqlx::query("DELETE FROM sessions WHERE user = ?1 AND (?2 IS NULL OR listed <> ?2)");
         let query = query.bind(user.as_str()).bind(current.map(|id| id.as_str().to_owned()));
         self.execute(query, "ending sessions").await
     }
 
-    /// Ends all sessions of a user; answers how many.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes all of a user's sessions. Returns the number deleted.
     pub async fn delete_sessions_of(&mut self, user: &UserId) -> Result<u64> {
         let query = sqlx::query("DELETE FROM sessions WHERE user = ?").bind(user.as_str());
         self.execute(query, "ending sessions").await
     }
 
-    /// Ends all sessions of all users; answers how many.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes the sessions of all users. Returns the number deleted.
     pub async fn delete_all_sessions(&mut self) -> Result<u64> {
         self.execute(sqlx::query("DELETE FROM sessions"), "ending sessions").await
     }
 
-    /// Deletes the sessions that have run out; answers how many.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes the expired sessions. Returns the number deleted.
     pub async fn delete_expired_sessions(&mut self, now: Timestamp) -> Result<u64> {
         let query = sqlx::query("DELETE FROM sessions WHERE expires_at <= ?").bind(now.0);
         self.execute(query, "ending sessions").await

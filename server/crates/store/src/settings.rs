@@ -1,5 +1,5 @@
-//! The console's settings, plain (JSON) and sealed. Invariant: a secret is never a plain setting; a sealed one is bound
-//! to its name. Which settings there are is known to their users in `core`.
+//! The console's settings, stored as plain JSON or encrypted. Secrets must use encrypted settings, which are bound to
+//! their name.
 
 use crate::{
     Result, Store, Tx,
@@ -13,7 +13,6 @@ use serde::{Serialize, de::DeserializeOwned};
 
 const READING: &str = "reading a setting";
 
-/// What every sealed setting is sealed for.
 pub(crate) const PURPOSE: &str = "setting";
 
 fn encryption_context(name: &str) -> EncryptionContext<'_> {
@@ -30,18 +29,12 @@ async fn fetch_plain<T: DeserializeOwned>(db: &mut impl Db, name: &str) -> Resul
 }
 
 impl Store {
-    /// A setting; none when it was never set.
-    ///
-    /// # Errors
-    /// `Corrupt` when it has another shape.
+    /// A setting, or `None` if it was never set. Fails with `Corrupt` if it does not deserialize as `T`.
     pub async fn setting<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
         fetch_plain(&mut self.reader(), name).await
     }
 
-    /// A sealed setting; none when it was never set.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
+    /// A decrypted setting, or `None` if it was never set.
     pub async fn encrypted_setting(&self, name: &str) -> Result<Option<SecretString>> {
         match self.reader().optional(select_encrypted(name), READING).await? {
             Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),
@@ -51,18 +44,11 @@ impl Store {
 }
 
 impl Tx {
-    /// A setting as this change sees it.
-    ///
-    /// # Errors
-    /// `Corrupt` when it has another shape.
     pub async fn setting<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
         fetch_plain(self, name).await
     }
 
-    /// Sets a setting. Never a secret.
-    ///
-    /// # Errors
-    /// `Corrupt` when the value cannot be JSON.
+    /// Stores a setting unencrypted. Never use this for a secret.
     pub async fn set_setting<T: Serialize + Sync>(&mut self, name: &str, value: &T) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO settings (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
@@ -71,10 +57,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Takes a setting away, plain and sealed; false when there was none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Deletes a setting, whether plain or encrypted. Returns whether it existed.
     pub async fn delete_setting(&mut self, name: &str) -> Result<bool> {
         const ACTION: &str = "deleting a setting";
         let plain = self.execute(sqlx::query("DELETE FROM settings WHERE name = ?").bind(name), ACTION).await?;
@@ -83,10 +66,8 @@ impl Tx {
         Ok(plain + encrypted > 0)
     }
 
-    /// A sealed setting as this change sees it: look before setting, and two processes that start at once agree.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
+    /// Reads an encrypted setting within the transaction. Check before setting a value, so that two processes that
+    /// start at once agree on it.
     pub async fn encrypted_setting(&mut self, name: &str) -> Result<Option<SecretString>> {
         match self.optional(select_encrypted(name), READING).await? {
             Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),
@@ -94,10 +75,6 @@ impl Tx {
         }
     }
 
-    /// Seals and sets a setting.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_encrypted_setting(&mut self, name: &str, secret: &SecretString) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(name), secret)?;
         let query = sqlx::query(

@@ -1,5 +1,5 @@
-//! When snapshots are taken by themselves. Invariant: a schedule goes with its cluster; whether and when it begins next stands in
-//! its row, so that a run that was missed is seen after any pause. What a cron line means is reckoned in `core`.
+//! Snapshot schedules. A schedule is deleted with its cluster. Its next run time is stored, so that a missed run is
+//! noticed after any downtime.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -42,25 +42,15 @@ async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Schedule>> {
 
 impl Store {
     /// All schedules, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn schedules(&self) -> Result<Vec<Schedule>> {
         fetch_all(&mut self.reader(), select!("ORDER BY at, rowid")).await
     }
 
-    /// Those of a cluster, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The schedules of a cluster, oldest first.
     pub async fn schedules_of(&self, cluster: &ClusterId) -> Result<Vec<Schedule>> {
         fetch_all(&mut self.reader(), select!("WHERE cluster = ? ORDER BY at, rowid").bind(cluster.as_str())).await
     }
 
-    /// The schedule of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn schedule(&self, id: &ScheduleId) -> Result<Option<Schedule>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
@@ -68,10 +58,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Keeps a new schedule.
-    ///
-    /// # Errors
-    /// `NotFound` when its cluster or its vault is not there.
     pub async fn insert_schedule(&mut self, new: &Schedule) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO snapshot_schedules (id, cluster, vault, given, at, next_at, last_at, next_drill_at)
@@ -89,10 +75,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Replaces what a schedule was given and when it begins next; its cluster and when it last began stay.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Updates a schedule's settings and next run times. Its cluster and last run are kept.
     pub async fn update_schedule(&mut self, new: &Schedule) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshot_schedules SET vault = ?, given = ?, next_at = ?, next_drill_at = ? WHERE id = ?",
@@ -104,10 +87,8 @@ impl Tx {
         self.execute_on_schedule(query, &new.id).await
     }
 
-    /// It began at `last_at`, and begins next at `next_at`; only where it was still to begin at `due`, so that one run is one.
-    ///
-    /// # Errors
-    /// `NotFound` when somebody else began it, or changed it, meanwhile.
+    /// Records that the run due at `due` started at `last_at`, and schedules the next run. Fails with `NotFound` if the
+    /// run was already started or rescheduled.
     pub async fn start_scheduled_run(
         &mut self,
         id: &ScheduleId,
@@ -123,24 +104,18 @@ impl Tx {
         self.execute_on_schedule(query, id).await
     }
 
-    /// When its next drill begins; none: no drills.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets the time of the next drill. `None` disables drills.
     pub async fn set_next_drill(&mut self, id: &ScheduleId, next_at: Option<Timestamp>) -> Result<()> {
         let query = sqlx::query("UPDATE snapshot_schedules SET next_drill_at = ? WHERE id = ?");
         self.execute_on_schedule(query.bind(next_at.map(|at| at.0)), id).await
     }
 
-    /// Drops a schedule; its snapshots stay.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Deletes a schedule and keeps its snapshots.
     pub async fn delete_schedule(&mut self, id: &ScheduleId) -> Result<()> {
         self.execute_on_schedule(sqlx::query("DELETE FROM snapshot_schedules WHERE id = ?"), id).await
     }
 
-    /// Binds the id last.
+    /// Runs `query` with the schedule ID bound as its last parameter.
     async fn execute_on_schedule(&mut self, query: Query, id: &ScheduleId) -> Result<()> {
         let query = query.bind(id.as_str());
         self.execute_one(query, "changing a schedule", || StoreError::not_found("schedule", id)).await

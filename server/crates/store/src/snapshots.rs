@@ -1,6 +1,8 @@
-//! Rows of snapshots. Invariant: one of a cluster is taken at a time (`claim_of_snapshot`); a row that is `taking` moves once, to
-//! `good` or to `failed`; a protected one, and one that is being taken, is not deleted; `of_cluster` says for ever whose it is, also
-//! when that cluster is forgotten. The bytes are the crate `vault`'s.
+//! Snapshot records. The files are in backup storage.
+//!
+//! A cluster has at most one snapshot in progress (`claim_of_snapshot`), which moves once from `taking` to `good` or
+//! `failed`. Protected and in-progress snapshots cannot be deleted. The column `of_cluster` keeps the cluster ID after
+//! the cluster is removed.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -15,18 +17,16 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// Which snapshots are listed; all without anything.
+/// Selects the snapshots to list. The default selects all.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SnapshotFilter {
-    /// Of this cluster.
     pub cluster: Option<ClusterId>,
-    /// In this vault.
     pub vault: Option<VaultId>,
-    /// In this state.
     pub state: Option<SnapshotState>,
-    /// From here on, in the order of the list.
+    /// Continues the list after this position.
     pub after: Option<SnapshotCursor>,
-    /// Of these clusters, also when they are gone, and of none.
+    /// The clusters whose snapshots are visible, including removed clusters. Snapshots without a cluster are always
+    /// visible.
     pub visibility: ClusterVisibility,
 }
 
@@ -97,7 +97,8 @@ async fn fetch_all(db: &mut impl Db, query: Query) -> Result<Vec<Snapshot>> {
     db.all(query, READING).await?.iter().map(snapshot_from_row).collect()
 }
 
-/// The newest snapshot of each cluster that is under management, uploads aside; `good`: among the good ones that etcd did not refuse.
+/// The newest snapshot of each registered cluster, excluding uploads. `good_only` considers only good snapshots that
+/// etcd did not reject.
 pub(crate) async fn newest_per_cluster(db: &mut impl Db, good_only: bool) -> Result<Vec<Snapshot>> {
     let query = select!(
         "WHERE rowid IN (SELECT (
@@ -112,9 +113,6 @@ pub(crate) async fn newest_per_cluster(db: &mut impl Db, good_only: bool) -> Res
 
 impl Store {
     /// At most `limit` snapshots, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn snapshots(&self, filter: &SnapshotFilter, limit: u32) -> Result<Vec<Snapshot>> {
         let query = select!(
             "WHERE (?1 IS NULL OR cluster = ?1) AND (?2 IS NULL OR vault = ?2) AND (?3 IS NULL OR state = ?3)
@@ -132,36 +130,23 @@ impl Store {
         fetch_all(&mut self.reader(), query).await
     }
 
-    /// The snapshot of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>> {
         fetch_optional(&mut self.reader(), select!("WHERE id = ?").bind(id.as_str())).await
     }
 
-    /// The snapshot that has, or had, this name in a vault.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The snapshot with this name in a vault, in any state.
     pub async fn snapshot_named(&self, vault: &VaultId, name: &str) -> Result<Option<Snapshot>> {
         let query = select!("WHERE vault = ? AND name = ?").bind(vault.as_str()).bind(name.to_owned());
         fetch_optional(&mut self.reader(), query).await
     }
 
-    /// All that are being taken: at boot, those that an ended console left.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The snapshots in progress. At startup, these are the snapshots that the last shutdown interrupted.
     pub async fn snapshots_in_progress(&self) -> Result<Vec<Snapshot>> {
         fetch_all(&mut self.reader(), select!("WHERE state = 'taking' ORDER BY at, rowid")).await
     }
 
-    /// The newest snapshot of a cluster that a running console took (uploads are none), in this state or in any. A good one that etcd
-    /// refused is none of the good ones.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A cluster's newest snapshot, optionally in a given state, excluding uploads. A snapshot that etcd rejected does
+    /// not count as good.
     pub async fn newest_snapshot(&self, cluster: &ClusterId, state: Option<SnapshotState>) -> Result<Option<Snapshot>> {
         let query = select!(
             "WHERE cluster = ?1 AND (?2 IS NULL OR state = ?2) AND (?2 IS NOT 'good' OR NOT refused)
@@ -172,9 +157,6 @@ impl Store {
     }
 
     /// The good snapshots of a schedule, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn good_snapshots_of(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
         let query =
             select!("WHERE state = 'good' AND json_extract(origin, '$.schedule') = ? ORDER BY at DESC, rowid DESC");
@@ -182,18 +164,13 @@ impl Store {
     }
 
     /// The snapshots of a schedule whose deletion started but did not finish, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn unfinished_deletions(&self, schedule: &ScheduleId) -> Result<Vec<Snapshot>> {
         let query = select!("WHERE deleting AND json_extract(origin, '$.schedule') = ? ORDER BY at, rowid");
         fetch_all(&mut self.reader(), query.bind(schedule.as_str())).await
     }
 
-    /// Those that nobody has gone through yet and that can be, as far as that is known: newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The good snapshots whose content is not verified yet, newest first. Excludes those that etcd rejected or that
+    /// cannot be decrypted.
     pub async fn unverified_snapshots(&self) -> Result<Vec<Snapshot>> {
         let query = select!("WHERE state = 'good' AND content IS NULL AND NOT refused ORDER BY at DESC, rowid DESC");
         let mut snapshots = fetch_all(&mut self.reader(), query).await?;
@@ -201,10 +178,7 @@ impl Store {
         Ok(snapshots)
     }
 
-    /// What an operation took of a member, unless it failed; the newest.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The newest snapshot that an operation took of a member, excluding failed ones.
     pub async fn snapshot_by_operation(&self, operation: &OperationId, member: &str) -> Result<Option<Snapshot>> {
         let query = select!(
             "WHERE json_extract(origin, '$.operation') = ? AND member = ? AND state <> 'failed'
@@ -215,19 +189,12 @@ impl Store {
 }
 
 impl Tx {
-    /// The snapshot of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn snapshot(&mut self, id: &SnapshotId) -> Result<Option<Snapshot>> {
         fetch_optional(self, select!("WHERE id = ?").bind(id.as_str())).await
     }
 
-    /// Begins a snapshot.
-    ///
-    /// # Errors
-    /// `Conflict` while another one of its cluster is being taken, or at `name` when the vault has one of this name;
-    /// `NotFound` when the vault or the cluster is not there any more.
+    /// Inserts a snapshot record. Fails with `Conflict` if its cluster has a snapshot in progress, or on `name` if the
+    /// vault already has that name.
     pub async fn insert_snapshot(&mut self, new: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO snapshots (id, vault, cluster, of_cluster, cluster_name, name, state, at, actor, origin, member,
@@ -264,10 +231,8 @@ impl Tx {
         Ok(())
     }
 
-    /// Notes how far one is that is being taken, from whom, and how much it will be.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not being taken any more.
+    /// Updates the source member, progress and expected size of a snapshot. Fails with `NotFound` if it is no longer in
+    /// progress.
     pub async fn update_snapshot_progress(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET member = ?, etcd_cluster = ?, version = ?, bytes = ?, expected = ?
@@ -282,10 +247,8 @@ impl Tx {
         self.update_snapshot(query, &snapshot.id).await
     }
 
-    /// One that was taken is whole: it is good from now on, with what was learnt of it.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not being taken any more.
+    /// Marks a completed snapshot as good and stores its metadata. Fails with `NotFound` if it is no longer in
+    /// progress.
     pub async fn finish_snapshot(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, sha256 = ?,
@@ -305,10 +268,7 @@ impl Tx {
         self.update_snapshot(query, &snapshot.id).await
     }
 
-    /// It did not come to its end, or what the vault has of it is not what it was: it is not good any more.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Marks a snapshot as failed, because it was not completed or its file is damaged.
     pub async fn fail_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET state = 'failed', deleting = 0, problem = ? WHERE id = ?")
             .bind(problem.to_owned())
@@ -317,9 +277,6 @@ impl Tx {
     }
 
     /// Marks a snapshot as failed because its file is about to be deleted.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn start_deleting_snapshot(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         self.fail_snapshot(id, problem).await?;
         let query = sqlx::query("UPDATE snapshots SET deleting = 1 WHERE id = ?").bind(id.as_str());
@@ -327,18 +284,13 @@ impl Tx {
     }
 
     /// Whether the deletion of a snapshot has started.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn is_deleting_snapshot(&mut self, id: &SnapshotId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM snapshots WHERE deleting AND id = ?").bind(id.as_str());
         Ok(self.optional(query, "reading a snapshot").await?.is_some())
     }
 
-    /// One that failed was found to be whole: it is good again, with what was learnt of it.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not a failed one any more.
+    /// Marks a failed snapshot as good again after its file was found intact. Fails with `NotFound` if it is no longer
+    /// failed.
     pub async fn mark_snapshot_good_again(&mut self, snapshot: &Snapshot) -> Result<()> {
         let query = sqlx::query(
             "UPDATE snapshots SET state = 'good', version = COALESCE(?, version), revision = ?, bytes = ?, expected = ?,
@@ -357,10 +309,8 @@ impl Tx {
         self.update_snapshot(query, &snapshot.id).await
     }
 
-    /// What is in a good one, once that was gone through, with the revision it shows; or why it could not be.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not good any more.
+    /// Stores the verified content and revision of a good snapshot, or the reason why verification failed. Fails with
+    /// `NotFound` if it is no longer good.
     pub async fn set_snapshot_content(
         &mut self,
         id: &SnapshotId,
@@ -379,10 +329,8 @@ impl Tx {
         self.update_snapshot(query, id).await
     }
 
-    /// etcd would not restore a good one, or not start with it: it is no way back until it was gone through.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not good any more.
+    /// Records that etcd could not restore or start a good snapshot. It does not count as a backup until it is
+    /// verified. Fails with `NotFound` if it is no longer good.
     pub async fn mark_snapshot_refused(&mut self, id: &SnapshotId, problem: &str) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET refused = 1, problem = ? WHERE id = ? AND state = 'good'")
             .bind(problem.to_owned())
@@ -390,10 +338,7 @@ impl Tx {
         self.update_snapshot(query, id).await
     }
 
-    /// It is of this cluster from now on: one that was uploaded claims none while it comes.
-    ///
-    /// # Errors
-    /// `NotFound`, also when the cluster is not registered.
+    /// Assigns a snapshot to a cluster. An upload has no cluster while it is in progress, so that it claims none.
     pub async fn assign_snapshot(&mut self, id: &SnapshotId, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET cluster = ?1, of_cluster = ?1 WHERE id = ?2")
             .bind(cluster.as_str())
@@ -401,19 +346,13 @@ impl Tx {
         self.update_snapshot(query, id).await
     }
 
-    /// Retention leaves it alone from now on, or not any more.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets whether a snapshot is exempt from retention.
     pub async fn protect_snapshot(&mut self, id: &SnapshotId, protected: bool) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET protected = ? WHERE id = ?").bind(protected).bind(id.as_str());
         self.update_snapshot(query, id).await
     }
 
-    /// Forgets a snapshot.
-    ///
-    /// # Errors
-    /// `Conflict` when it is protected or being taken; `NotFound`.
+    /// Deletes a snapshot record. Fails with `Conflict` if it is protected or in progress.
     pub async fn delete_snapshot(&mut self, id: &SnapshotId) -> Result<()> {
         let row = self.snapshot(id).await?.ok_or_else(|| StoreError::not_found("snapshot", id))?;
         if row.protected || row.state == SnapshotState::Taking {

@@ -1,32 +1,28 @@
-//! Keys that hosts are entered with. Invariant: a private key is sealed for its very row; a key that a host is entered with
-//! stays. What an agent offers is not kept: it is asked.
+//! SSH keys for logging in to hosts. A private key is encrypted and bound to its row. A key cannot be deleted while a
+//! host uses it. An agent's keys are not stored; they are queried when needed.
 
 use crate::{Result, Store, StoreError, Tx, cells::Cells, tx::Db};
 use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp, ssh_key::SshPublicKey};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// A key or an agent.
+/// An imported SSH key or an SSH agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SshKeyRow {
-    /// Id.
     pub id: SshKeyId,
-    /// Its name.
     pub name: String,
-    /// The socket, or the public half of what was imported.
     pub kind: SshKeyKind,
-    /// When it was added.
     pub created_at: Timestamp,
-    /// Since when it is not the console's own any more; none for what never was.
+    /// When this key stopped being the console's own key. `None` if it never was.
     pub own_until: Option<Timestamp>,
 }
 
-/// What holds the private half.
+/// Where the private key is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SshKeyKind {
-    /// The console, sealed.
+    /// The private key is stored encrypted in the database.
     Imported(SshPublicKey),
-    /// The agent at this socket.
+    /// An SSH agent at this socket path has the private key.
     Agent(String),
 }
 
@@ -55,33 +51,23 @@ fn key_from_row(row: &SqliteRow) -> Result<SshKeyRow> {
     })
 }
 
-/// What a private key is sealed for.
+/// The purpose that a private key is encrypted for.
 fn purpose(key: &SshKeyId) -> String {
     format!("ssh key {key}")
 }
 
 impl Store {
-    /// All keys by name.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All keys, sorted by name.
     pub async fn ssh_keys(&self) -> Result<Vec<SshKeyRow>> {
         self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(key_from_row).collect()
     }
 
-    /// The key of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn ssh_key(&self, id: &SshKeyId) -> Result<Option<SshKeyRow>> {
         let query = select!("WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(key_from_row).transpose()
     }
 
-    /// The private key that was imported, unsealed; none for an agent.
-    ///
-    /// # Errors
-    /// `Unseal`, `KeyWrong`.
+    /// The decrypted private key of an imported key, or `None` for an agent.
     pub async fn private_ssh_key(&self, id: &SshKeyId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT secret FROM ssh_keys WHERE id = ? AND secret IS NOT NULL").bind(id.as_str());
         match self.reader().optional(query, READING).await? {
@@ -92,10 +78,7 @@ impl Store {
 }
 
 impl Tx {
-    /// Adds a key; `private` is what is sealed of one that was imported.
-    ///
-    /// # Errors
-    /// `Conflict` at `name`.
+    /// Adds a key. `private` is the private key of an imported key. Fails with `Conflict` on `name`.
     pub async fn insert_ssh_key(&mut self, row: &SshKeyRow, private: Option<(SecretId, &SecretString)>) -> Result<()> {
         self.savepoint().await?;
         let result = self.insert_ssh_key_inner(row, private).await;
@@ -136,20 +119,14 @@ impl Tx {
         Ok(())
     }
 
-    /// Says what a host's login is entered with; none is the console's own key.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets the SSH key for logging in to a host. `None` selects the console's own key.
     pub async fn set_host_key(&mut self, host: &HostId, key: Option<&SshKeyId>) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET login_key = ? WHERE id = ?");
         let query = query.bind(key.map(SshKeyId::as_str)).bind(host.as_str());
         self.execute_one(query, "changing a host", || StoreError::not_found("host", host)).await
     }
 
-    /// Forgets a key, with what is sealed of it.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` while hosts are entered with it, which are named.
+    /// Deletes a key and its encrypted private key. Fails with a `Conflict` that names the hosts that still use it.
     pub async fn delete_ssh_key(&mut self, id: &SshKeyId) -> Result<()> {
         let hosts = self.hosts().await?;
         let used_by: Vec<&str> =

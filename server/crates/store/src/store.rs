@@ -1,5 +1,5 @@
-//! Opening the database and reading from it. Invariant: readers cannot write (`query_only`), one connection writes,
-//! and the master key was proved right before anything else is done. Writing lives in `tx`.
+//! Opens the database. Reader connections cannot write (`query_only`), a single connection writes, and the master key
+//! is verified before anything else is done.
 
 use crate::{
     MasterKey, Result, StoreError, Tx, data_dir,
@@ -23,9 +23,9 @@ use std::{
     time::Duration,
 };
 
-/// How long a statement waits for another process that writes.
+/// How long a statement waits for another process that is writing.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a caller waits for the one writer (or for a reader).
+/// How long a caller waits for a connection.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_READERS: u32 = 4;
 /// The WAL file shrinks to this after a burst.
@@ -52,19 +52,14 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens the database of `data_dir`, makes or migrates it, and proves that `key` is its key.
-    ///
-    /// # Errors
-    /// `KeyWrong` or `NewerSchema` (nothing was written then); `Busy`, `ReadOnly`, `DiskFull`, `Corrupt`, `Io`, `Driver`.
+    /// Opens, creates or migrates the database in `data_dir`, and verifies `key`. Nothing is written if this fails with
+    /// `KeyWrong` or `NewerSchema`.
     pub async fn open(data_dir: &Path, key: MasterKey) -> Result<Self> {
         Self::open_with(data_dir, key, true).await
     }
 
-    /// The same for a database that is there, of this release or an earlier one, and stays what it is: a copy of it is taken before
-    /// anybody brings it to a later schema, and perhaps beside a console of its own release. What it has no table for fails.
-    ///
-    /// # Errors
-    /// As [`Store::open`].
+    /// Opens an existing database of this or an earlier release without migrating it. This allows a backup before an
+    /// upgrade, even while the older console runs. Queries on tables that it lacks fail.
     pub async fn open_without_migrating(data_dir: &Path, key: MasterKey) -> Result<Self> {
         Self::open_with(data_dir, key, false).await
     }
@@ -104,25 +99,19 @@ impl Store {
         Ok(Self(Arc::new(Inner { path, cipher: Arc::new(cipher), readers, writer })))
     }
 
-    /// Begins a change. Waits for its turn: one writer at a time, and never two in one task.
-    ///
-    /// # Errors
-    /// `Busy` when the turn does not come within 10 s; `Driver`.
+    /// Starts a transaction, waiting up to 10 s for the single writer connection before failing with `Busy`. A task
+    /// must never open two transactions at once.
     pub async fn begin(&self) -> Result<Tx> {
         let conn =
             self.0.writer.acquire().await.map_err(|error| StoreError::driver("beginning a transaction", error))?;
         Tx::begin(conn, Arc::clone(&self.0.cipher)).await
     }
 
-    /// Whether the database can be written right now, for readiness checks. Writes nothing.
-    ///
-    /// # Errors
-    /// Why it cannot be.
+    /// Checks that the database is writable, for readiness probes. Writes nothing.
     pub async fn ready(&self) -> Result<()> {
         self.begin().await?.rollback().await
     }
 
-    /// The database file.
     pub fn path(&self) -> &Path {
         &self.0.path
     }
@@ -133,15 +122,13 @@ impl Store {
         self.0.writer.close().await;
     }
 
-    /// Which master key opened it.
+    /// The fingerprint of the master key.
     pub(crate) fn key_id(&self) -> &str {
         self.0.cipher.key_id()
     }
 
-    /// Removes what a rotation of the master key left beside it: whoever opened the database needs the key before no more.
-    ///
-    /// # Errors
-    /// `Io`, `ReadOnly`.
+    /// Deletes the files left by a key rotation. Once the database has been opened, the previous key is no longer
+    /// needed.
     pub fn delete_old_key(&self) -> Result<()> {
         rotate::remove_rotation_files(self.0.cipher.key_path())
     }
@@ -154,7 +141,7 @@ impl Store {
         Reader(self)
     }
 
-    /// The writing connection outside of any transaction, for housekeeping.
+    /// The writer connection outside any transaction, for maintenance.
     pub(crate) fn writer(&self) -> &SqlitePool {
         &self.0.writer
     }
@@ -173,7 +160,8 @@ impl Db for Reader<'_> {
     }
 }
 
-/// What every connection has. Nothing in it writes: a reader that opens while a change is being made would wait for it.
+/// The options of every connection. None of them writes, because a reader that opens during a transaction would
+/// otherwise have to wait.
 pub(crate) fn base_options(path: &Path) -> SqliteConnectOptions {
     SqliteConnectOptions::new()
         .filename(path)
@@ -185,7 +173,7 @@ pub(crate) fn base_options(path: &Path) -> SqliteConnectOptions {
 
 fn writer_options(path: &Path) -> Result<SqliteConnectOptions> {
     let options = base_options(path).journal_mode(SqliteJournalMode::Wal).pragma("journal_size_limit", WAL_BYTES);
-    // Only an empty file can be told to give space back; telling another one again is a write.
+    // Auto-vacuum can be enabled only on an empty file. Setting it again on an existing database is a write.
     let empty = std::fs::metadata(path).map_err(StoreError::io("reading", path))?.len() == 0;
     Ok(if empty { options.auto_vacuum(SqliteAutoVacuum::Incremental) } else { options })
 }
@@ -196,7 +184,7 @@ pub(crate) fn single_connection_pool(options: SqliteConnectOptions) -> SqlitePoo
         .acquire_timeout(ACQUIRE_TIMEOUT)
         .idle_timeout(None)
         .max_lifetime(None)
-        // A transaction that was dropped, or that SQLite has ended by itself, must not leak into the next one.
+        // A transaction that was dropped, or that SQLite ended itself, must not leak into the next one.
         .after_release(|conn, _| Box::pin(async move { Ok(try_roll_back(conn).await) }))
         .connect_lazy_with(options)
 }
@@ -204,7 +192,7 @@ pub(crate) fn single_connection_pool(options: SqliteConnectOptions) -> SqlitePoo
 async fn try_roll_back(conn: &mut SqliteConnection) -> bool {
     match conn.execute("ROLLBACK").await {
         Ok(_) => true,
-        // "No transaction is active" is a plain SQLITE_ERROR; any other fault makes the connection worthless.
+        // "No transaction is active" is a plain SQLITE_ERROR. After any other error, the connection is discarded.
         Err(sqlx::Error::Database(error)) => error.code().as_deref() == Some("1"),
         Err(_) => false,
     }
@@ -221,14 +209,14 @@ async fn migrate(writer: &SqlitePool, path: &Path) -> Result<()> {
     })
 }
 
-/// The newest migration of a database; none where there is none yet.
+/// The version of the newest applied migration, if any.
 pub(crate) async fn schema_version(pool: &SqlitePool) -> Result<Option<i64>> {
     let to_error = |error| StoreError::driver("reading the database's schema", error);
     let row = sqlx::query("SELECT MAX(version) FROM _sqlx_migrations").fetch_one(pool).await.map_err(to_error)?;
     row.try_get(0).map_err(to_error)
 }
 
-/// Whether a later release made a schema.
+/// Whether the schema comes from a later release.
 pub(crate) fn is_newer_schema(schema: Option<i64>) -> bool {
     schema > MIGRATOR.iter().map(|migration| migration.version).max()
 }
@@ -241,8 +229,8 @@ async fn reject_newer_schema(writer: &SqlitePool, path: &Path) -> Result<()> {
     }
 }
 
-/// The key that opens this database: `key`, or the one that a rotation wrote beside it and could not put in its place any more.
-/// An old database is not migrated with a wrong key: nothing may be written then.
+/// Returns the cipher for this database, from `key` or from the `.new` key of an interrupted rotation. This runs before
+/// migration, so that nothing is written with a wrong key.
 async fn resolve_cipher(writer: &SqlitePool, key: MasterKey) -> Result<Cipher> {
     let check_table = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = 'master_key_check'")
         .fetch_optional(writer)
@@ -263,7 +251,7 @@ async fn resolve_cipher(writer: &SqlitePool, key: MasterKey) -> Result<Cipher> {
     Err(StoreError::KeyWrong { path: path.to_owned() })
 }
 
-/// Whether the key opens the check; none when there is no check yet.
+/// Whether the key decrypts the check value. `None` if there is no check value yet.
 async fn key_matches(writer: &SqlitePool, cipher: &Cipher) -> Result<Option<bool>> {
     const ACTION: &str = "checking the master key";
     let row = sqlx::query("SELECT key_id, sealed FROM master_key_check WHERE id = 1")

@@ -1,4 +1,4 @@
-//! API tokens. Invariant: only hashes are kept; a token goes with its owner. What a token may lives in `core::tokens`.
+//! API tokens. Only their hashes are stored. A token is deleted with its owner.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -9,45 +9,39 @@ use quorate_domain::{ClusterId, Role, Timestamp, TokenId, TokenScope, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
-/// A token that was handed out.
+/// An issued API token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRow {
-    /// Id.
     pub id: TokenId,
-    /// Name given by its owner.
     pub name: String,
-    /// Whose it is.
     pub owner: UserId,
-    /// Its role; at most the owner's counts.
+    /// Capped by the owner's role.
     pub role: Role,
-    /// The clusters it is for; all that its owner sees when there is none.
+    /// The clusters that the token is limited to. Empty means all clusters that its owner can see.
     pub clusters: Vec<ClusterId>,
-    /// Whether it may start destructive operations.
+    /// Whether the token may start destructive operations.
     pub destructive: bool,
-    /// Whether the command line made it.
+    /// Whether the token was created on the command line.
     pub cli: bool,
-    /// Hash of the token.
     pub hash: String,
-    /// When it was made.
     pub created_at: Timestamp,
-    /// Who made it, as rows of the audit trail name one.
+    /// The creator, as named in the audit log.
     pub created_by: String,
-    /// The person behind it: its owner, or who made it for a program; none where that was the console's own machine.
+    /// The owner or, for a service account's token, the user who created it. `None` if it was created on the console's
+    /// machine.
     pub responsible_user: Option<UserId>,
-    /// When it ends; none for never.
+    /// `None` if the token never expires.
     pub expires_at: Option<Timestamp>,
-    /// When it was last used.
     pub last_used: Option<Timestamp>,
-    /// From where; empty before.
+    /// The client address of the last use. Empty before the first use.
     pub last_source: String,
-    /// When it was revoked; dead since then.
     pub revoked_at: Option<Timestamp>,
-    /// The word for the use after its end that was noted last; empty before.
+    /// The reason for the last recorded rejection of this token, such as expiry. Empty if there was none.
     pub last_rejection: String,
 }
 
 impl TokenRow {
-    /// What it was given of what its owner may.
+    /// The part of its owner's permissions that the token has.
     pub fn scope(&self) -> TokenScope {
         TokenScope { role: self.role, clusters: self.clusters.clone() }
     }
@@ -85,19 +79,13 @@ fn token_from_row(row: &SqliteRow) -> Result<TokenRow> {
 }
 
 impl Store {
-    /// All tokens, revoked ones too, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All tokens, including revoked ones, oldest first.
     pub async fn tokens(&self) -> Result<Vec<TokenRow>> {
         let rows = self.reader().all(select!("ORDER BY created_at, id"), "reading tokens").await?;
         rows.iter().map(token_from_row).collect()
     }
 
-    /// How many tokens each user has that are neither revoked nor over at `now`; of users who have any.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The number of valid tokens of each user who has any.
     pub async fn count_tokens(&self, now: Timestamp) -> Result<BTreeMap<UserId, u32>> {
         let query = sqlx::query(
             "SELECT owner, COUNT(*) AS count FROM tokens
@@ -107,19 +95,13 @@ impl Store {
         rows.iter().map(|row| Ok((row.parsed("owner")?, row.unsigned("count")?))).collect()
     }
 
-    /// The token of this id, revoked or not.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a token by ID, even if it is revoked.
     pub async fn token(&self, id: &TokenId) -> Result<Option<TokenRow>> {
         let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), "reading a token").await?;
         row.as_ref().map(token_from_row).transpose()
     }
 
-    /// The token of this hash, revoked or not.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a token by hash, even if it is revoked.
     pub async fn token_by_hash(&self, hash: &str) -> Result<Option<TokenRow>> {
         let row = self.reader().optional(select!("WHERE hash = ?").bind(hash), "reading a token").await?;
         row.as_ref().map(token_from_row).transpose()
@@ -127,10 +109,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Keeps a new token.
-    ///
-    /// # Errors
-    /// `NotFound` when its owner is gone; `Conflict` for a hash that is there.
     pub async fn insert_token(&mut self, token: &TokenRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO tokens (id, name, owner, role, clusters, destructive, cli, hash, created_at, made_by, person,
@@ -157,30 +135,21 @@ impl Tx {
         Ok(())
     }
 
-    /// Ends a token; the first time of revoking stays.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Revokes a token. Revoking it again keeps the first time.
     pub async fn revoke_token(&mut self, id: &TokenId, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET revoked_at = coalesce(revoked_at, ?) WHERE id = ?");
         let query = query.bind(now.0).bind(id.as_str());
         self.execute_one(query, "revoking a token", || StoreError::not_found("token", id)).await
     }
 
-    /// Notes that a token was used, and from where; uses after its end count anew from now on.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records a successful use and its source, and clears the last rejection.
     pub async fn set_token_used(&mut self, id: &TokenId, source: &str, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET last_used = ?, last_source = ?, refused = '' WHERE id = ?");
         let query = query.bind(now.0).bind(source).bind(id.as_str());
         self.execute_one(query, "recording token use", || StoreError::not_found("token", id)).await
     }
 
-    /// Notes that a token was used after its end, which `why` is the word for; answers whether that was not noted yet.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Records why a token was rejected. Returns whether the reason differs from the recorded one.
     pub async fn set_token_refused(&mut self, id: &TokenId, reason: &str) -> Result<bool> {
         let query = sqlx::query("UPDATE tokens SET refused = ?1 WHERE id = ?2 AND refused <> ?1");
         Ok(self.execute(query.bind(reason).bind(id.as_str()), "recording token use").await? > 0)

@@ -1,5 +1,5 @@
-//! A change: one transaction that holds the database's only writer. Invariant: it is begun IMMEDIATE, so what it reads
-//! stays true until it ends; it lands whole or not at all; after a fault of the database nothing more goes through it.
+//! A write transaction, which holds the database's only writer connection. It starts with `BEGIN IMMEDIATE`, so its
+//! reads stay valid until it ends. After a database error, it rejects all further statements.
 
 use crate::{
     Result, StoreError,
@@ -13,10 +13,10 @@ use sqlx::{
 };
 use std::sync::Arc;
 
-/// A statement with its values.
+/// A statement with its bound values.
 pub(crate) type Query = sqlx::query::Query<'static, Sqlite, SqliteArguments>;
 
-/// What can be read from: a reader of the store, or a transaction, which sees its own changes.
+/// A source of rows: a reader connection, or a transaction, which sees its own changes.
 pub(crate) trait Db {
     fn all(&mut self, query: Query, action: &'static str) -> impl Future<Output = Result<Vec<SqliteRow>>> + Send;
     fn optional(
@@ -26,11 +26,11 @@ pub(crate) trait Db {
     ) -> impl Future<Output = Result<Option<SqliteRow>>> + Send;
 }
 
-/// A change that has not landed yet. Dropping it takes everything back.
+/// An open transaction. Dropping it rolls it back.
 ///
-/// Refusals (`Conflict`, `Claimed`, `NotFound`, `IllegalOrder`) have written nothing and leave it usable; after any
-/// other error, or after a call was cancelled, it is spoiled and cannot be committed. While a task holds one it must
-/// not begin another, nor call a method of `Store` that writes: it would wait for itself.
+/// A rejection (`Conflict`, `Claimed`, `NotFound`, `IllegalOrder`) writes nothing and leaves it usable. After any other
+/// error or a cancelled call, it is aborted and cannot commit. A task that holds one must not start another or call a
+/// `Store` method that writes, because it would deadlock.
 #[must_use = "dropping a transaction takes its changes back"]
 pub struct Tx {
     conn: PoolConnection<Sqlite>,
@@ -41,23 +41,18 @@ pub struct Tx {
 impl Tx {
     pub(crate) async fn begin(conn: PoolConnection<Sqlite>, cipher: Arc<Cipher>) -> Result<Self> {
         let mut tx = Self { conn, cipher, aborted: false };
-        // sqlx's own transactions lose count when SQLite ends one by itself (a full disk), and the writer with it.
+        // sqlx's own transactions lose track of their depth when SQLite rolls back by itself (for example on a full
+        // disk), which would make the writer unusable.
         tx.execute_raw("BEGIN IMMEDIATE", "beginning a transaction").await?;
         Ok(tx)
     }
 
-    /// Makes the change land. Cancelling this call leaves it open whether it has.
-    ///
-    /// # Errors
-    /// `Spoiled`, `Busy`, `DiskFull`, `Driver`; nothing was kept then.
+    /// Commits the transaction. If this future is cancelled, the outcome is unknown.
     pub async fn commit(mut self) -> Result<()> {
         self.execute_raw("COMMIT", "committing a transaction").await
     }
 
-    /// Takes everything back and waits until that is done; dropping does the same later.
-    ///
-    /// # Errors
-    /// `Driver`; nothing was kept then either.
+    /// Rolls back and waits for completion. Dropping the transaction rolls back in the background.
     pub async fn rollback(mut self) -> Result<()> {
         if self.aborted {
             return Ok(());
@@ -71,14 +66,14 @@ impl Tx {
         self.after_statement(result, action).map(drop)
     }
 
-    /// Runs a statement and says how many rows it changed.
+    /// Runs a statement and returns the number of changed rows.
     pub(crate) async fn execute(&mut self, query: Query, action: &'static str) -> Result<u64> {
         self.before_statement()?;
         let result = query.execute(&mut *self.conn).await;
         Ok(self.after_statement(result, action)?.rows_affected())
     }
 
-    /// Runs a statement that must change one row; `missing` makes the error when it changed none.
+    /// Runs a statement that must change a row, and returns `missing()` if it changed none.
     pub(crate) async fn execute_one(
         &mut self,
         query: Query,
@@ -91,12 +86,12 @@ impl Tx {
         }
     }
 
-    /// Begins a part that lands whole or not at all although it has several statements.
+    /// Creates a savepoint, so that several statements apply atomically.
     pub(crate) async fn savepoint(&mut self) -> Result<()> {
         self.execute_raw("SAVEPOINT part", "creating a savepoint").await
     }
 
-    /// Ends the part: keeps it when `result` is good, else takes it back.
+    /// Releases the savepoint if `result` is `Ok`, and otherwise rolls back to it.
     pub(crate) async fn end_savepoint<T>(&mut self, result: Result<T>) -> Result<T> {
         match result {
             Ok(value) => {
@@ -120,7 +115,7 @@ impl Tx {
         self.cipher.decrypt(context, encrypted)
     }
 
-    /// Spoiled until `leave` says otherwise, so that a cancelled call spoils it too.
+    /// Marks the transaction as aborted until `after_statement` runs, so that a cancelled call aborts it too.
     fn before_statement(&mut self) -> Result<()> {
         if std::mem::replace(&mut self.aborted, true) { Err(StoreError::Aborted) } else { Ok(()) }
     }

@@ -1,5 +1,5 @@
-//! Users. Invariant: names are unique whatever their case; every change of password, role or state raises
-//! `auth_epoch` in the same statement, so that no session outlives it. Who may change what lives in `core::users`.
+//! Users. Names are unique, ignoring case. Every change of password, role or state increments `auth_epoch` in the same
+//! statement, which ends the user's sessions.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -12,31 +12,25 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// A user with what is needed to check a login.
+/// A user, including the data needed to verify a login.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserRow {
-    /// Id.
     pub id: UserId,
-    /// Login name.
     pub name: String,
-    /// Whether it is a person.
     pub kind: UserKind,
-    /// Role.
     pub role: Role,
-    /// Whether the account may log in.
     pub state: UserState,
-    /// Argon2 in PHC form; none until a password was chosen.
+    /// An Argon2 hash in PHC format. `None` until a password is set.
     pub password_hash: Option<String>,
-    /// Sessions made under another epoch are dead.
+    /// Sessions from another epoch are invalid.
     pub auth_epoch: i64,
-    /// When it was made.
     pub created_at: Timestamp,
     /// Last successful login.
     pub last_login: Option<Timestamp>,
 }
 
 impl UserRow {
-    /// Whether a login may end well, whatever way it goes: the one place that says so.
+    /// Whether the user may log in. Every login method uses this check.
     pub fn may_log_in(&self) -> bool {
         self.kind.can_log_in() && self.state == UserState::Active
     }
@@ -84,60 +78,36 @@ fn by_name(name: &str) -> Query {
 }
 
 impl Store {
-    /// All users by name.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All users, sorted by name.
     pub async fn users(&self) -> Result<Vec<UserRow>> {
         fetch_all(&mut self.reader()).await
     }
 
-    /// The user of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn user(&self, id: &UserId) -> Result<Option<UserRow>> {
         fetch_optional(&mut self.reader(), by_id(id)).await
     }
 
-    /// The user of this name, whatever its case.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a user by name, ignoring case.
     pub async fn user_by_name(&self, name: &str) -> Result<Option<UserRow>> {
         fetch_optional(&mut self.reader(), by_name(name)).await
     }
 }
 
 impl Tx {
-    /// All users by name, as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn users(&mut self) -> Result<Vec<UserRow>> {
         fetch_all(self).await
     }
 
-    /// The user of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn user(&mut self, id: &UserId) -> Result<Option<UserRow>> {
         fetch_optional(self, by_id(id)).await
     }
 
-    /// The user of this name, whatever its case, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Finds a user by name, ignoring case.
     pub async fn user_by_name(&mut self, name: &str) -> Result<Option<UserRow>> {
         fetch_optional(self, by_name(name)).await
     }
 
-    /// Adds a user.
-    ///
-    /// # Errors
-    /// `Conflict` at `name` when the name is taken in any case.
+    /// Adds a user. Fails with `Conflict` on `name`, ignoring case.
     pub async fn insert_user(&mut self, user: &UserRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO users (id, name, kind, role, state, password_hash, auth_epoch, created_at, last_login)
@@ -156,10 +126,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Sets or takes away the password hash; answers the new epoch.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets or clears the password hash. Returns the new epoch.
     pub async fn set_user_password(&mut self, id: &UserId, hash: Option<&str>) -> Result<i64> {
         let query = sqlx::query(
             "UPDATE users SET password_hash = ?, auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch",
@@ -167,30 +134,21 @@ impl Tx {
         self.update_returning_epoch(id, query.bind(hash)).await
     }
 
-    /// Sets the role; answers the new epoch.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets the role. Returns the new epoch.
     pub async fn set_user_role(&mut self, id: &UserId, role: Role) -> Result<i64> {
         let query =
             sqlx::query("UPDATE users SET role = ?, auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
         self.update_returning_epoch(id, query.bind(role.as_str())).await
     }
 
-    /// Sets whether the user may log in; answers the new epoch.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets the account state. Returns the new epoch.
     pub async fn set_user_state(&mut self, id: &UserId, state: UserState) -> Result<i64> {
         let query =
             sqlx::query("UPDATE users SET state = ?, auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
         self.update_returning_epoch(id, query.bind(cells::variant_name("state", &state)?)).await
     }
 
-    /// Ends whatever was proved for a user up to now, logins that are halfway too; answers the new epoch.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Invalidates the user's sessions and pending logins. Returns the new epoch.
     pub async fn increment_epoch(&mut self, id: &UserId) -> Result<i64> {
         let query = sqlx::query("UPDATE users SET auth_epoch = auth_epoch + 1 WHERE id = ? RETURNING auth_epoch");
         self.update_returning_epoch(id, query).await
@@ -201,19 +159,13 @@ impl Tx {
         row.ok_or_else(|| StoreError::not_found("user", id))?.cell("auth_epoch")
     }
 
-    /// Notes a successful login; the epoch stays.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records a successful login, without changing the epoch.
     pub async fn set_last_login(&mut self, id: &UserId, at: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE users SET last_login = ? WHERE id = ?").bind(at.0).bind(id.as_str());
         self.execute_one(query, "recording a login", || StoreError::not_found("user", id)).await
     }
 
     /// Deletes a user with all sessions, codes and tokens.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn delete_user(&mut self, id: &UserId) -> Result<()> {
         let query = sqlx::query("DELETE FROM users WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "deleting a user", || StoreError::not_found("user", id)).await

@@ -1,5 +1,5 @@
-//! Where snapshots are kept. Invariant: a row never holds a secret, only the ids of sealed ones; a vault with snapshots or
-//! schedules stays. What is in a vault is the crate `vault`'s, what its rows are for `core::vaults`'.
+//! Vaults (backup storage). A row holds only the IDs of encrypted secrets. A vault cannot be deleted while it has
+//! snapshots or schedules.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -9,25 +9,25 @@ use crate::{
 use quorate_domain::{SecretId, ids::VaultId, json_u64::JsonU64, plural::pluralize, snapshots::Vault};
 use sqlx::sqlite::SqliteRow;
 
-/// What the secret half of a vault's access key is sealed for.
+/// The encryption purpose of a vault's secret access key.
 pub const VAULT_SECRET: &str = "access key of a vault";
-/// What an identity that decrypts snapshots is sealed for.
+/// The encryption purpose of a vault's age identity.
 pub const VAULT_IDENTITY: &str = "identity of a vault";
 
 /// A vault with the ids of its secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VaultRow {
-    /// What is shown of it; `used` and `snapshots` follow from the snapshots, `has_identity` from `identity`.
+    /// The fields `used`, `snapshots` and `has_identity` are derived when the row is read.
     pub vault: Vault,
-    /// The secret half of its access key.
+    /// The secret access key.
     pub secret: Option<SecretId>,
-    /// What decrypts its snapshots.
+    /// The age identity that decrypts the snapshots.
     pub identity: Option<SecretId>,
 }
 
 const READING: &str = "reading backup storage";
 
-// What is being taken counts by what it is expected to become, so that two at once do not fill one budget.
+// A snapshot in progress counts with its expected size, so that concurrent snapshots cannot exceed the budget together.
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
@@ -69,53 +69,32 @@ async fn fetch_by_id(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>>
 
 impl Store {
     /// All vaults, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn vaults(&self) -> Result<Vec<VaultRow>> {
         self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
     }
 
     /// Whether a user ever saved a vault with this directory, according to the audit log.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn vault_directory_was_entered(&self, directory: &str) -> Result<bool> {
         let query =
             sqlx::query("SELECT 1 FROM audit WHERE action IN ('vault.create', 'vault.edit') AND detail = ? LIMIT 1");
         Ok(self.reader().optional(query.bind(directory.to_owned()), READING).await?.is_some())
     }
 
-    /// The vault of this id.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn vault(&self, id: &VaultId) -> Result<Option<VaultRow>> {
         fetch_by_id(&mut self.reader(), id).await
     }
 }
 
 impl Tx {
-    /// All vaults, oldest first, as this change sees them.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn vaults(&mut self) -> Result<Vec<VaultRow>> {
         self.all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
     }
 
-    /// The vault of this id, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn vault(&mut self, id: &VaultId) -> Result<Option<VaultRow>> {
         fetch_by_id(self, id).await
     }
 
-    /// Keeps a new vault.
-    ///
-    /// # Errors
-    /// `Conflict` at `name`.
+    /// Adds a vault. Fails with `Conflict` on `name`.
     pub async fn insert_vault(&mut self, new: &VaultRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO vaults (id, name, place, budget, recipient, secret, identity, at, problem)
@@ -134,10 +113,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Replaces what a vault is made of; when it was made stays.
-    ///
-    /// # Errors
-    /// `Conflict` at `name`; `NotFound`.
+    /// Updates a vault, keeping its creation time. Fails with `Conflict` on `name`.
     pub async fn update_vault(&mut self, new: &VaultRow) -> Result<()> {
         let query = sqlx::query(
             "UPDATE vaults SET name = ?, place = ?, budget = ?, recipient = ?, secret = ?, identity = ?, problem = ?
@@ -155,10 +131,7 @@ impl Tx {
             .await
     }
 
-    /// Notes why a vault could not be used; empty: it could.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Records why a vault is unusable. An empty text clears the problem.
     pub async fn set_vault_problem(&mut self, id: &VaultId, problem: &str) -> Result<()> {
         let query =
             sqlx::query("UPDATE vaults SET problem = ? WHERE id = ?").bind(problem.to_owned()).bind(id.as_str());
@@ -166,10 +139,8 @@ impl Tx {
             .await
     }
 
-    /// Forgets a vault with the rows of snapshots that failed in it and of copies of the database, and its secrets. What lies in it stays there.
-    ///
-    /// # Errors
-    /// `Conflict` while it has snapshots or schedules; `NotFound`.
+    /// Deletes a vault with its secrets and its records of failed snapshots and console backups. The stored files are
+    /// not deleted. Fails with `Conflict` while it has snapshots or schedules.
     pub async fn delete_vault(&mut self, id: &VaultId) -> Result<()> {
         let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("backup storage", id))?;
         if row.vault.snapshots > 0 {

@@ -1,5 +1,5 @@
-//! The store against real SQLite files. One binary; each module is one promise.
-//! Invariant: nothing here is shared between tests; each has a directory of its own (`support`).
+//! Integration tests of the store against real SQLite files, in one binary. Each test has its own directory
+//! (`support`).
 
 #[cfg(test)]
 #[path = "it/approvals.rs"]

@@ -1,6 +1,5 @@
-//! etcd's programs on the console's own machine. Invariant: they are unpacked from an archive whose digest was verified
-//! (`remote::releases`), into a directory that gets its name when it is whole; a version that was brought once is not asked for
-//! again, so that a drill needs no network.
+//! etcd binaries on the console's machine. They are unpacked from a verified archive (`remote::releases`) into a
+//! directory that is renamed into place when complete. They are cached, so that later drills need no network.
 
 use crate::error::TempEtcdError;
 use flate2::read::GzDecoder;
@@ -14,10 +13,10 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// What is taken out of an archive. etcd 3.4 has no `etcdutl`; there, `etcdctl` restores.
+/// The files to extract. etcd 3.4 has no `etcdutl`, and uses `etcdctl` to restore.
 const PROGRAMS: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
 
-/// The programs of one version.
+/// The binaries of one etcd version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
     version: Version,
@@ -25,21 +24,18 @@ pub struct Binaries {
 }
 
 impl Binaries {
-    /// Those in a directory that holds them already.
+    /// Uses binaries that are already in `directory`.
     pub fn in_directory(version: Version, directory: impl Into<PathBuf>) -> Self {
         Self { version, directory: directory.into() }
     }
 
-    /// The first of `versions` that is already unpacked below `home`.
+    /// The first of `versions` that is already unpacked under `install_root`.
     pub fn cached(versions: &[Version], install_root: &Path) -> Option<Self> {
         versions.iter().find_map(|&version| Some(Self { version, directory: find_unpacked(version, install_root)? }))
     }
 
-    /// Brings them into a directory of their own below `home`: from there if they came before, else from the archive below `base`,
-    /// which is kept in `cache`.
-    ///
-    /// # Errors
-    /// `NoBinaries`, `Local`. Dropping the future leaves nothing that the next call would take for whole.
+    /// Returns the binaries under `install_root`. If they are missing, downloads the archive from `base_url` into
+    /// `cache` and unpacks it. Cancel-safe: an incomplete directory is never used.
     pub async fn fetch(
         version: Version,
         base_url: &str,
@@ -66,7 +62,6 @@ impl Binaries {
         Ok(Self { version, directory })
     }
 
-    /// Which version they are.
     pub fn version(&self) -> Version {
         self.version
     }
@@ -75,14 +70,14 @@ impl Binaries {
         self.directory.join("etcd")
     }
 
-    /// The one that restores a snapshot.
+    /// The tool that restores snapshots: `etcdutl`, or else `etcdctl`.
     pub(crate) fn restore_tool(&self) -> PathBuf {
         let etcdutl = self.directory.join("etcdutl");
         if etcdutl.exists() { etcdutl } else { self.directory.join("etcdctl") }
     }
 }
 
-/// Where this version was brought to before, from whichever source.
+/// Finds an unpacked directory of this version, from any download source.
 fn find_unpacked(version: Version, install_root: &Path) -> Option<PathBuf> {
     let prefix = format!("{version}-");
     let has_prefix = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(&prefix);
@@ -97,7 +92,7 @@ fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Res
     for entry in tarball.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
-        // Names are compared, never joined: an archive cannot choose where its files go.
+        // Entry names are only compared, never joined to a path, so that an archive cannot write elsewhere.
         let Some(program) = PROGRAMS.iter().find(|program| path == Path::new(stem).join(program)) else { continue };
         let mut options = OpenOptions::new();
         let mut file = options.write(true).create_new(true).mode(0o700).open(staging.path().join(program))?;
@@ -108,7 +103,7 @@ fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Res
     if !extracted.contains(&"etcd") || extracted.len() < 2 {
         return Err(io::Error::other("the archive must contain etcd, and either etcdutl or etcdctl"));
     }
-    // Losing the race against another one who brings it is fine: that copy is as good.
+    // A concurrent call may have unpacked it first, which is fine.
     match fs::rename(staging.path(), to) {
         Err(_) if to.join("etcd").exists() => Ok(()),
         renamed => renamed,

@@ -1,101 +1,66 @@
-//! Why there is no throw-away etcd, in words an operator can act on.
+//! Errors of a temporary etcd, with messages that an operator can act on.
 
 use quorate_domain::version::Version;
 use quorate_etcd::EtcdError;
 use quorate_remote::RemoteError;
 use std::{io, path::Path};
 
-/// What went wrong.
 #[derive(Debug, thiserror::Error)]
 pub enum TempEtcdError {
-    /// There is no etcd of this version on the console's machine.
+    /// The binaries of this version could not be obtained.
     #[error("cannot download etcd {version} to the console's machine: {reason}")]
     NoBinaries {
-        /// Which was wanted.
         version: Version,
-        /// What was in the way.
         reason: String,
-        /// What was in the way, where the download failed.
+        /// Set if the download failed.
         #[source]
         source: Option<RemoteError>,
     },
-    /// The disk is too full.
     #[error(
         "not enough free space on {machine}: {} MiB needed in {directory}, {} MiB free",
         needed >> 20, free >> 20
     )]
     NoSpace {
-        /// The host, or the console's machine.
+        /// The host's name, or "the console's machine".
         machine: String,
-        /// Where it is to be.
         directory: String,
         /// In bytes.
         needed: u64,
         /// In bytes.
         free: u64,
     },
-    /// etcd's own tool does not take the file.
+    /// etcd's restore tool rejected the file.
     #[error("etcd {version} rejected the snapshot: {output}")]
-    SnapshotRejected {
-        /// Which tried.
-        version: Version,
-        /// In its words.
-        output: String,
-    },
-    /// It was restored, and etcd does not come up with it.
+    SnapshotRejected { version: Version, output: String },
+    /// The snapshot was restored, but etcd failed to start with it.
     #[error("the snapshot was restored, but etcd {version} failed to start: {output}")]
-    StartFailed {
-        /// Which tried.
-        version: Version,
-        /// In its words.
-        output: String,
-    },
-    /// It did not come to life in time, or something ended it. That says nothing about the snapshot.
+    StartFailed { version: Version, output: String },
+    /// etcd timed out or was killed. This does not indicate a bad snapshot.
     #[error("temporary etcd {version} did not become ready: {reason}")]
-    NotReady {
-        /// Which tried.
-        version: Version,
-        /// What was waited for.
-        reason: String,
-    },
-    /// Users are switched on in the snapshot.
+    NotReady { version: Version, reason: String },
+    /// Authentication is enabled in the snapshot, and the login failed.
     #[error(
         "etcd authentication is enabled in the snapshot, and the console has no valid credentials for it \
          ({source}): provide credentials that were valid when the snapshot was taken"
     )]
-    Login {
-        /// What etcd said.
-        source: EtcdError,
-    },
-    /// No etcd can run on the host.
+    Login { source: EtcdError },
+    /// The host cannot run a temporary etcd.
     #[error("cannot run a restore drill on {host}: {reason}")]
-    UnsuitableHost {
-        /// Which host.
-        host: String,
-        /// Why not.
-        reason: String,
-    },
-    /// The host failed, or was not reached.
+    UnsuitableHost { host: String, reason: String },
+    /// The host is unreachable, or a command on it failed.
     #[error("{source}")]
-    Host {
-        /// What was in the way.
-        source: RemoteError,
-    },
-    /// The console's machine failed.
+    Host { source: RemoteError },
+    /// An I/O error on the console's machine.
     #[error("{action}: {source}")]
-    Local {
-        /// What was being done.
-        action: String,
-        /// Why it failed.
-        source: io::Error,
-    },
+    Local { action: String, source: io::Error },
 }
 
-/// What etcd says where a disk is full, or broken: that is no fault of what it reads.
+/// Error texts of a full or failing disk, which are not the snapshot's fault.
 const DISK_ERRORS: [&str; 3] = ["no space left on device", "disk quota exceeded", "input/output error"];
 
 impl TempEtcdError {
-    /// Whether etcd itself would not take the snapshot, so that it is no way back. Everything else is the fault of whatever tried.
+    /// Whether etcd rejected the snapshot itself, which makes it unusable as a backup. All other errors come from the
+    /// environment.
     pub fn is_snapshot_rejected(&self) -> bool {
         match self {
             Self::SnapshotRejected { output, .. } | Self::StartFailed { output, .. } => {
@@ -105,7 +70,7 @@ impl TempEtcdError {
         }
     }
 
-    /// For `map_err`: a failure while `doing` something with `path`.
+    /// Returns a function for `map_err` that reports a failed `action` on `path`.
     pub(crate) fn local(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let action = format!("{action} {}", path.display());
         move |source| Self::Local { action, source }

@@ -1,13 +1,16 @@
-//! The directories that a throw-away etcd has on a host: its room, which only root enters, and a drop, where its files come in as the
-//! login. Invariant: both are known by the name that the caller keeps, so that what was left there is found again, whoever left it; nothing
-//! of a host is taken for gone before its unit is. What runs in a room is `on_host`'s.
+//! The directories of a temporary etcd on a host: a scratch directory that only root can access, and an upload
+//! directory for the SSH user.
+//!
+//! Both paths derive from a name that the caller stores, so that leftovers can always be found. They are removed only
+//! after the unit has stopped.
 
 use crate::{error::TempEtcdError, local::MEMBER_NAME};
 use quorate_domain::version::Arch;
 use quorate_remote::{Command, Host, RemoteError};
 use std::{path::Path, sync::Arc, time::Duration};
 
-/// $1 room, $2 drop. The machine, the bytes that are free for each, and whether systemd runs there.
+/// Prints the architecture, the free space for each directory, and whether systemd is running. `$1` is the scratch
+/// directory and `$2` the upload directory.
 const INSPECT_SCRIPT: &str = r#"free() {
   at=$1
   while [ ! -d "$at" ]; do at=${at%/*}; at=${at:-/}; done
@@ -19,7 +22,7 @@ free "$2"
 if [ -d /run/systemd/system ] && command -v systemd-run >/dev/null 2>&1; then echo systemd; else echo none; fi
 "#;
 
-/// $1 room, $2 drop, $3 login
+/// `$1` is the scratch directory, `$2` the upload directory and `$3` the SSH user.
 const CREATE_SCRIPT: &str = r#"set -eu
 umask 077
 mkdir -p -- "$1"
@@ -27,7 +30,7 @@ mkdir -- "$2"
 chown -- "$3:" "$2"
 "#;
 
-/// $1 file in the drop, $2 its bytes, $3 its place in the room: a file that was cut off is not the file.
+/// Moves the upload `$1` to `$3` in the scratch directory, after checking that it has the expected size `$2`.
 const ACCEPT_UPLOAD_SCRIPT: &str = r#"set -eu
 [ -f "$1" ] && [ ! -L "$1" ] && [ "$(stat -c %s -- "$1")" = "$2" ] || { echo 'the upload is incomplete' >&2; exit 1; }
 mv -T -- "$1" "$3"
@@ -35,7 +38,7 @@ chown -- 0:0 "$3"
 chmod -- 0600 "$3"
 "#;
 
-/// $1 unit, then the directories.
+/// Stops the unit `$1`, then removes the directories in the remaining arguments.
 const CLEANUP_SCRIPT: &str = r#"set -eu
 unit=$1
 shift
@@ -53,12 +56,12 @@ const DRILLS_DIR: &str = "/var/lib/quorate-host/drills";
 /// Where version 0.1.0 ran drills. An interrupted drill can have left its files there.
 const LEGACY_DRILLS_DIR: &str = "/var/lib/quorate/drills";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Stopping a unit that does not want to, and removing gigabytes.
+/// Allows for a unit that is slow to stop, and for deleting gigabytes.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(180);
-/// The programs of a release and etcd's log take so much of the disk, whatever the database is.
+/// The disk space for the binaries and etcd's WAL, regardless of the database size.
 const OVERHEAD_BYTES: u64 = 288 << 20;
 
-/// A place on a host, there or not.
+/// A scratch directory on a host. It may not exist yet.
 #[derive(Clone)]
 pub struct HostScratchDir {
     host: Arc<Host>,
@@ -66,15 +69,12 @@ pub struct HostScratchDir {
 }
 
 impl HostScratchDir {
-    /// The place of this name: letters, digits and `-`.
+    /// `name` may contain letters, digits and `-`.
     pub fn new(host: Arc<Host>, name: &str) -> Self {
         Self { host, name: name.to_owned() }
     }
 
-    /// Whether a database of so many bytes can be brought to life on this host: what its machine is, as releases name it.
-    ///
-    /// # Errors
-    /// `Unfit`, `NoRoom`, `Host`.
+    /// Checks that the host can run a temporary etcd for a database of this size. Returns the host's architecture.
     pub async fn inspect(&self, bytes: u64) -> Result<Arch, TempEtcdError> {
         let command =
             Command::script(INSPECT_SCRIPT, &[&self.path(), &self.upload_dir()]).root().deadline(COMMAND_TIMEOUT);
@@ -83,10 +83,6 @@ impl HostScratchDir {
         evaluate_host(self.host.name(), &text, bytes)
     }
 
-    /// Makes its directories.
-    ///
-    /// # Errors
-    /// `Host`.
     pub async fn create(&self) -> Result<(), TempEtcdError> {
         let login = self.host.login();
         let command =
@@ -95,24 +91,18 @@ impl HostScratchDir {
         Ok(())
     }
 
-    /// Brings a file of the console's machine into the room.
-    ///
-    /// # Errors
-    /// `Host`.
+    /// Uploads a local file into the scratch directory.
     pub(crate) async fn upload(&self, local: &Path, file: &str, deadline: Duration) -> Result<(), TempEtcdError> {
         let (upload_path, to) = (format!("{}/{file}", self.upload_dir()), format!("{}/{file}", self.path()));
         let bytes = self.host.send_file(local, &upload_path, deadline).await?.to_string();
-        // Between two file systems it is copied.
+        // Moving between file systems copies the file, so this needs the full deadline too.
         self.host
             .run_ok(Command::script(ACCEPT_UPLOAD_SCRIPT, &[&upload_path, &bytes, &to]).root().deadline(deadline))
             .await?;
         Ok(())
     }
 
-    /// Ends what runs in it and removes all of it, whatever of it there is.
-    ///
-    /// # Errors
-    /// `Host`: then something of it may still be there.
+    /// Stops the temporary etcd and removes all of its files. After an error, some may remain.
     pub async fn clean_up(&self) -> Result<(), TempEtcdError> {
         self.host.close_tunnel_to_socket(&self.socket()).await;
         let unit = format!("{}.service", self.unit());
@@ -135,12 +125,12 @@ impl HostScratchDir {
         format!("{DRILLS_DIR}/{}", self.name)
     }
 
-    /// Where its sockets are; systemd makes it with the unit and removes it.
+    /// The socket directory, which systemd creates and removes with the unit.
     pub(crate) fn socket_dir(&self) -> String {
         format!("/run/{}", self.unit())
     }
 
-    /// Where it talks to clients.
+    /// The client socket.
     pub(crate) fn socket(&self) -> String {
         format!("{}/{MEMBER_NAME}:1", self.socket_dir())
     }
@@ -150,8 +140,8 @@ impl HostScratchDir {
     }
 }
 
-/// What follows from what a host said to `LOOK`. A database needs two and a half times its own size: as it came, as it was restored,
-/// and as it grows while it is read.
+/// Evaluates the output of `INSPECT_SCRIPT`. A database needs 2.5 times its size: the upload, the restored copy, and
+/// growth while it is read.
 fn evaluate_host(host: &str, output: &str, bytes: u64) -> Result<Arch, TempEtcdError> {
     let unsuitable = |reason: String| TempEtcdError::UnsuitableHost { host: host.to_owned(), reason };
     let lines: Vec<&str> = output.lines().map(str::trim).collect();

@@ -1,5 +1,5 @@
-//! Leases of a throw-away etcd are kept alive, because nobody else does it: otherwise their keys would go, and it would not be
-//! what the snapshot is.
+//! Keeps the leases of a temporary etcd alive. No client renews them, so their keys would otherwise expire and the data
+//! would differ from the snapshot.
 
 use futures::{StreamExt, stream};
 use quorate_etcd::MemberClient;
@@ -7,14 +7,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many are asked for at once.
 const MAX_CONCURRENT_RENEWALS: usize = 16;
-/// etcd gives no lease less than this many seconds.
+/// etcd grants no shorter TTL.
 const MIN_TTL_SECONDS: i64 = 1;
-/// Nobody makes leases there, so this is often enough to look for the few that were missed.
+/// No new leases are created, so this is frequent enough to retry the few renewals that failed.
 const MAX_TTL_SECONDS: i64 = 60;
 
-/// Keeps all leases alive until it is aborted. A round is repeated after a third of the shortest one's time.
+/// Renews all leases until the task is aborted, at intervals of a third of the shortest TTL.
 pub(crate) async fn keep_alive(client: MemberClient) {
     loop {
         let Ok(leases) = client.leases(REQUEST_TIMEOUT).await else {

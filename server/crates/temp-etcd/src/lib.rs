@@ -1,9 +1,9 @@
-//! A snapshot brought to life for a while: a throw-away etcd on the console's own machine, or on a host (`on_host`). Nothing reads a
-//! snapshot as well as the etcd that wrote it, so its format is not read here a second time.
+//! Runs a snapshot in a temporary etcd, on the console's machine or on a host (`on_host`). etcd itself reads the
+//! snapshot, so this crate does not parse it.
 //!
-//! Invariant: such an etcd listens on Unix sockets in a directory of mode 0700 and on no port, runs niced, and ends with its
-//! value, or on a host with its room; what a killed console left is ended and removed at the next start (`sweep`, `HostRoom::clear`). Nothing here touches a cluster: where
-//! snapshots come from and who may look at them is `core`'s.
+//! The process listens only on Unix sockets in a directory with mode 0700, and runs at low priority. It stops on drop
+//! or, on a host, when its scratch directory is cleaned up. After a console crash, the next start removes the leftovers
+//! (`clean_up_leftovers`, `HostScratchDir::clean_up`). This crate never contacts a cluster.
 
 mod binaries;
 mod error;

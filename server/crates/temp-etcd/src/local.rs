@@ -1,6 +1,7 @@
-//! One throw-away etcd on the console's machine: restored, started, asked, ended. Invariant: it comes from etcd's own tool and etcd's own server of one
-//! version; it has one member, whose sockets lie in its room. etcd takes `unix://<name>:<port>` as a URL to listen at and makes a
-//! socket `<name>:<port>` in its working directory (3.4 to 3.6), so that no path is ever too long for a socket.
+//! A temporary single-member etcd on the console's machine. The restore tool and the server are from the same release.
+//!
+//! For the URL `unix://<name>:<port>`, etcd (3.4 to 3.6) creates the socket `<name>:<port>` in its working directory.
+//! This relative path avoids the length limit of socket paths.
 
 use crate::{binaries::Binaries, error::TempEtcdError, leases, scratch_dir::ScratchDir};
 use quorate_domain::json_u64::JsonU64;
@@ -18,37 +19,35 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// Its only member.
 pub(crate) const MEMBER_NAME: &str = "throwaway";
-/// How much nicer it is than the console, which answers people.
+/// The nice increment, which keeps the console responsive.
 const NICE: &str = "10";
-/// How long etcd may take to read what was restored; some gigabytes on a slow disk.
+/// How long etcd may take to load the restored data: several gigabytes on a slow disk.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long it may take to answer while it comes up, and how long until it is asked again.
+/// The deadline of each readiness probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// So much of what a program said is told.
+/// The maximum length of program output in an error message.
 const MAX_MESSAGE_CHARS: usize = 600;
 
-/// A throw-away etcd. Dropping it ends it and removes all that it had on the disk.
+/// A temporary etcd. Dropping it stops the process and deletes its files.
 pub struct TempEtcd {
     client: MemberClient,
     revision: JsonU64,
-    /// Ends with it.
+    /// Renews the leases until it is dropped.
     _lease_renewer: JoinSet<()>,
-    /// Held open: the sockets are reached through it.
+    /// Kept open, because the socket path goes through this descriptor.
     _directory: File,
     child: Child,
     scratch_dir: ScratchDir,
 }
 
 impl TempEtcd {
-    /// Restores what lies at [`Room::database`] and starts etcd with it. `sealed`: it ends with etcd's own digest, as a snapshot does
-    /// and a copied database does not; then etcd checks it too. `access`: what the cluster wants from its clients; a throw-away
-    /// etcd has no TLS, but knows the cluster's users.
+    /// Restores the file at [`ScratchDir::database`] and starts etcd. After an error or cancellation, the scratch
+    /// directory is removed.
     ///
-    /// # Errors
-    /// [`ThrowawayError`]; then, and when the future is dropped, the room is cleared.
+    /// Set `has_checksum` if the file ends with etcd's checksum, as a snapshot does and a copied database does not;
+    /// etcd then verifies it. Only the login of `access` is used: a temporary etcd has the cluster's users, but no TLS.
     pub async fn restore(
         scratch_dir: ScratchDir,
         binaries: &Binaries,
@@ -56,11 +55,11 @@ impl TempEtcd {
         access: &Access,
     ) -> Result<Self, TempEtcdError> {
         restore(&scratch_dir, binaries, has_checksum).await?;
-        // It was copied, and nothing else needs it.
+        // The restore made a copy, so the original is no longer needed.
         let _ = tokio::fs::remove_file(scratch_dir.database()).await;
         let directory =
             File::open(scratch_dir.path()).map_err(TempEtcdError::local("cannot open", scratch_dir.path()))?;
-        // Not by its path, which may be longer than sockets' addresses are.
+        // The directory's real path may exceed the length limit of a socket address.
         let socket = PathBuf::from(format!("/proc/self/fd/{}/{}:1", directory.as_raw_fd(), scratch_dir.name()));
         let endpoint = MemberEndpoint::unix("http://localhost", socket).with_access(access.without_tls());
         let connected = MemberClient::connect(&endpoint);
@@ -72,28 +71,24 @@ impl TempEtcd {
         Ok(Self { client, revision, _lease_renewer: lease_renewer, _directory: directory, child, scratch_dir })
     }
 
-    /// Talks to it; does not keep it.
+    /// The client does not keep the process running.
     pub fn client(&self) -> &MemberClient {
         &self.client
     }
 
-    /// The revision that it began with, which is the snapshot's.
+    /// The revision at startup, which is the snapshot's revision.
     pub fn revision(&self) -> JsonU64 {
         self.revision
     }
 
-    /// Whether it still runs.
     pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Ends it; the same as dropping it, for whoever wants to know that it is gone.
-    ///
-    /// # Errors
-    /// `Local` when its directory is not removed.
+    /// Stops the process and deletes its files. Unlike dropping, this waits and reports errors.
     pub async fn stop(self) -> Result<(), TempEtcdError> {
         let Self { mut child, scratch_dir, .. } = self;
-        // It can only be gone already.
+        // Fails only if the process has already exited.
         let _ = child.kill().await;
         scratch_dir.clean_up().await
     }
@@ -107,7 +102,7 @@ fn not_ready(binaries: &Binaries, output: String) -> TempEtcdError {
     TempEtcdError::NotReady { version: binaries.version(), reason: output }
 }
 
-/// A program in the room, niced, with nothing of the console's environment but where programs are.
+/// Builds a low-priority command that runs in the scratch directory and inherits only `PATH`.
 fn nice_command(path: &Path, scratch_dir: &ScratchDir) -> Command {
     let mut command = Command::new("nice");
     command
@@ -124,12 +119,12 @@ fn nice_command(path: &Path, scratch_dir: &ScratchDir) -> Command {
     command
 }
 
-/// How the member is known to its peers, of which there are none.
+/// etcd requires a peer URL, although this member has no peers.
 fn peer_url(scratch_dir: &ScratchDir) -> String {
     format!("unix://{}:2", scratch_dir.name())
 }
 
-/// For a restore of any size that a quota allows, on a slow disk.
+/// Long enough for the largest database that a quota allows, on a slow disk.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 async fn restore(scratch_dir: &ScratchDir, binaries: &Binaries, has_checksum: bool) -> Result<(), TempEtcdError> {
@@ -149,10 +144,10 @@ async fn restore(scratch_dir: &ScratchDir, binaries: &Binaries, has_checksum: bo
     if output.status.success() {
         return Ok(());
     }
-    // Without a status it was ended from outside, as where memory is short.
+    // Without an exit code, the process was killed by a signal, for example by the OOM killer.
     let Some(_) = output.status.code() else { return Err(not_ready(binaries, output.status.to_string())) };
     let stderr = String::from_utf8_lossy(&output.stderr);
-    // Nor does it say why where this machine did not let it run, or not to its end.
+    // Without an error line, the machine prevented the tool from running or finishing.
     if error_line(&stderr).is_none() {
         return Err(not_ready(binaries, exit_message(&stderr)));
     }
@@ -168,7 +163,7 @@ fn start(scratch_dir: &ScratchDir, binaries: &Binaries) -> Result<Child, TempEtc
     command.spawn().map_err(TempEtcdError::local("cannot run", &etcd))
 }
 
-/// How etcd is started, but for where its data is. It elects itself at once, dials nobody, and takes a database of any size.
+/// etcd's flags, except for the data directory. They give a fast election and disable the quota.
 pub(crate) fn etcd_arguments(client: &str, peer: &str) -> Vec<String> {
     let fixed = ["--logger=zap", "--log-outputs=stderr", "--log-level=warn", "--heartbeat-interval=20"];
     let more = ["--election-timeout=200", "--enable-grpc-gateway=false", "--quota-backend-bytes=-1"];
@@ -183,7 +178,7 @@ fn log_path(scratch_dir: &ScratchDir) -> PathBuf {
     scratch_dir.path().join("log")
 }
 
-/// Waits until it answers; its revision then.
+/// Waits until etcd responds, and returns its revision.
 async fn wait_until_ready(
     child: &mut Child,
     client: &MemberClient,
@@ -218,23 +213,23 @@ pub(crate) async fn probe(client: &MemberClient) -> Result<JsonU64, EtcdError> {
     if reply.status.leader.is_none() {
         return Err(EtcdError::NoLeader);
     }
-    // Whoever may not read is told now.
+    // A read detects missing permissions early.
     client.range(&Range { count_only: true, ..Range::single([0]) }, PROBE_TIMEOUT).await?;
     Ok(reply.status.revision)
 }
 
-/// The end of what a program said, in one line: there it says why it ends.
+/// Extracts one line that explains the exit: the error line if there is one, or else the last line.
 pub(crate) fn exit_message(output: &str) -> String {
     let last = output.lines().map(str::trim).rfind(|line| !line.is_empty());
     let line = error_line(output).or(last).unwrap_or("no output");
     line.trim_start_matches("Error:").trim().chars().take(MAX_MESSAGE_CHARS).collect()
 }
 
-/// How lines begin in which a program says why it ends. To an address where nothing is, it was led by what is in the database; Go's other
-/// fatal errors are about the machine: no thread, no memory.
+/// The prefixes of lines that explain an exit. A fault address is caused by corrupt database pages. Go's other fatal
+/// errors, such as no threads or no memory, are caused by the machine.
 const ERROR_PREFIXES: [&str; 3] = ["Error:", "panic:", "unexpected fault address"];
 
-/// The line in which a program says why it ends; none where something ended it from outside, or never let it run.
+/// The last error line of a program's output. `None` if the program was killed or never ran.
 pub(crate) fn error_line(output: &str) -> Option<&str> {
     let is_error = |line: &&str| {
         // etcd logs in JSON, etcdutl in columns.

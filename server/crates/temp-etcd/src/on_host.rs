@@ -1,6 +1,8 @@
-//! A throw-away etcd on a host. Invariant: it has no network; its socket lies where only root makes files, and only the login may connect;
-//! it comes last for processor, disk and memory, so that a member that lives on that host does not feel it. All of it is one transient unit
-//! with an end of its own, which takes the database with it: a console that is lost costs the host no more than that.
+//! A temporary etcd on a host.
+//!
+//! It has no network. Its socket is in a directory that only root can write, and only the SSH user may connect. It has
+//! the lowest CPU, disk and memory priority, so that a member on the same host is not affected. It runs as a transient
+//! unit with a time limit, which deletes the database even if the console never returns.
 
 use crate::{
     error::TempEtcdError,
@@ -17,8 +19,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// $1 room, $2 unit, $3 seconds, $4 digest of the archive, then what the unit runs in the room. Nothing of it holds what systemd would
-/// expand.
+/// `$1` is the scratch directory, `$2` the unit, `$3` the time limit in seconds and `$4` the archive's SHA-256. The
+/// other arguments go to the unit's script. None contains anything that systemd would expand.
 const START_SCRIPT: &str = r#"set -eu
 umask 077
 room=$1 unit=$2 limit=$3 sum=$4
@@ -57,7 +59,8 @@ systemd-run --unit="$unit" --collect --quiet --no-block \
   -- /bin/sh "$room/run" "$room" "$@"
 "#;
 
-/// $1 room, $2 unit, $3 socket, $4 login, $5 how often it looks. Says how far it is: `up`, `waits`, or why it ended.
+/// Waits for the socket, and prints `up`, `waits`, or the phase in which the unit exited followed by its log. `$1` is
+/// the scratch directory, `$2` the unit, `$3` the socket, `$4` the SSH user and `$5` the number of polls.
 const WAIT_SCRIPT: &str = r#"n=0
 while [ $n -lt "$5" ]; do
   if [ -S "$3" ]; then
@@ -80,40 +83,37 @@ done
 echo waits
 "#;
 
-/// How often `WAIT` looks before it answers, and how long that may take.
+/// The number of polls in one run of `WAIT_SCRIPT`.
 const POLLS_PER_WAIT: &str = "100";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it may take to answer once its socket is there: it listens before it has read what it has.
+/// How long etcd may take to respond after its socket appears. It listens before it has loaded its data.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
-/// A hardened sshd may forward ports and no sockets.
+/// A hardened sshd may forward TCP ports but not Unix sockets.
 const FORWARDING_DISABLED: &str =
     "sshd does not allow Unix socket forwarding: check AllowStreamLocalForwarding in sshd_config";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A release's archive on the console's machine.
+/// A verified release archive on the console's machine.
 #[derive(Clone, Debug)]
 pub struct ReleaseArchive {
-    /// Which.
     pub version: Version,
-    /// Its archive, verified.
     pub release: Release,
 }
 
-/// A throw-away etcd on a host. It goes with its room ([`HostRoom::clear`]); dropping it only ends the talk with it.
+/// A temporary etcd on a host. Dropping it only disconnects; [`HostScratchDir::clean_up`] stops it.
 pub struct HostTempEtcd {
     client: MemberClient,
     revision: JsonU64,
-    /// Ends with it.
+    /// Renews the leases until it is dropped.
     _lease_renewer: JoinSet<()>,
 }
 
 impl HostTempEtcd {
-    /// Brings a database of the console's machine and the programs into the room, restores it there and starts etcd with it. `limit`:
-    /// after that the unit ends by itself. `sealed`, `access`: as for [`crate::Throwaway::restore`].
+    /// Uploads a database and the release archive, restores the database and starts etcd. The unit stops by itself
+    /// after `limit`. `has_checksum` and `access` are as in [`crate::TempEtcd::restore`].
     ///
-    /// # Errors
-    /// [`ThrowawayError`]. Then, and when the future is dropped, the room is as it is: the caller clears it.
+    /// After an error or cancellation, the caller must clean up the scratch directory.
     pub async fn restore(
         scratch_dir: &HostScratchDir,
         database: &Path,
@@ -135,12 +135,12 @@ impl HostTempEtcd {
         Ok(Self { client, revision, _lease_renewer: lease_renewer })
     }
 
-    /// Talks to it; does not keep it.
+    /// The client does not keep the process running.
     pub fn client(&self) -> &MemberClient {
         &self.client
     }
 
-    /// The revision that it began with, which is the snapshot's.
+    /// The revision at startup, which is the snapshot's revision.
     pub fn revision(&self) -> JsonU64 {
         self.revision
     }
@@ -161,7 +161,6 @@ async fn start(
     Ok(())
 }
 
-/// Waits until the socket is there.
 async fn wait_for_socket(
     scratch_dir: &HostScratchDir,
     socket: &str,
@@ -179,7 +178,7 @@ async fn wait_for_socket(
             "up" => return Ok(()),
             "waits" if Instant::now() < deadline => {}
             "waits" => return Err(TempEtcdError::NotReady { version, reason: "timed out".into() }),
-            // It is the first to go where memory is short.
+            // No error was logged, so it was probably killed: it is the OOM killer's first choice.
             _ if error_line(log).is_none() => {
                 return Err(TempEtcdError::NotReady { version, reason: exit_message(log) });
             }
@@ -189,7 +188,7 @@ async fn wait_for_socket(
     }
 }
 
-/// Waits until it answers through its socket; its revision then.
+/// Waits until etcd responds on its socket. Returns the client and the revision.
 async fn wait_until_ready(
     scratch_dir: &HostScratchDir,
     endpoint: &MemberEndpoint,

@@ -1,6 +1,7 @@
-//! The directory that a throw-away etcd lives in, with the file that it is restored from. Invariant: its mode is 0700, it goes
-//! with its value, and no process that runs in it outlives it. A process is known to be one of these by its working directory
-//! and its program together, so nothing needs to be written down before it starts, and no other process is ever ended.
+//! The scratch directory of a temporary etcd. It has mode 0700, and dropping it kills its processes and removes it.
+//!
+//! Processes are identified by their working directory and program name together. No PID file is needed, and no
+//! unrelated process is killed.
 
 use crate::error::TempEtcdError;
 use nix::{
@@ -20,50 +21,40 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// What rooms' names start with; nothing else below their directory is ever touched.
+/// The name prefix of scratch directories. Other entries of the parent directory are never touched.
 const PREFIX: &str = "t-";
-/// The programs that run in rooms, and the one that becomes them.
+/// The programs that run in a scratch directory, and `nice`, which executes them.
 const PROGRAMS: [&[u8]; 4] = [b"etcd", b"etcdutl", b"etcdctl", b"nice"];
-/// etcd's log takes so much of the disk before anything is written to it.
+/// The space that etcd preallocates for its WAL.
 const WAL_BYTES: u64 = 192 << 20;
-/// How often a room is looked at whose processes were ended, and how long in between.
+/// How often to check whether killed processes have exited.
 const MAX_POLLS: u32 = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A room.
 #[derive(Debug)]
 pub struct ScratchDir {
     path: PathBuf,
 }
 
 impl ScratchDir {
-    /// A new one below a directory, which is made if it is not there.
-    ///
-    /// # Errors
-    /// `Local`.
+    /// Creates a scratch directory under `parent`, which is created if needed.
     pub fn new(parent: &Path) -> Result<Self, TempEtcdError> {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700);
         builder.create(parent).map_err(TempEtcdError::local("cannot create", parent))?;
-        // As the kernel names it, so that processes in it are found.
+        // Canonicalize the path, so that it matches `/proc/<pid>/cwd`.
         let parent = parent.canonicalize().map_err(TempEtcdError::local("cannot read", parent))?;
         let path = parent.join(format!("{PREFIX}{}", hex::encode(rand::rng().random::<[u8; 8]>())));
         builder.recursive(false).create(&path).map_err(TempEtcdError::local("cannot create", &path))?;
         Ok(Self { path })
     }
 
-    /// Whether a database of so many bytes fits in twice, once as it comes and once restored.
-    ///
-    /// # Errors
-    /// `NoRoom`, `Local`.
+    /// Checks that there is space for a database twice (the snapshot and the restored copy), plus the WAL.
     pub fn check_space_for_restore(&self, bytes: u64) -> Result<(), TempEtcdError> {
         self.check_space(bytes.saturating_mul(2).saturating_add(WAL_BYTES))
     }
 
-    /// Whether so many bytes fit in, on their way to a host.
-    ///
-    /// # Errors
-    /// `NoRoom`, `Local`.
+    /// Checks that `needed` bytes are free.
     pub fn check_space(&self, needed: u64) -> Result<(), TempEtcdError> {
         let disk = statvfs(&self.path)
             .map_err(|error| TempEtcdError::local("cannot check the free space in", &self.path)(error.into()))?;
@@ -75,7 +66,7 @@ impl ScratchDir {
         Err(TempEtcdError::NoSpace { machine: "the console's machine".into(), directory, needed, free })
     }
 
-    /// Where the database belongs that is to be restored.
+    /// The path for the snapshot to restore.
     pub fn database(&self) -> PathBuf {
         self.path.join("snapshot.db")
     }
@@ -84,15 +75,12 @@ impl ScratchDir {
         &self.path
     }
 
-    /// The room's own name, which no other one has.
+    /// The directory's unique name.
     pub(crate) fn name(&self) -> String {
         self.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
     }
 
-    /// Ends what runs in it and removes it; the same as dropping it, for whoever wants to know that it is gone.
-    ///
-    /// # Errors
-    /// `Local`.
+    /// Kills the directory's processes and removes it. Unlike dropping, this waits and reports errors.
     pub async fn clean_up(mut self) -> Result<(), TempEtcdError> {
         let path = std::mem::take(&mut self.path);
         let display_path = path.clone();
@@ -109,7 +97,7 @@ impl Drop for ScratchDir {
         if path.as_os_str().is_empty() {
             return;
         }
-        // Gigabytes take a moment to go, and nobody waits for that.
+        // Deleting gigabytes is slow, so do it in the background.
         std::thread::spawn(move || {
             if let Err(error) = remove_with_processes(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot remove the directory of a temporary etcd");
@@ -118,11 +106,8 @@ impl Drop for ScratchDir {
     }
 }
 
-/// Ends and removes what a console left below `below` that was killed; how many rooms that were. To be called before the first
-/// room is made.
-///
-/// # Errors
-/// `Local`.
+/// Removes the scratch directories and processes that a crashed console left under `parent`, and returns the number of
+/// directories. Call this before creating the first one.
 pub async fn clean_up_leftovers(parent: &Path) -> Result<usize, TempEtcdError> {
     let parent = parent.to_owned();
     let display_path = parent.clone();
@@ -137,7 +122,7 @@ fn clean_up_leftovers_blocking(parent: &Path) -> io::Result<usize> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         parent => parent?,
     };
-    // Also those whose directory somebody removed meanwhile.
+    // This also finds processes whose directory has been deleted.
     kill_processes(&|cwd| cwd.parent() == Some(&parent) && is_scratch_dir(cwd));
     let mut removed = 0;
     for entry in fs::read_dir(&parent)? {
@@ -162,7 +147,7 @@ fn remove_with_processes(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Kills the programs whose working directory is `ours`, and waits until there is none; a few seconds at most.
+/// Kills the etcd processes whose working directory satisfies `is_target`, and waits a few seconds for them to exit.
 fn kill_processes(is_target: &dyn Fn(&Path) -> bool) {
     for _ in 0..MAX_POLLS {
         let pids = find_processes(is_target);
@@ -170,7 +155,7 @@ fn kill_processes(is_target: &dyn Fn(&Path) -> bool) {
             return;
         }
         for pid in pids {
-            // It can only be gone already.
+            // Fails only if the process has already exited.
             let _ = kill(pid, Signal::SIGKILL);
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -181,7 +166,7 @@ fn find_processes(is_target: &dyn Fn(&Path) -> bool) -> Vec<Pid> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let matching_pid = |entry: fs::DirEntry| {
         let pid = entry.file_name().to_str()?.parse::<i32>().ok()?;
-        // Those of other users do not tell, and one that has ended has none any more.
+        // This link is unreadable for other users' processes and for processes that have exited.
         let cwd = fs::read_link(entry.path().join("cwd")).ok()?;
         // Not `cmdline`: it reads as empty while a killed process is still releasing its files.
         let name = fs::read(entry.path().join("comm")).ok()?;
@@ -212,7 +197,7 @@ mod tests {
         let path = first.path().to_owned();
         first.clean_up().await.expect("cleared");
         assert!(!path.exists() && second.path().exists());
-        // What a killed console leaves.
+        // Simulates a crashed console.
         std::mem::forget(second);
         assert_eq!(clean_up_leftovers(parent.path()).await.expect("swept"), 1);
         let remaining: Vec<_> =
@@ -225,7 +210,7 @@ mod tests {
     fn unrelated_process_in_a_scratch_dir_is_not_killed() {
         let parent = tempfile::tempdir().expect("a directory");
         let scratch_dir = ScratchDir::new(parent.path()).expect("room");
-        // Each waits for a line that never comes.
+        // Each shell blocks on reading its standard input.
         let spawn_blocked = |program: &Path| {
             let mut command = Command::new(program);
             command.args(["-c", "echo; read nothing"]).current_dir(scratch_dir.path());

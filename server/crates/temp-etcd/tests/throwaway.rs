@@ -1,4 +1,4 @@
-//! Snapshots of real clusters brought to life by real etcds. Invariant: nothing here asserts how long a thing took.
+//! Snapshots of real clusters, restored into temporary etcd processes. These tests make no assertions about timing.
 
 use quorate_domain::{json_u64::JsonU64, version::Version};
 use quorate_etcd::{Access, ContentAt, GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content};
@@ -24,7 +24,6 @@ async fn put(client: &MemberClient, key: &str, value: &[u8], lease: PutLease) {
     client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes: vec![write] }, CALL_TIMEOUT).await.expect("put");
 }
 
-/// The whole snapshot of a small cluster.
 async fn snapshot(client: &MemberClient) -> Vec<u8> {
     let result = client.call(SETTLE_TIMEOUT, async |etcd| {
         let (mut stream, mut bytes) = (etcd.maintenance_client().snapshot().await?, Vec::new());
@@ -36,7 +35,6 @@ async fn snapshot(client: &MemberClient) -> Vec<u8> {
     result.await.expect("a snapshot")
 }
 
-/// A room with a snapshot in it.
 fn scratch_dir_with(parent: &TempDir, bytes: &[u8]) -> ScratchDir {
     let scratch_dir = ScratchDir::new(parent.path()).expect("a room");
     fs::write(scratch_dir.database(), bytes).expect("write the snapshot");
@@ -47,7 +45,7 @@ fn entry_count(parent: &TempDir) -> usize {
     fs::read_dir(parent.path()).expect("read").count()
 }
 
-/// Processes that run in a room.
+/// The working directories of the processes that run under `parent`.
 fn processes_in(parent: &TempDir) -> Vec<PathBuf> {
     let parent = parent.path().canonicalize().expect("there");
     let cwd = |entry: fs::DirEntry| fs::read_link(entry.path().join("cwd")).ok().filter(|cwd| cwd.starts_with(&parent));
@@ -78,7 +76,7 @@ async fn temp_etcd_has_the_snapshot_content_and_keeps_leases_alive() {
         assert!(etcd.is_running() && entry_count(&parent) == 1);
         let scratch_dir = fs::read_dir(parent.path()).expect("read").flatten().next().expect("the room").path();
         assert!(!scratch_dir.join("snapshot.db").exists(), "one copy is enough");
-        // The seconds that a lease has left go down, and rise only when somebody keeps it alive.
+        // The remaining TTL increases only if the lease is renewed.
         let mut previous_ttl = i64::MAX;
         until(SETTLE_TIMEOUT, "the lease is kept alive", async || {
             let ttl = etcd.client().lease(lease, true, CALL_TIMEOUT).await.expect("the lease").ttl;
@@ -113,7 +111,7 @@ async fn startup_cleanup_removes_leftovers_of_a_crashed_console() {
         TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
     let etcd = restored.expect("restored");
     let client = etcd.client().clone();
-    // Nobody cleans up.
+    // Simulates a crash by skipping the destructor.
     std::mem::forget(etcd);
     assert_eq!(processes_in(&parent).len(), 1);
     assert_eq!(clean_up_leftovers(parent.path()).await.expect("swept"), 1);
@@ -156,7 +154,7 @@ async fn failure_to_run_the_binaries_does_not_reject_the_snapshot() {
     let bytes = snapshot(&cluster.client(0)).await;
     let no_threads = "#!/bin/sh\necho 'runtime: failed to create new OS thread' >&2\nexit 2\n";
     for broken in ["etcdutl", "etcd"] {
-        // As below a directory from which nothing may be executed, and where a limit is reached.
+        // Simulates a `noexec` mount and an exhausted thread limit.
         for (text, mode) in [("", 0o600), (no_threads, 0o700)] {
             let bin_dir = TempDir::new().expect("a directory");
             for name in ["etcdutl", "etcd"] {

@@ -1,7 +1,7 @@
-//! The real `quorate` binary under test: started as a process on a data directory of its own, driven over `/api/v1`
-//! as a script would, killed without warning, started again.
+//! Runs the real `quorate` binary in its own data directory. Tests drive it through `/api/v1`, and can kill and restart
+//! it.
 //!
-//! Invariant: a dropped `App` leaves no process; its data directory lives as long as the test keeps it.
+//! Dropping an `App` kills the process. The test owns the data directory.
 
 use crate::until::until;
 use reqwest::{Method, StatusCode};
@@ -18,9 +18,8 @@ use tokio::{
     process::{Child, Command},
 };
 
-/// The admin that every app under test has.
+/// The name of the admin user that every `App` has.
 pub const ADMIN: &str = "tester";
-/// The admin's password.
 pub const PASSWORD: &str = "correct-horse-9-battery";
 
 /// A console under test.
@@ -36,10 +35,7 @@ pub struct App {
 }
 
 impl App {
-    /// Makes an admin and a token on `data_dir` and starts `binary` there (`env!("CARGO_BIN_EXE_quorate")`).
-    ///
-    /// # Panics
-    /// Any part of it fails: a test cannot go on.
+    /// Creates an admin and an API token in `data_dir`, and starts `binary` (`env!("CARGO_BIN_EXE_quorate")`).
     pub async fn start(binary: impl AsRef<Path>, data_dir: &Path, environment: &[(&str, &str)]) -> Self {
         let binary = binary.as_ref().to_owned();
         let add_user = ["user", "add", "--name", ADMIN, "--role", "admin", "--password-stdin"];
@@ -61,10 +57,7 @@ impl App {
         app
     }
 
-    /// Starts the process (again) and waits until it is ready.
-    ///
-    /// # Panics
-    /// It is not ready within 20 s.
+    /// Starts or restarts the process, and waits until it is ready.
     pub async fn launch(&mut self) {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log_path()).expect("log file opens");
         let child = Command::new(&self.binary)
@@ -89,55 +82,43 @@ impl App {
         .await;
     }
 
-    /// Changes what the next launch finds in its environment.
+    /// Sets or removes an environment variable for the next launch.
     pub fn set_environment(&mut self, name: &str, value: Option<&str>) {
         self.environment.retain(|(k, _)| k != name);
         self.environment.extend(value.map(|v| (name.to_owned(), v.to_owned())));
     }
 
-    /// SIGKILL.
-    ///
-    /// # Panics
-    /// There is no process.
+    /// Kills the process with SIGKILL.
     pub async fn kill(&mut self) {
         let mut child = self.child.take().expect("runs");
         child.start_kill().expect("killed");
         child.wait().await.expect("reaped");
     }
 
-    /// Waits until the process has ended by itself (a crash test's abort).
-    ///
-    /// # Panics
-    /// It has not ended within `deadline`.
+    /// Waits for the process to exit by itself, as it does in crash tests.
     pub async fn wait_for_exit(&mut self, deadline: Duration) {
         let mut child = self.child.take().expect("runs");
         tokio::time::timeout(deadline, child.wait()).await.expect("ends in time").expect("reaped");
     }
 
-    /// Where it keeps its data.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 
-    /// What the process printed, over all launches.
+    /// The file with the output of all launches.
     pub fn log_path(&self) -> PathBuf {
         self.data_dir.with_extension("log")
     }
 
-    /// An absolute URL.
     pub fn url(&self, path: &str) -> String {
         format!("http://127.0.0.1:{}{path}", self.port)
     }
 
-    /// The admin's token.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// One request below `/api/v1`; status and JSON body (null when empty or not JSON).
-    ///
-    /// # Panics
-    /// The console does not answer.
+    /// Sends a request to a path under `/api/v1`. The returned body is null if it is empty or not JSON.
     pub async fn request(&self, method: Method, path: &str, body: Option<Value>) -> (StatusCode, Value) {
         let mut request = self.http.request(method, self.url(&format!("/api/v1{path}"))).bearer_auth(&self.token);
         if let Some(body) = body {
@@ -148,30 +129,21 @@ impl App {
         (status, response.json().await.unwrap_or(Value::Null))
     }
 
-    /// GET, expecting success.
-    ///
-    /// # Panics
-    /// Another status.
+    /// Sends a GET request and asserts success.
     pub async fn get(&self, path: &str) -> Value {
         let (status, body) = self.request(Method::GET, path, None).await;
         assert!(status.is_success(), "GET {path}: {status} {body}");
         body
     }
 
-    /// POST, expecting success.
-    ///
-    /// # Panics
-    /// Another status.
+    /// Sends a POST request and asserts success.
     pub async fn post(&self, path: &str, body: Value) -> Value {
         let (status, response) = self.request(Method::POST, path, Some(body)).await;
         assert!(status.is_success(), "POST {path}: {status} {response}");
         response
     }
 
-    /// Registers `targets` (`user@address`, name), trusts what they offer, and gathers facts; gives the hosts' ids.
-    ///
-    /// # Panics
-    /// A host does not come that far within 20 s.
+    /// Registers hosts from (`user@address`, name) pairs, trusts their keys and gathers their facts. Returns their IDs.
     pub async fn register(&self, targets: &[(String, String)]) -> Vec<String> {
         let hosts: Vec<Value> = targets.iter().map(|(target, name)| json!({"target": target, "name": name})).collect();
         let added = self.post("/hosts", json!({ "hosts": hosts })).await;
@@ -184,10 +156,7 @@ impl App {
         ids
     }
 
-    /// The fingerprints that a host offers, once they are fetched.
-    ///
-    /// # Panics
-    /// None within 20 s.
+    /// Waits for the fingerprints of the keys that a host offers.
     pub async fn offered_fingerprints(&self, host: &str) -> Vec<String> {
         let mut offered = Vec::new();
         until(Duration::from_secs(20), "host keys are fetched", async || {
@@ -202,10 +171,7 @@ impl App {
         offered
     }
 
-    /// Plans and starts `kind`; gives the operation's id.
-    ///
-    /// # Panics
-    /// The plan has a failed check, or the start is refused.
+    /// Plans and starts an operation, asserting that no check fails. Returns its ID.
     pub async fn start_operation(&self, kind: &str, params: Value) -> String {
         let plan = self.post("/plans", json!({"kind": kind, "params": params})).await;
         let failed: Vec<&Value> =
@@ -221,10 +187,7 @@ impl App {
         text(&started["operation"])
     }
 
-    /// Waits until the step with this index has begun.
-    ///
-    /// # Panics
-    /// At once, with the reason, if the operation pauses or ends before that step.
+    /// Waits until a step has started. Panics immediately if the operation pauses or ends before that step.
     pub async fn wait_for_step(&self, operation: &str, step: usize, deadline: Duration) {
         until(deadline, "the step begins", async || {
             let detail = self.get(&format!("/operations/{operation}")).await;
@@ -235,14 +198,11 @@ impl App {
         .await;
     }
 
-    /// Waits until an operation rests or ended and gives it in full.
-    ///
-    /// # Panics
-    /// It is active after `deadline`.
+    /// Waits until an operation pauses or ends, and returns its details.
     pub async fn wait_idle(&self, operation: &str, deadline: Duration) -> Value {
         let mut detail = Value::Null;
         until(deadline, "the operation rests", async || {
-            // Each response renders the whole plan; asked without a pause, a debug build spends a core on that.
+            // Each response renders the whole plan, so polling without a delay would occupy a core in a debug build.
             tokio::time::sleep(Duration::from_millis(150)).await;
             detail = self.get(&format!("/operations/{operation}")).await;
             !is_active(&detail)
@@ -251,10 +211,7 @@ impl App {
         detail
     }
 
-    /// Waits until an operation is done.
-    ///
-    /// # Panics
-    /// It rests in another state, with its reason and last output.
+    /// Waits for an operation to finish, and asserts that it succeeded.
     pub async fn wait_done(&self, operation: &str, deadline: Duration) -> Value {
         let detail = self.wait_idle(operation, deadline).await;
         let output = detail["output"].as_array().map(|l| l[l.len().saturating_sub(15)..].to_vec());
@@ -268,10 +225,7 @@ pub fn is_active(detail: &Value) -> bool {
     ["running", "cancelling", "undoing"].contains(&detail["summary"]["state"].as_str().unwrap_or(""))
 }
 
-/// The text of a JSON string.
-///
-/// # Panics
-/// It is not a string.
+/// Unwraps a JSON string.
 pub fn text(value: &Value) -> String {
     value.as_str().unwrap_or_else(|| panic!("a string is wanted, not {value}")).to_owned()
 }
@@ -294,8 +248,8 @@ async fn run_cli(binary: &Path, data_dir: &Path, args: &[&str], stdin: &str) -> 
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Binds a port without listening on it. The kernel then assigns the port to no other test, even while the console is down. The console
-/// can listen on it because both sockets set `SO_REUSEADDR`.
+/// Binds a port without listening on it. The kernel then assigns the port to no other test, even while the console is
+/// down. The console can listen on it because both sockets set `SO_REUSEADDR`.
 fn reserve_port() -> TcpSocket {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.set_reuseaddr(true).expect("SO_REUSEADDR");

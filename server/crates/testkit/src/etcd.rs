@@ -1,6 +1,5 @@
-//! Real etcd clusters on loopback. Invariant: each cluster has a loopback address of its own, so that tests never meet
-//! on a port; its processes end with it, and its peers talk through a cuttable wire (`wire`). Installed clusters on
-//! real hosts are `lab`'s business.
+//! Real etcd clusters on the loopback interface. Each cluster has its own loopback address, so that tests never compete
+//! for a port. Peers connect through a proxy that can partition them. Dropping a cluster kills its processes.
 
 mod binary;
 mod peer_proxy;
@@ -28,7 +27,7 @@ use std::{
     time::Duration,
 };
 
-/// The version that tests run unless they are about another (the guide's).
+/// The default etcd version for tests.
 pub const VERSION: &str = "3.5.16";
 /// The current release of the 3.5 line in the lab's mirror.
 pub const ETCD_3_5: &str = "3.5.36";
@@ -36,12 +35,12 @@ pub const ETCD_3_5: &str = "3.5.36";
 pub const ETCD_3_6: &str = "3.6.17";
 /// The current release of the 3.7 line in the lab's mirror.
 pub const ETCD_3_7: &str = "3.7.4";
-/// How long a cluster may take to agree on something; generous, because a loaded machine is no failure.
+/// How long a cluster may take to converge. It is generous, so that a loaded machine does not fail tests.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(40);
-/// Deadline of a single call in tests that are not about deadlines.
+/// The deadline of a single call, in tests that are not about deadlines.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A cluster of real processes. Members are named by their index, in the order they came.
+/// A cluster of real etcd processes. Members are identified by their index, in the order they were added.
 pub struct EtcdCluster {
     members: Vec<EtcdProcess>,
     proxy: PeerProxy,
@@ -52,25 +51,16 @@ pub struct EtcdCluster {
 
 impl EtcdCluster {
     /// Starts `size` members of [`VERSION`] and waits until all follow one leader.
-    ///
-    /// # Panics
-    /// Without binaries (the message says where they are looked for) and when the cluster does not form.
     pub async fn start(size: usize) -> Self {
         Self::start_version(VERSION, size).await
     }
 
-    /// The same with another version.
-    ///
-    /// # Panics
-    /// As [`Self::start`].
+    /// Like [`Self::start`], with another version.
     pub async fn start_version(version: &str, size: usize) -> Self {
         Self::start_with_flags(version, size, &[]).await
     }
 
-    /// The same with additional etcd flags.
-    ///
-    /// # Panics
-    /// As [`Self::start`].
+    /// Like [`Self::start_version`], with additional etcd flags.
     pub async fn start_with_flags(version: &str, size: usize, flags: &[String]) -> Self {
         let ip = unique_loopback_address();
         let token = format!("test-{ip}");
@@ -103,61 +93,46 @@ impl EtcdCluster {
         cluster
     }
 
-    /// How many processes it has, running or not.
+    /// The number of members, running or not.
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether it has none.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// `initial-cluster-token`.
+    /// The `initial-cluster-token`.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// One process.
     pub fn member(&self, i: usize) -> &EtcdProcess {
         &self.members[i]
     }
 
-    /// One process, to kill, pause or start it.
     pub fn member_mut(&mut self, i: usize) -> &mut EtcdProcess {
         &mut self.members[i]
     }
 
-    /// Its client port.
     pub fn endpoint(&self, i: usize) -> MemberEndpoint {
         MemberEndpoint::direct(self.members[i].client_url())
     }
 
-    /// A fresh client of one member.
     pub fn client(&self, i: usize) -> MemberClient {
         MemberClient::connect(&self.endpoint(i)).expect("a client URL")
     }
 
-    /// Its status.
-    ///
-    /// # Errors
-    /// As the client answers.
     pub async fn status(&self, i: usize) -> Result<StatusReply, EtcdError> {
         self.client(i).status(CALL_TIMEOUT).await
     }
 
-    /// Its id, from itself.
-    ///
-    /// # Panics
-    /// When it does not answer.
+    /// Queries a member for its ID.
     pub async fn id(&self, i: usize) -> MemberId {
         self.status(i).await.expect("status").member_id
     }
 
     /// Waits until all of `members` follow the same leader, and returns the leader's index.
-    ///
-    /// # Panics
-    /// When they do not agree in time.
     pub async fn leader_among(&self, members: &[usize]) -> usize {
         until_some(SETTLE_TIMEOUT, "one leader", async || {
             let statuses = join_all(members.iter().map(|&i| self.status(i))).await;
@@ -169,24 +144,19 @@ impl EtcdCluster {
         .await
     }
 
-    /// Cuts one member off from its peers; its client port still answers.
-    ///
-    /// # Panics
-    /// When it does not answer before (its id must be known).
+    /// Partitions a member from its peers. Its client port stays reachable. The member must be responding, because its
+    /// ID is queried first.
     pub async fn isolate(&self, i: usize) {
         self.proxy.register(self.id(i).await, self.members[i].peer_url());
         self.proxy.isolate(self.members[i].peer_url());
     }
 
-    /// Puts a member's wires back.
+    /// Ends a member's partition.
     pub fn heal(&self, i: usize) {
         self.proxy.heal(self.members[i].peer_url());
     }
 
-    /// Puts a relay where clients find a member, which starts anew behind it.
-    ///
-    /// # Panics
-    /// When the member does not come back.
+    /// Restarts a member behind a relay that listens on its client URL.
     pub async fn relay(&mut self, i: usize) -> Relay {
         let (public_address, backend_address) =
             (member_address(self.ip, CLIENT_PORT_BASE, i), member_address(self.ip, RELAYED_PORT_BASE, i));
@@ -199,10 +169,7 @@ impl EtcdCluster {
         relay
     }
 
-    /// Adds a learner through member `through`, starts it, and returns its index once it answers.
-    ///
-    /// # Panics
-    /// When it does not come to life.
+    /// Adds a learner through the member `through` and starts it. Returns its index once it responds.
     pub async fn add_learner(&mut self, through: usize) -> usize {
         let i = self.members.len();
         let config = member_config(i, self.ip, &self.proxy).await;
@@ -223,23 +190,20 @@ impl EtcdCluster {
         i
     }
 
-    /// From now on only the user `root` may do anything, whose login this is. What else is here has none, and newer releases do not even
-    /// tell it their status.
-    ///
-    /// # Panics
-    /// When etcd refuses.
+    /// Enables authentication and returns the credentials of `root`. The other helpers of this type do not log in, so
+    /// with newer etcd releases even their status requests fail afterwards.
     pub async fn enable_auth(&self, through: usize) -> RawCredentials {
         secured::enable_auth(&self.client(through)).await;
         RawCredentials { user: "root".into(), password: SecuredEtcd::PASSWORD.into(), ..RawCredentials::default() }
     }
 }
 
-/// The first member's port for clients, …
+/// The client port of the first member.
 const CLIENT_PORT_BASE: u16 = 21_000;
-/// … and the one that it has behind a relay.
+/// The port on which the first member listens when it is behind a relay.
 const RELAYED_PORT_BASE: u16 = 25_000;
 
-/// The address is the cluster's own, so each port of it is what it says. Below the range that the kernel hands out.
+/// Fixed ports are safe, because the cluster has its own IP address and the ports are below the ephemeral range.
 fn member_address(ip: Ipv4Addr, base_port: u16, i: usize) -> SocketAddr {
     SocketAddr::from((ip, base_port + u16::try_from(i).expect("few members")))
 }

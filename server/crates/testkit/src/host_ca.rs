@@ -1,25 +1,18 @@
-//! An SSH authority of a test's own, which signs the keys of lab hosts as an operator would: with ssh-keygen, a certificate beside the key,
-//! and `HostCertificate` in sshd's configuration.
-//!
-//! Invariant: only the leased host is changed; its next lease wipes it.
+//! An SSH CA for tests. It signs the keys of lab hosts as an operator would, with ssh-keygen and `HostCertificate` in
+//! sshd's configuration. Only the leased host is changed, and the next lease wipes it.
 
 use crate::lab::{Lab, LabHost};
 use std::{fs, path::PathBuf, process::Command};
 use tempfile::TempDir;
 
-/// systemd counts restarts, and a test has many in a few seconds.
+/// Resets systemd's start limit first, because tests restart sshd many times within seconds.
 const RESTART_SSHD: &str = "systemctl reset-failed ssh && systemctl restart ssh";
 
-/// An authority.
 pub struct HostCa {
     dir: TempDir,
 }
 
 impl HostCa {
-    /// A fresh one.
-    ///
-    /// # Panics
-    /// ssh-keygen cannot be run.
     pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ca = Self { dir };
@@ -27,19 +20,13 @@ impl HostCa {
         ca
     }
 
-    /// Its public key: `ssh-ed25519 AAAA… test authority`.
-    ///
-    /// # Panics
-    /// The file is gone.
+    /// The CA's public key, such as `ssh-ed25519 AAAA… test authority`.
     pub fn public_key(&self) -> String {
         fs::read_to_string(self.file("ca.pub")).expect("a public key").trim().to_owned()
     }
 
-    /// Gives a host a new Ed25519 key, a certificate for `names` that holds during `validity` (as `ssh-keygen -V` has it), and an sshd that
-    /// shows it.
-    ///
-    /// # Panics
-    /// A part of it fails.
+    /// Gives a host a new Ed25519 key and a certificate for `names`, and restarts sshd. `validity` has the format of
+    /// `ssh-keygen -V`.
     pub async fn certify(&self, lab: &Lab, host: &LabHost, names: &str, validity: &str) {
         let key = "/etc/ssh/ssh_host_ed25519_key";
         let generate =
@@ -57,10 +44,7 @@ impl HostCa {
         assert!(output.status.success(), "certifying {}: {output:?}", host.name);
     }
 
-    /// Takes the certificate of a host away; its key stays.
-    ///
-    /// # Panics
-    /// sshd does not start.
+    /// Makes a host stop presenting its certificate. Its key stays the same.
     pub async fn remove_certificate(lab: &Lab, host: &LabHost) {
         lab.exec(host, &format!("sed -i '/^HostCertificate /d' /etc/ssh/sshd_config && {RESTART_SSHD}")).await;
     }

@@ -1,8 +1,8 @@
-//! Lab hosts for tests: real systemd, real sshd, own IP. A test leases the hosts it needs and has them for itself until it drops the lease.
+//! Lab hosts for tests, each with real systemd, real sshd and its own IP address.
 //!
-//! Invariant: a leased host is as new (wiped when anybody leased it since it was made) and nobody else leases it meanwhile, also not
-//! from another process. Tests never raise the lab (`make test` and `make lab-up` do) and never pass without one: [`Lab::lease`] panics.
-//! Elsewhere: how hosts are made and broken is `end2end/lab/lab.sh`; the address plan here is that script's.
+//! A test leases hosts exclusively, even across processes, and gets them freshly wiped. Tests do not start the lab
+//! (`make test` and `make lab-up` do); without it, [`Lab::lease`] panics. `end2end/lab/lab.sh` creates the hosts,
+//! injects faults and defines the addresses.
 
 use crate::until::{until, until_some};
 use std::fs::{self, File, TryLockError};
@@ -12,14 +12,14 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// How long a lease waits for other tests to give hosts back.
+/// How long a lease waits for other tests to release hosts.
 const LEASE_DEADLINE: Duration = Duration::from_secs(900);
-/// How long others take to make their hosts as new.
+/// How long to wait for hosts that another test is recreating.
 const RECREATE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Hosts that the lab can have.
+/// The possible host numbers.
 const HOSTS: std::ops::RangeInclusive<u8> = 1..=9;
 
-/// Logins that every host has, by what they may do.
+/// The users that every host has.
 pub mod logins {
     /// Root, by key only.
     pub const ROOT: &str = "root";
@@ -33,14 +33,12 @@ pub mod logins {
     pub const PLAIN: &str = "guest";
 }
 
-/// One host of the lab.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabHost {
     /// 1 to 9.
     pub number: u8,
-    /// `lab1` … `lab9`, also the host's own name.
+    /// `lab1` to `lab9`. Also the hostname.
     pub name: String,
-    /// IPv4 address.
     pub address: String,
 }
 
@@ -49,7 +47,7 @@ impl LabHost {
         Self { number, name: format!("lab{number}"), address: format!("10.77.0.1{number}") }
     }
 
-    /// `user@address:22`, as hosts are added.
+    /// The SSH target `user@address:22`, as used to register a host.
     pub fn target(&self, user: &str) -> String {
         format!("{user}@{}:22", self.address)
     }
@@ -59,19 +57,16 @@ impl LabHost {
 pub struct Lab {
     hosts: Vec<LabHost>,
     dir: PathBuf,
-    // Held for their locks only.
+    // Kept open to hold the file locks.
     _locks: Vec<File>,
 }
 
 impl Lab {
-    /// Waits until `n` hosts are free, takes them and makes them as new.
-    ///
-    /// # Panics
-    /// The lab is down, has fewer than `n` hosts, or they do not get free within 15 minutes.
+    /// Waits up to 15 minutes for `n` free hosts, then leases and wipes them.
     pub async fn lease(n: usize) -> Self {
         let dir = lab_dir();
         let description = format!("{n} lab hosts are up (`make lab-up HOSTS={}`)", n.max(3));
-        // Another test may be making its own as new at this very moment; they are not there then.
+        // A host is briefly missing while another test recreates it.
         let available = until_some(RECREATE_TIMEOUT, &description, async || {
             let available: Vec<u8> = HOSTS.filter(|i| dir.join(format!("hosts/{i}/created")).exists()).collect();
             (available.len() >= n).then_some(available)
@@ -83,41 +78,40 @@ impl Lab {
         lab
     }
 
-    /// The lab's folder: its key, `ssh_config` and `known_hosts` are there.
+    /// The lab's directory, which contains its SSH key, `ssh_config` and `known_hosts`.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The leased hosts.
     pub fn hosts(&self) -> &[LabHost] {
         &self.hosts
     }
 
-    /// The base of the download URL of the lab's etcd releases (upstream's layout).
+    /// The base URL of the lab's mirror of etcd releases, which has the upstream layout.
     pub fn mirror(&self) -> String {
         "http://10.77.0.1:8000".to_owned()
     }
 
-    /// This machine's address as the hosts see it; a test may serve something there.
+    /// This machine's address as seen from the hosts.
     pub fn console_address(&self) -> &'static str {
         "10.77.0.1"
     }
 
-    /// The host's public key lines (`ssh-ed25519 AAAA…`), to compare with what a console offers.
+    /// The host's public keys (`ssh-ed25519 AAAA…`), to compare with the keys that the console fetches.
     pub fn host_keys(&self, host: &LabHost) -> Vec<String> {
         let text = fs::read_to_string(self.dir.join("known_hosts")).expect("the lab's known_hosts");
         let prefix = format!("{} ", host.address);
         text.lines().filter_map(|line| line.strip_prefix(&prefix)).map(str::to_owned).collect()
     }
 
-    /// Lets a public key log in to every login of all leased hosts.
+    /// Authorizes a public key for all users on all leased hosts.
     pub async fn authorize(&self, public_key: &str) {
         for host in &self.hosts {
             self.authorize_on(host, public_key).await;
         }
     }
 
-    /// Lets a public key log in to every login of one host (again after a wipe).
+    /// Authorizes a public key for all users on one host. A wipe removes it.
     pub async fn authorize_on(&self, host: &LabHost, public_key: &str) {
         let script = "key=$(cat); for home in /root /home/ops /home/opspw /home/guest; do
             printf '%s\\n' \"$key\" >>$home/.ssh/authorized_keys; done";
@@ -125,10 +119,8 @@ impl Lab {
         assert!(output.status.success(), "authorizing a key on {}: {output:?}", host.name);
     }
 
-    /// Runs a shell script on the host, as root and without ssh, so also when its network is cut.
-    ///
-    /// # Panics
-    /// It ends with another status than 0.
+    /// Runs a shell script as root on the host and asserts success. It does not use SSH, so it works while the network
+    /// is down.
     pub async fn exec(&self, host: &LabHost, script: &str) -> String {
         let output = self.try_exec(host, script).await;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -147,13 +139,14 @@ impl Lab {
         let mut command = lab_sh(&["exec", &number, "sh", "-c", script]);
         let mut child = command.stdin(Stdio::piped()).spawn().expect("lab.sh starts");
         let mut stdin = child.stdin.take().expect("a piped stdin");
-        // A script that does not read its input closes it early: that is no fault.
+        // A script that does not read its input may close the pipe early.
         let _ = stdin.write_all(input).await;
         drop(stdin);
         child.wait_with_output().await.expect("lab.sh ends")
     }
 
-    /// Replaces a program of the host by a shell script (`uname`, `getenforce`, `date` …), for facts that the lab cannot have.
+    /// Replaces a program such as `uname`, `getenforce` or `date` with a shell script, to simulate facts that lab hosts
+    /// cannot have.
     pub async fn fake_program(&self, host: &LabHost, name: &str, script: &str) {
         let install = format!("cat >/usr/local/bin/{name} && chmod 0755 /usr/local/bin/{name}");
         let output = self.exec_with_input(host, &install, format!("#!/bin/sh\n{script}\n").as_bytes()).await;
@@ -161,9 +154,6 @@ impl Lab {
     }
 
     /// Builds a cluster on the first `members` hosts with `layouts.sh`, which lists the layouts.
-    ///
-    /// # Panics
-    /// The cluster does not become healthy.
     pub async fn build_layout(&self, layout: &str, members: usize) {
         let numbers = self.hosts[..members].iter().map(|host| host.number.to_string());
         let output = script("layouts.sh", &[layout]).args(numbers).output().await.expect("layouts.sh starts");
@@ -175,38 +165,38 @@ impl Lab {
         self.run_on("install", host, &packages.iter().map(|package| (*package).to_owned()).collect::<Vec<_>>()).await;
     }
 
-    /// Cuts the power: everything on the host dies at once, its disk stays.
+    /// Powers the host off abruptly. Its disk is kept.
     pub async fn kill(&self, host: &LabHost) {
         self.run_on("kill", host, &[]).await;
     }
 
-    /// Boots the host again and waits until it can be logged in to.
+    /// Boots the host and waits until it accepts logins.
     pub async fn start(&self, host: &LabHost) {
         self.run_on("start", host, &[]).await;
     }
 
-    /// Freezes the whole host: it holds its connections and answers nothing.
+    /// Freezes the host. Its connections stay open, but it does not respond.
     pub async fn pause(&self, host: &LabHost) {
         self.run_on("pause", host, &[]).await;
     }
 
-    /// Lets a frozen host go on.
+    /// Resumes a frozen host.
     pub async fn resume(&self, host: &LabHost) {
         self.run_on("resume", host, &[]).await;
     }
 
-    /// The host and the others lose each other's packets; this machine still reaches them.
+    /// Drops all packets between `host` and `others`. This machine can still reach them all.
     pub async fn partition(&self, host: &LabHost, others: &[&LabHost]) {
         let others: Vec<String> = others.iter().map(|other| other.number.to_string()).collect();
         self.run_on("partition", host, &others).await;
     }
 
-    /// Pulls the host's cable: nobody reaches it.
+    /// Disconnects the host from the network.
     pub async fn unplug(&self, host: &LabHost) {
         self.run_on("unplug", host, &[]).await;
     }
 
-    /// Takes logins on so many ports from 3001 on, too, as if the host were many.
+    /// Also accepts SSH logins on `ports` ports starting at 3001, so that one host can simulate many.
     pub async fn open_extra_ssh_ports(&self, host: &LabHost, ports: u16) {
         self.run_on("ports", host, &[ports.to_string()]).await;
     }
@@ -221,12 +211,12 @@ impl Lab {
         self.run_on("filldisk", host, &[]).await;
     }
 
-    /// Undoes partition, unplug, slow and a full disk.
+    /// Removes all injected faults: partition, unplug, slow network and full disk.
     pub async fn heal(&self, host: &LabHost) {
         self.run_on("heal", host, &[]).await;
     }
 
-    /// Reinstalls the host: new disk, new host keys; keys that were authorized are gone.
+    /// Reinstalls the host with a new disk and new host keys. Authorized keys are lost.
     pub async fn wipe(&self, host: &LabHost) {
         self.run_on("wipe", host, &[]).await;
         self.mark_used(host);
@@ -239,7 +229,7 @@ impl Lab {
         run_lab_sh(&args).await;
     }
 
-    /// Wipes the hosts whose disk was leased before, and notes that it is used now.
+    /// Wipes the hosts that an earlier lease used, and marks all hosts as used.
     async fn wipe_used_hosts(&self) {
         let used: Vec<String> =
             self.hosts.iter().filter(|host| self.was_used(host)).map(|host| host.number.to_string()).collect();
@@ -256,14 +246,15 @@ impl Lab {
         fs::write(used_file(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
     }
 
-    /// Host keys are new with each disk, so they tell whether the note is about this one.
+    /// Each disk has new host keys, so they show whether the marker refers to the current disk.
     fn was_used(&self, host: &LabHost) -> bool {
         fs::read_to_string(used_file(host.number)).is_ok_and(|keys| keys == self.host_keys(host).join("\n"))
     }
 }
 
 impl Drop for Lab {
-    /// A member left running would keep calling its former peers and flood a later test's journals with "cluster ID mismatch".
+    /// A member left running would keep calling its former peers and flood a later test's journals with "cluster ID
+    /// mismatch".
     fn drop(&mut self) {
         // The hosts of a failed test stay up for inspection.
         if std::thread::panicking() {
@@ -275,7 +266,8 @@ impl Drop for Lab {
     }
 }
 
-/// Locks `n` of the hosts that are `there`. Whoever waits holds the queue's lock, so a test that wants many is not passed for ever.
+/// Locks `n` of the `available` hosts. The waiting test holds the queue lock, so that a test that needs many hosts is
+/// not starved.
 async fn lock_hosts(n: usize, available: &[u8]) -> (Vec<u8>, Vec<File>) {
     let queue = open_lock("queue");
     until(LEASE_DEADLINE, "the queue for lab hosts", async || try_lock(&queue)).await;

@@ -1,7 +1,5 @@
-//! What tests need and no product code may use: real etcd processes, lab hosts, a real provider of single sign-on, and waiting
-//! for conditions.
-//!
-//! Invariant: nothing here stands in for etcd or SSH; it starts the real ones and takes them away again.
+//! Test support: real etcd processes, lab hosts, a real OpenID Connect provider, and polling helpers. Product code must
+//! not depend on this crate. Nothing here mocks etcd or SSH.
 
 pub mod app;
 pub mod etcd;

@@ -1,5 +1,5 @@
-//! A real OpenID Connect provider (`end2end/lib/provider.mjs`), and a person who logs in at it as a browser would. Invariant: it
-//! ends with its value; what its people are in is what it was told last.
+//! A real OpenID Connect provider (`end2end/lib/provider.mjs`), and a client that logs in to it like a browser.
+//! Dropping the provider stops it.
 
 use reqwest::{Client, Response, Url, redirect::Policy};
 use serde_json::Value;
@@ -9,16 +9,13 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-/// What the provider calls its one client.
+/// The ID of the provider's only client.
 pub const CLIENT_ID: &str = "quorate";
-/// The client's secret.
 pub const CLIENT_SECRET: &str = "a-secret-that-is-not-told";
-/// More steps than any login takes.
+/// More redirects than any login needs.
 const MAX_REDIRECTS: usize = 20;
 
-/// A running provider.
 pub struct Provider {
-    /// How it calls itself.
     pub issuer: String,
     stdin: ChildStdin,
     stdout_lines: Lines<BufReader<ChildStdout>>,
@@ -26,10 +23,8 @@ pub struct Provider {
 }
 
 impl Provider {
-    /// One that sends people back to `redirect_uri`.
-    ///
-    /// # Panics
-    /// Node or its modules are missing (`end2end/setup/tools.sh node-modules` brings them).
+    /// Starts a provider that redirects to `redirect_uri`. Requires Node and its modules (`end2end/setup/tools.sh
+    /// node-modules`).
     pub async fn start(redirect_uri: &str) -> Self {
         let end2end = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../end2end");
         let modules = end2end.join("node_modules/oidc-provider");
@@ -50,25 +45,19 @@ impl Provider {
         Self { issuer, stdin, stdout_lines, child }
     }
 
-    /// Changes people: `{"anna": {"groups": ["ops"], "sub": "1"}}`.
-    ///
-    /// # Panics
-    /// It has ended.
+    /// Updates the provider's users, for example `{"anna": {"groups": ["ops"], "sub": "1"}}`.
     pub async fn set_users(&mut self, users: Value) {
         self.stdin.write_all(format!("{users}\n").as_bytes()).await.expect("it listens");
         assert_eq!(self.stdout_lines.next_line().await.expect("readable").as_deref(), Some("set"));
     }
 
-    /// Ends it, as a provider that is down.
-    ///
-    /// # Panics
-    /// It cannot be ended.
+    /// Stops the provider, to simulate an outage.
     pub async fn stop(mut self) {
         self.child.kill().await.expect("killed");
     }
 }
 
-/// Somebody at the provider, with cookies of their own there.
+/// A user's browser, with its own cookies for the provider.
 pub struct UserAgent(Client);
 
 impl Default for UserAgent {
@@ -79,18 +68,13 @@ impl Default for UserAgent {
 }
 
 impl UserAgent {
-    /// Goes where a console sent to, says to be `name` if asked, and answers with where the provider sends back to.
-    ///
-    /// # Panics
-    /// The provider does not let the person on.
+    /// Opens the authorization URL and logs in as `name` if prompted. Returns the URL that the provider redirects back
+    /// to.
     pub async fn log_in(&self, authorization_url: &str, name: &str) -> String {
         self.follow_redirects(authorization_url, &[("name", name)]).await
     }
 
-    /// The same, but refuses.
-    ///
-    /// # Panics
-    /// As [`Person::log_in`].
+    /// Like [`Self::log_in`], but denies consent.
     pub async fn deny(&self, authorization_url: &str) -> String {
         self.follow_redirects(authorization_url, &[("deny", "yes")]).await
     }

@@ -1,10 +1,9 @@
-//! Certificates for tests: an authority, and what it signs. Invariant: made anew for each test; nothing is kept.
+//! A CA and certificates for tests. Each test generates its own, and nothing is stored.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 
-/// An authority.
 pub struct Pki {
     ca: String,
     issuer: Issuer<'static, KeyPair>,
@@ -12,17 +11,12 @@ pub struct Pki {
 
 /// A certificate with its key, both in PEM.
 pub struct PemPair {
-    /// The certificate.
     pub certificate: String,
-    /// Its private key.
     pub key: String,
 }
 
 impl Pki {
-    /// A fresh authority of this name.
-    ///
-    /// # Panics
-    /// When the machine has no randomness.
+    /// Generates a CA with this common name.
     pub fn new(name: &str) -> Self {
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -32,20 +26,16 @@ impl Pki {
         Self { ca, issuer: Issuer::new(params, key) }
     }
 
-    /// The authority's certificate.
     pub fn ca_pem(&self) -> String {
         self.ca.clone()
     }
 
-    /// The authority's private key.
     pub fn ca_key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// For a member that is reached by these names and addresses; as etcd wants it, for a client too.
-    ///
-    /// # Panics
-    /// When a name is none.
+    /// Issues a member certificate for these DNS names and addresses. As etcd requires, it is valid for client
+    /// authentication too.
     pub fn member(&self, names: &[&str]) -> PemPair {
         self.sign(member_params(names))
     }
@@ -57,10 +47,7 @@ impl Pki {
         self.sign(params)
     }
 
-    /// For a client of this name.
-    ///
-    /// # Panics
-    /// When the machine has no randomness.
+    /// Issues a client certificate with this common name.
     pub fn client(&self, name: &str) -> PemPair {
         let mut params = params(name, &[]);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];

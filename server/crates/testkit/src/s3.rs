@@ -1,5 +1,5 @@
-//! A real S3 server, and a wire to it that can be cut. Invariant: the server checks signatures and keeps real files; the wire cuts after
-//! so many bytes, exactly, whatever the client is doing then.
+//! A real S3 server that verifies signatures and stores real files, and a proxy that cuts connections after an exact
+//! number of bytes.
 
 use crate::pki::PemPair;
 use hyper::{
@@ -35,11 +35,9 @@ use tokio_rustls::{
     },
 };
 
-/// The access key that every server knows, its secret half, and the one bucket.
+/// The access key ID that every test server accepts.
 pub const ACCESS_KEY_ID: &str = "AKQUORATE";
-/// See [`ID`].
 pub const SECRET_ACCESS_KEY: &str = "a-secret-that-is-not-told";
-/// See [`ID`].
 pub const BUCKET: &str = "snapshots";
 
 /// What a server requires in addition to the access key.
@@ -75,19 +73,18 @@ fn acceptor(pair: &PemPair) -> TlsAcceptor {
 
 /// An S3 server with one bucket and one key.
 pub struct Server {
-    /// Where it listens.
     pub address: SocketAddr,
     root: TempDir,
     task: JoinHandle<()>,
 }
 
 impl Server {
-    /// One with an empty bucket.
+    /// Starts a server with an empty bucket.
     pub async fn start() -> Self {
         Self::requiring(Requirements::default()).await
     }
 
-    /// The same, with additional requirements.
+    /// Like [`Self::start`], with additional requirements.
     pub async fn requiring(requirements: Requirements) -> Self {
         let root = tempfile::tempdir().expect("a root");
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
@@ -112,7 +109,7 @@ impl Server {
                 let (service, tls) = (service.clone(), tls.clone());
                 tokio::spawn(async move {
                     let http = Builder::new(TokioExecutor::new());
-                    // A client that goes away is no failure of the server.
+                    // A client that disconnects is not a server error.
                     let _ = match tls {
                         None => http.serve_connection(TokioIo::new(socket), service).await,
                         Some(tls) => {
@@ -126,18 +123,17 @@ impl Server {
         Self { address, root, task }
     }
 
-    /// Where the server keeps the bucket's objects.
+    /// The directory with the bucket's objects.
     pub fn bucket(&self) -> PathBuf {
         self.root.path().join(BUCKET)
     }
 
-    /// Parts of uploads that are neither completed nor aborted.
+    /// The number of parts of multipart uploads that are neither completed nor aborted.
     pub fn pending_parts(&self) -> usize {
         file_names(self.root.path()).iter().filter(|name| name.contains(".part-")).count()
     }
 }
 
-/// What lies in a folder.
 fn file_names(path: &std::path::Path) -> Vec<String> {
     let entries = std::fs::read_dir(path).expect("the folder");
     entries.map(|file| file.expect("a file").file_name().to_string_lossy().into_owned()).collect()
@@ -149,21 +145,21 @@ impl Drop for Server {
     }
 }
 
-/// A wire to a server, which lets so many bytes of the client through and then cuts all its connections.
+/// A TCP proxy that forwards a given number of client bytes and then cuts its connections.
 pub struct CuttingProxy {
-    /// Where it begins.
     pub address: SocketAddr,
     remaining: Arc<AtomicI64>,
     task: JoinHandle<()>,
 }
 
 impl CuttingProxy {
-    /// After the cut it is whole again if `heals`, else nothing passes any more.
+    /// Starts a proxy to `server` that cuts after `bytes`. It then works again if `recovers` is set, and otherwise
+    /// rejects all traffic.
     pub async fn start(server: SocketAddr, bytes: i64, recovers: bool) -> Self {
         Self::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), server, bytes, recovers).await
     }
 
-    /// The same, at an address that another wire had.
+    /// Like [`Self::start`], on a given address, such as that of an earlier proxy.
     pub async fn start_at(address: SocketAddr, server: SocketAddr, bytes: i64, recovers: bool) -> Self {
         let listener = TcpListener::bind(address).await.expect("a port");
         let address = listener.local_addr().expect("its address");
@@ -179,7 +175,7 @@ impl CuttingProxy {
         Self { address, remaining, task }
     }
 
-    /// Whether so many bytes went through.
+    /// Whether the byte limit was reached.
     pub fn was_cut(&self) -> bool {
         self.remaining.load(Ordering::SeqCst) <= 0
     }
@@ -191,7 +187,7 @@ impl Drop for CuttingProxy {
     }
 }
 
-/// Both directions of one connection until either ends or the cut comes.
+/// Forwards one connection in both directions until it closes or is cut.
 async fn forward(client: TcpStream, server: SocketAddr, remaining: Arc<AtomicI64>, recovers: bool) {
     let Ok(server) = TcpStream::connect(server).await else { return };
     let (mut from_client, mut to_client) = client.into_split();
@@ -200,7 +196,7 @@ async fn forward(client: TcpStream, server: SocketAddr, remaining: Arc<AtomicI64
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(read @ 1..) = from_client.read(&mut buffer).await {
             let before = remaining.fetch_sub(read as i64, Ordering::SeqCst);
-            // A wire that heals cuts the one connection that meets the end.
+            // A proxy that recovers cuts only the connection that reaches the limit.
             let cut = before <= read as i64 && (before > 0 || !recovers);
             if cut || to_server.write_all(&buffer[..read]).await.is_err() {
                 return;

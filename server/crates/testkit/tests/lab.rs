@@ -1,4 +1,4 @@
-//! The lab keeps what `quorate_testkit::lab` promises: leases are apart and as new, and each fault is the fault it says.
+//! Tests of the lab itself: leases are exclusive and freshly wiped, and each injected fault has its documented effect.
 
 mod lab {
     use quorate_testkit::{
@@ -10,7 +10,7 @@ mod lab {
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// Whether sshd greets: a frozen host still takes connections, but says nothing.
+    /// Whether sshd sends its banner. A frozen host still accepts connections, but sends nothing.
     async fn sends_ssh_banner(host: &LabHost, deadline: Duration) -> bool {
         let greeting = async {
             let mut stream = TcpStream::connect((host.address.as_str(), 22)).await.ok()?;

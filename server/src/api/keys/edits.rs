@@ -1,5 +1,7 @@
-//! Changes of keys. Invariant: each names the revision that its author saw, so sending one twice changes nothing twice and
-//! no `Idempotency-Key` is needed; a lost race answers 409 with what is there now.
+//! Key edits.
+//!
+//! Each edit includes the revision that its author saw, so a repeated request is harmless and needs no
+//! `Idempotency-Key`. A conflict returns 409 with the current value.
 
 use super::parse_key;
 use crate::{
@@ -24,7 +26,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which key is taken away.
+/// Query parameters for deleting a key.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DeleteQuery {
@@ -85,8 +87,8 @@ pub async fn delete_key(
 
 /// Merge two edits of a value
 ///
-/// Performs a line-based three-way merge, for example after a write conflict. No key is read or written. Use the result in
-/// your next write.
+/// Performs a line-based three-way merge, for example after a write conflict. No key is read or written. Use the result
+/// in your next write.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/merge", tag = "keys", params(("id" = ClusterId, Path)),
     request_body = MergeQuery, responses((status = 200, body = MergeResult)))]
 pub async fn merge_key_values(

@@ -1,6 +1,7 @@
-//! Keys as files: exports, kept files with what an import of them would do, and comparisons. Invariant: a file is streamed,
-//! out at one revision, which its headers name, and in to its end or not at all; masked values are left out unless `reveal`
-//! is given, which is an audit row. The import itself is an operation.
+//! Key exports, stored key files, import previews and comparisons. The import itself is an operation.
+//!
+//! Files are streamed. An export is read at one revision, which a header reports. An upload is stored completely or not
+//! at all. Masked values are omitted unless `reveal` is set, which is recorded in the audit log.
 
 use super::parse_key;
 use crate::{
@@ -25,7 +26,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// What is exported.
+/// Query parameters for exporting keys.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ExportParams {
@@ -44,10 +45,7 @@ pub struct ExportParams {
 }
 
 impl ExportParams {
-    /// What it asks for.
-    ///
-    /// # Errors
-    /// `Invalid` at `prefix` or `format`.
+    /// Validates `prefix` and `format`.
     pub fn into_export_query(self) -> Result<ExportQuery, Problem> {
         let Self { prefix, format, revision, reveal } = self;
         let format = format.as_deref().unwrap_or("ndjson").parse::<FileFormat>();
@@ -58,8 +56,9 @@ impl ExportParams {
 
 /// Export keys
 ///
-/// Streams the keys and values under a prefix at a single revision. `Quorate-Revision` is that revision, `Quorate-Keys` is
-/// the number of exported keys, and `Quorate-Left-Out` is the number of keys omitted because their values are masked.
+/// Streams the keys and values under a prefix at a single revision. `Quorate-Revision` is that revision, `Quorate-Keys`
+/// is the number of exported keys, and `Quorate-Left-Out` is the number of keys omitted because their values are
+/// masked.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/export", tag = "keys",
     params(("id" = ClusterId, Path), ExportParams),
     responses((status = 200, body = [u8], content_type = "application/x-ndjson",
@@ -73,7 +72,7 @@ pub async fn export_keys(
     export_response(&state, &caller.0, id, &query.into_export_query()?).await
 }
 
-/// A key of a kept file.
+/// Identifies a key in a stored file.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct FileKeyQuery {
@@ -162,8 +161,8 @@ pub async fn get_key_file_diff(
 
 /// Preview a key import
 ///
-/// Each response covers part of the file. Repeat the request with `from` until there is no `next`, and add up the counts.
-/// Nothing is changed.
+/// Each response covers part of the file. Repeat the request with `from` until there is no `next`, and add up the
+/// counts. Nothing is changed.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/keys/files/{file}/preview", tag = "keys",
     params(("id" = ClusterId, Path), ("file" = KeyFileId, Path)),
     request_body = PreviewQuery, responses((status = 200, body = ImportPreview)))]

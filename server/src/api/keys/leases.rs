@@ -1,5 +1,6 @@
-//! `/api/v1/clusters/{id}/leases`. Invariant: nothing here keeps a lease alive by itself; one that is granted twice by a
-//! repeated request ends by itself.
+//! `/api/v1/clusters/{id}/leases`.
+//!
+//! The console never renews a lease by itself, so a duplicate lease from a repeated request expires on its own.
 
 use crate::{
     api::{
@@ -18,7 +19,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which page of leases.
+/// Pagination of leases.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LeasesQuery {

@@ -1,4 +1,4 @@
-//! `/api/v1/users/{id}/key-rules`: which keys are whose. What a rule means is said once, at `KeyRule`.
+//! `/api/v1/users/{id}/key-rules`: per-user key access rules. See `KeyRule` for their meaning.
 
 use crate::{
     api::{

@@ -1,5 +1,7 @@
-//! Searches and scans. Invariant: an answer is a part, made within a budget, and says where the next one goes on; whoever stops
-//! asking has cancelled.
+//! Key searches and scans.
+//!
+//! Each response covers as much as fits in a budget and includes a cursor. A client cancels by not requesting the next
+//! page.
 
 use crate::{
     api::{

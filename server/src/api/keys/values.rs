@@ -1,5 +1,7 @@
-//! `/api/v1/clusters/{id}/keys/value` and what a value was. Invariant: whoever asks may read values of that very key; a masked
-//! value leaves only with `reveal`, which is an audit row.
+//! `/api/v1/clusters/{id}/keys/value`: values and their history.
+//!
+//! The caller needs read permission for the specific key. A masked value is returned only with `reveal`, which is
+//! recorded in the audit log.
 
 use super::parse_key;
 use crate::{
@@ -28,7 +30,7 @@ use quorate_domain::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// Which value, and how it is shown.
+/// Query parameters for reading a formatted value.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct FormattedValueQuery {
@@ -47,7 +49,7 @@ pub struct FormattedValueQuery {
     pub reveal: bool,
 }
 
-/// Which value, as it is.
+/// Query parameters for reading a raw value.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RawQuery {
@@ -61,7 +63,7 @@ pub struct RawQuery {
     pub reveal: bool,
 }
 
-/// Which part of a key's history.
+/// Query parameters for reading a key's history.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ChangesQuery {
@@ -85,7 +87,7 @@ fn default_page_size() -> u32 {
     50
 }
 
-/// Two revisions of a key.
+/// Query parameters for comparing two revisions of a key.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RevisionPairQuery {
@@ -101,7 +103,7 @@ pub struct RevisionPairQuery {
     pub reveal: bool,
 }
 
-/// A key.
+/// Identifies a key.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SingleKeyQuery {
@@ -164,7 +166,7 @@ pub async fn get_key_value_raw(
     if headers.get(header::IF_NONE_MATCH).is_some_and(|client_tag| client_tag.as_bytes() == tag.as_bytes()) {
         return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
     }
-    // Of the revision that the tag is of, whatever was written since.
+    // Read at the same revision as the ETag, even if the key was written since.
     query = ValueQuery { revision: Some(read_at), reveal, ..query };
     let bytes = state.console.keys.value_bytes(&permit, &query).await?;
     Ok(([(header::ETAG, tag)], attachment(&query.key, bytes)).into_response())
@@ -206,8 +208,8 @@ pub async fn get_key_diff(
 
 /// Compare a key across members
 ///
-/// Reads the key from each member separately. Returns each member's revision, size and checksum, and whether the members
-/// agree.
+/// Reads the key from each member separately. Returns each member's revision, size and checksum, and whether the
+/// members agree.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/every-member", tag = "keys",
     params(("id" = ClusterId, Path), SingleKeyQuery), responses((status = 200, body = ReplicationCheck)))]
 pub async fn get_key_on_every_member(
@@ -224,7 +226,7 @@ pub async fn get_key_on_every_member(
     Ok(Json(state.console.keys.read_key_on_all_members(&permit).await?))
 }
 
-/// Which keys are watched.
+/// Query parameters for watching keys.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct WatchQuery {
@@ -236,8 +238,8 @@ pub struct WatchQuery {
 
 /// Watch keys
 ///
-/// Streams new changes as server-sent events. The data of each event is a `LiveMessage`. The stream reports missed changes
-/// and resumes automatically after a member failure or a compaction.
+/// Streams new changes as server-sent events. The data of each event is a `LiveMessage`. The stream reports missed
+/// changes and resumes automatically after a member failure or a compaction.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/keys/watch", tag = "keys", params(("id" = ClusterId, Path), WatchQuery),
     responses((status = 200, content_type = "text/event-stream", body = String)))]
 pub async fn watch_keys(

@@ -1,4 +1,4 @@
-//! `quorate user …`: what whoever has a shell on the console's machine does for people who are locked out.
+//! `quorate user …`: account recovery from a shell on the console's machine.
 
 use super::{run, run_with_stdin, stderr_text, temp_dir};
 use crate::support::PASSWORD;
@@ -7,7 +7,7 @@ use quorate_store::{MasterKey, Store};
 use secrecy::SecretString;
 use std::path::Path;
 
-/// Gives somebody a second factor that counts, as a browser would have done.
+/// Stores a confirmed second factor for the user, as enrollment in a browser would.
 async fn confirm_factor(data_dir: &Path, name: &str) {
     let key = MasterKey::load_or_create(data_dir, None).expect("key");
     let store = Store::open(data_dir, key).await.expect("store");

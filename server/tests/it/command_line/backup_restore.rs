@@ -1,4 +1,4 @@
-//! The console's machine is gone: what `quorate backup` left, `quorate restore` brings back with the real binary, or refuses.
+//! `quorate backup` and `quorate restore` with the real binary, including the backups that restore rejects.
 
 use super::{ServeProcess, quorate, run, run_with_stdin, stderr_text, temp_dir};
 use crate::support::{PASSWORD, until};
@@ -20,7 +20,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// What of a console somebody keeps elsewhere.
+/// A console backup and its master key, stored outside the data directory.
 struct OffsiteBackup {
     offsite_dir: TempDir,
     backup_file: PathBuf,
@@ -38,7 +38,7 @@ impl OffsiteBackup {
     }
 }
 
-/// A console with an admin, and its copy beside a copy of its key.
+/// Creates a data directory with one admin, and an offsite backup of it.
 fn console_with_backup() -> (TempDir, OffsiteBackup) {
     let dir = temp_dir();
     let add = ["user", "add", "--name", "anna", "--role", "admin", "--password-stdin"];
@@ -80,7 +80,7 @@ fn create_token(dir: &Path) -> String {
     stdout_text(&created).trim().to_owned()
 }
 
-/// An operation that is under way, as far as the database says.
+/// Inserts the rows of a running operation directly into the database.
 async fn insert_running_operation(dir: &Path) -> OperationId {
     let key = MasterKey::load_or_create(dir, None).expect("key");
     let store = Store::open(dir, key).await.expect("store");
@@ -120,7 +120,7 @@ async fn console_is_restored_on_a_new_machine_with_one_command() {
     let original_ssh_key = api.call(Method::GET, "/ssh-key", None).await;
     let vault = api.call(Method::GET, "/vaults", None).await[0]["id"].clone();
 
-    // Somebody works on while it is copied.
+    // Keep writing to the database while the backup runs.
     let (stop, writes) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let (writer, stop_flag, write_count) = (Arc::clone(&api), Arc::clone(&stop), Arc::clone(&writes));
     let writer_task = tokio::spawn(async move {

@@ -197,7 +197,7 @@ impl ReleaseFixture {
         assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
     }
 
-    /// Brings the recorded cluster back from the recorded snapshot.
+    /// Restores the recorded cluster from the recorded snapshot.
     async fn start_etcd(&self) -> tokio::process::Child {
         let (etcd, flags) = (etcd_binary(VERSION), &self.expected.etcd_flags);
         let (file, data) = (self.scratch.path().join("snapshot.db"), self.scratch.path().join("etcd"));

@@ -1,5 +1,5 @@
-//! The console is killed in the middle of work on many keys, for real, and started again: every key is as it should be, was
-//! written once, and what was kept before is whole.
+//! Kills the console process during bulk key operations and restarts it. Every key must end up correct and be written
+//! only once, and the file of saved keys must be complete.
 
 use quorate_etcd::{GuardedTxn, Pair, PutLease, Range, RangeEnd, Write};
 use quorate_testkit::{
@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tempfile::TempDir;
 
-/// Many enough that the work lasts longer than a console whose death is decided once it began.
+/// Large enough that the operation is still running when the test kills the console.
 const KEYS: usize = 20_000;
-/// Of one transaction.
+/// Keys per transaction.
 const BATCH: usize = 100;
-/// Of one answer.
+/// Keys per range response.
 const PAGE: i64 = 5000;
 
-/// A console of its own process over one member.
+/// A console in a separate process, with a single-member cluster.
 struct CrashFixture {
     app: App,
     etcd: EtcdCluster,
@@ -37,7 +37,7 @@ impl CrashFixture {
         Self { app, etcd, cluster, _dir: dir }
     }
 
-    /// Makes every `step`th of the keys with a prefix; names and values are no text.
+    /// Creates every `step`th key under `prefix`. Keys and values contain non-UTF-8 bytes.
     async fn fill(&self, prefix: &str, step: usize, value_prefix: &str) {
         let client = self.etcd.client(0);
         let numbers: Vec<usize> = (0..KEYS).step_by(step).collect();
@@ -66,7 +66,7 @@ impl CrashFixture {
         }
     }
 
-    /// What is below a prefix, by the rest of its name, and how often each was written since it was made.
+    /// Returns the values under `prefix` by key suffix, and each key's version, which counts its writes.
     async fn contents(&self, prefix: &str) -> (BTreeMap<Vec<u8>, Vec<u8>>, Vec<i64>) {
         let pairs = self.pairs(prefix).await;
         let versions = pairs.iter().map(|pair| pair.version).collect();
@@ -79,8 +79,9 @@ impl CrashFixture {
         usize::try_from(self.etcd.client(0).range(&range, CALL_TIMEOUT).await.expect("a count").count).expect("few")
     }
 
-    /// Kills the console once a fifth of the way from `before` keys to `after` is gone, so that there is as much to go back that an undo
-    /// can be killed too; there must be something left to do then.
+    /// Kills the console when the key count has moved a fifth of the way from `before` to `after`, and asserts that
+    /// work remains.
+    /// A fifth is enough progress for the rollback to be killed midway too.
     async fn kill_midway(&mut self, prefix: &str, before: usize, after: usize) {
         let fifth = (before.abs_diff(after) / 5).max(1);
         let progress = async { while self.count(prefix).await.abs_diff(before) < fifth {} };
@@ -104,7 +105,7 @@ impl CrashFixture {
         assert!(starts > steps, "the step that it died in was begun again: {log:?}");
     }
 
-    /// The console comes back to an etcd that is gone: it rests with its choices. Then etcd is there again.
+    /// Restarts the console while etcd is down, asserts that the operation pauses, and then starts etcd again.
     async fn restart_and_pause(&mut self, operation: &str) {
         self.etcd.member_mut(0).kill();
         self.app.launch().await;
@@ -124,7 +125,7 @@ impl CrashFixture {
         assert_eq!(detail["summary"]["state"], "unwound", "{}", detail["summary"]);
     }
 
-    /// The one file that was kept for this reason: its id, and how many keys it has.
+    /// Returns the ID and key count of the only key file whose reason starts with `reason`.
     async fn saved_file(&self, reason: &str) -> (String, Value) {
         let files = self.app.get(&format!("/clusters/{}/keys/files", self.cluster)).await;
         let matches_reason =

@@ -93,7 +93,7 @@ async fn invalid_key_or_escape_is_reported_on_its_field() {
     assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "key"), "{problem}");
 }
 
-/// Bytes that neither gzip nor text would be.
+/// Returns pseudo-random bytes that are neither text nor gzip.
 fn noise(length: usize) -> Vec<u8> {
     let mut seed = 0x2545_f491_4f6c_dd1d_u64;
     let mut next = || {

@@ -1,4 +1,4 @@
-//! Changes: races, undo, names, leases that end meanwhile, an etcd that takes no more.
+//! Key edits: races, undo, renames, leases that end during an edit, and the NOSPACE alarm.
 
 use super::{ClusterFixture, error_field, parse_u64, send_json};
 use futures::future::join_all;

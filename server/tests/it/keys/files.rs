@@ -1,4 +1,4 @@
-//! Files of keys over HTTP: out, in, and what is wrong with one.
+//! Key files over HTTP: export, import and invalid files.
 
 use super::{ClusterFixture, error_field, send_json};
 use crate::support::until;
@@ -60,19 +60,20 @@ async fn malformed_line_and_unknown_format_are_reported_per_field() {
     assert!(message.starts_with("Line 17: ") && !message.contains("secret"), "{message}");
     let (status, problem) = upload(&[("format", "xml")], "x".into()).await;
     assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "format"), "{problem}");
-    // Larger than what any other request may bring.
+    // Larger than the body limit of all other requests.
     let large: String =
         (0..30).map(|n| format!("{{\"key\":\"/{n}\",\"value\":\"{}\"}}\n", "x".repeat(200 << 10))).collect();
     assert_eq!(upload(&[], large).await.0, StatusCode::CREATED);
 }
 
-/// Waits until the list has so many keys below `/app/`: an operation's end is told before the index has heard of its last changes.
+/// Waits until `count` keys are listed under `/app/`. An operation finishes before the index has received its last
+/// changes.
 async fn wait_for_key_count(fixture: &ClusterFixture, count: usize) {
     let description = format!("{count} keys are listed");
     until(&description, async || fixture.list_names(Role::Admin, "/app/", "", "100").await.len() == count).await;
 }
 
-/// Plans, starts, and waits for the end.
+/// Plans and starts an operation, and waits until it is done.
 pub(super) async fn run_operation(fixture: &ClusterFixture, kind: &str, params: Value) {
     let plan = fixture.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await;
     let start = json!({"kind": kind, "params": plan["params"], "digest": plan["digest"]});

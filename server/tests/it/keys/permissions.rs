@@ -1,4 +1,4 @@
-//! Who sees which keys and which values: by role, by rule, by what is masked, by etcd's own users.
+//! Access to keys and values: console roles, key rules, masking, and etcd's own users.
 
 use super::{ClusterFixture, send_json};
 use crate::streams::read_until;
@@ -214,7 +214,7 @@ async fn certificate_user_lists_only_its_permitted_ranges() {
     }
     let setup = client.call(CALL_TIMEOUT, async |client| {
         let mut auth = client.auth_client();
-        // As the certificate says it; there is no password.
+        // The user name is the certificate's Common Name. The user has no password.
         auth.user_add("console", "", Some(UserAddOptions::new().with_no_pwd())).await?;
         auth.role_add("reader").await?;
         auth.role_grant_permission("reader", Permission::read("/app/").with_prefix()).await?;
@@ -227,7 +227,7 @@ async fn certificate_user_lists_only_its_permitted_ranges() {
         "ca": material.ca, "certificate": material.certificate, "key": material.key.expose_secret(),
     });
     let url = etcd.process_mut().client_url().to_owned();
-    // Users do not count before etcd asks for them.
+    // Permissions do not apply until authentication is enabled.
     assert_eq!(client.granted_ranges(CALL_TIMEOUT).await.expect("asked"), None);
     etcd.enable_auth().await;
     let cluster = fixture.adopt_endpoint("vault", &url, credentials).await;

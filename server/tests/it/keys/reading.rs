@@ -1,4 +1,4 @@
-//! Pages over compactions, searches, what a key was, what each member says.
+//! Reading keys: paging across compactions, search, history and comparison across members.
 
 use super::{ClusterFixture, error_field, parse_u64, send_json};
 use crate::{streams::read_until, support::until};

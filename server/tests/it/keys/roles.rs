@@ -1,4 +1,5 @@
-//! Roles in single clusters over HTTP: a cluster that is not seen is nowhere, and a role in one cluster reaches no further.
+//! Per-cluster roles over HTTP: a hidden cluster appears in no response, and a cluster role grants nothing outside its
+//! cluster.
 
 use super::{ClusterFixture, send_json};
 use crate::support::PASSWORD;
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 impl ClusterFixture {
-    /// Sets the role of a user in the cluster; null takes it back.
+    /// Sets the user's role in this cluster. A null `role` removes it.
     async fn set_cluster_role(&self, name: &str, role: Value) -> StatusCode {
         let user = self.app.user_id(name).await;
         let roles = if role.is_null() { json!([]) } else { json!([{"cluster": self.cluster, "role": role}]) };
@@ -24,7 +25,7 @@ impl ClusterFixture {
         send_json(self.request(Role::Admin, Method::PUT, &path).json(&roles)).await.0
     }
 
-    /// Registers a host that carries the cluster's member, as its last check left it.
+    /// Registers a host for the cluster's member, with stored facts and an event as after a host check.
     async fn add_member_host(&self) -> HostId {
         let body = json!({"hosts": [{"target": "root@127.0.0.1:10", "name": "carrier"}]});
         let id: HostId =
@@ -109,7 +110,7 @@ async fn hidden_cluster_appears_in_no_response() {
         let (status, _) = send_json(fixture.request(Role::Operator, Method::POST, &path).json(&json!({}))).await;
         assert_eq!(status, StatusCode::NOT_FOUND, "{path}");
     }
-    // The host that carries it: nothing of what was found of its etcd, and no complaint about it either.
+    // The member's host shows no facts about its etcd, and no failed checks caused by that etcd.
     for (role, visible) in [(Role::Operator, false), (Role::Admin, true)] {
         let path = format!("/hosts/{member_host}");
         let (status, host) = send_json(fixture.request(role, Method::GET, &path)).await;
@@ -132,7 +133,7 @@ async fn hidden_cluster_appears_in_no_response() {
         assert_eq!(status, StatusCode::NOT_FOUND, "{path}");
     }
     let scrape = async |token: &str| {
-        // Not from this machine itself, so that it takes a token.
+        // Pretend to be a remote client, so that a token is required.
         let request = fixture.http.get(fixture.app.url("/metrics")).header("x-forwarded-for", "192.0.2.7");
         let response = request.bearer_auth(token).send().await.expect("metrics");
         assert_eq!(response.status(), StatusCode::OK);

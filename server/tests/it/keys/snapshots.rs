@@ -1,4 +1,4 @@
-//! Snapshots over HTTP: taken, downloaded in parts, brought, and cut off on the way.
+//! Snapshots over HTTP: creation, ranged downloads, uploads and interrupted uploads.
 
 use super::ClusterFixture;
 use crate::support::until;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 impl ClusterFixture {
-    /// A good snapshot of the cluster.
+    /// Takes a snapshot and waits until it is good.
     pub(super) async fn take_snapshot(&self) -> Value {
         let path = format!("/clusters/{}/snapshots", self.cluster);
         let started = self.json(Method::POST, &path, json!({})).await;
@@ -147,7 +147,7 @@ async fn snapshot_paging_survives_deletion_and_a_repaired_file_is_rechecked() {
     assert_eq!(check.status(), StatusCode::ACCEPTED);
     until("it is good again", async || fixture.json(Method::GET, &path, Value::Null).await["state"] == "good").await;
     assert_eq!(fixture.snapshot_file(Method::GET, &snapshots[1], &[]).await.status(), StatusCode::OK);
-    // What is read just now, if only to see what is in it, is not forgotten.
+    // A snapshot cannot be forgotten while it is being read, even by a content check, so retry.
     until("it is forgotten", async || {
         let forget_request = fixture.request(Role::Admin, Method::DELETE, &format!("{path}?forget=true"));
         let status = forget_request.send().await.expect("answer").status();

@@ -1,4 +1,5 @@
-//! Kubernetes objects as a real kube-apiserver stores them. Its own API is the judge of the YAML.
+//! Kubernetes objects as a real kube-apiserver stores them. The decoded YAML is compared with the kube-apiserver's own
+//! API.
 
 use super::{ClusterFixture, parse_u64};
 use crate::support::send_json;
@@ -22,7 +23,7 @@ struct ApiServer {
 }
 
 impl ApiServer {
-    /// On loopback. It encrypts `PodTemplate` objects at rest.
+    /// Starts a kube-apiserver on loopback that encrypts `PodTemplate` objects at rest.
     async fn start(etcd: &str) -> Self {
         let (dir, pki) = (tempfile::tempdir().expect("a directory"), Pki::new("kubernetes"));
         let pair = pki.member(&["127.0.0.1"]);
@@ -103,7 +104,7 @@ fn parse_yaml(view: &Value) -> Value {
     yaml_serde::from_str(view["text"].as_str().expect("text")).expect("YAML")
 }
 
-/// Compares each object in protobuf with the API's, and returns the kinds.
+/// Compares each object stored as protobuf with the API's version, and returns the kinds that were compared.
 async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<String> {
     let (mut kinds, mut different) = (BTreeSet::new(), Vec::new());
     for key in fixture.list_names(Role::Admin, "/registry/", "", "1000").await {
@@ -116,7 +117,8 @@ async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<S
         let Some(collection) = server.collection(&decoded).await else { continue };
         let name = decoded["metadata"]["name"].as_str().expect("a name");
         let mut served = server.call(Method::GET, &format!("{collection}/{name}"), None).await;
-        // The resource version is etcd's revision and is not stored. Another one means that a controller wrote since.
+        // The resource version is etcd's revision and is not stored. A different version means that a controller has
+        // written since.
         if served["metadata"]["resourceVersion"].take() != view["meta"]["mod_revision"] {
             continue;
         }

@@ -1,4 +1,5 @@
-//! Clusters that somebody else installed come under management as they are, and are changed only where they are understood.
+//! Adoption leaves an existing cluster unchanged, and later operations change only layouts that the console
+//! understands.
 
 use super::{
     TIMEOUT,
@@ -45,7 +46,7 @@ async fn cluster_adopted_from_a_host_supports_member_operations() {
     let second_adoption = cluster.plan("adopt_cluster", json!({"name": "again", "host": env.host_ids[1]})).await;
     assert_eq!(find_check(&second_adoption, "managed", "")["verdict"], "fail");
 
-    // A learner first, and a voter by a change of its own.
+    // Add a learner first, and promote it in a separate operation.
     let mut add = cluster.add_params(2);
     add["leave_as_learner"] = json!(true);
     cluster.run("add_member", add).await;
@@ -68,7 +69,7 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     let store_credentials = async |body: Value| text(&app.post("/credentials", body).await["id"]);
     let adopt_request = |access: Option<String>| json!({"kind": "adopt_cluster", "params": {"name": "theirs", "endpoint": external.url(1, 2379), "access": access}});
 
-    // What does not fit is said at its field.
+    // Invalid credentials are reported on their field.
     let mut wrong_key = external.credentials();
     wrong_key["key"] = json!(external.pki.client("other").key);
     assert_eq!(external.expect_field_error("/credentials", wrong_key).await.0, "key");
@@ -129,7 +130,9 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     let checks = settings["checks"].as_array().expect("checks");
     assert!(checks.iter().all(|check| check["verdict"] != "fail"), "{checks:#?}");
 
-    // A member on a foreign layout leaves: its unit is stopped, its data kept, the others' files follow and keep their owners.
+    // Remove a member with a non-standard layout. Its unit is stopped and its data is kept. The other members' files
+    // are
+    // updated and keep their owners.
     let id = cluster.member_id(&hosts[1]).await;
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
     cluster.wait_healthy(2).await;
@@ -142,7 +145,7 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     assert!(conf.starts_with("root\n") && conf.contains("# Ansible managed"), "{conf}");
     assert!(!conf.contains(&format!("{}=https", hosts[1].name)), "{conf}");
 
-    // The secrets are sealed.
+    // No secret is stored or logged in plaintext.
     let mut stored_files = Vec::new();
     super::secrets::collect_files(app.data_dir(), &mut stored_files);
     stored_files.push(("the log".into(), std::fs::read_to_string(app.log_path()).expect("a log")));

@@ -1,4 +1,4 @@
-//! etcd users, roles and `set_authentication`, judged by etcdctl.
+//! etcd users, roles and `set_authentication`, verified with etcdctl.
 
 use super::{TIMEOUT, cluster::LabCluster, soak::ABORT_AFTER_ENV};
 use quorate_testkit::app::text;

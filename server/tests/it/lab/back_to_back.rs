@@ -1,4 +1,4 @@
-//! Operations started with no wait between them: each must see the result of the one before.
+//! Operations that start back to back. Each must see the result of the previous operation.
 
 use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until_some};

@@ -1,4 +1,4 @@
-//! What one operation works on belongs to it: hosts and the cluster's name.
+//! A running operation claims its hosts and its cluster name.
 
 use super::{
     LabEnv, TIMEOUT,
@@ -8,7 +8,7 @@ use quorate_testkit::app::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// Parameters of an install on some of the hosts.
+/// Returns the parameters for an install on the hosts with these indexes.
 fn install_params_for(env: &LabEnv, name: &str, hosts: &[usize]) -> Value {
     let mut params = env.install_params(name);
     let members: Vec<Value> = hosts.iter().map(|&host| params["members"][host].clone()).collect();
@@ -16,7 +16,7 @@ fn install_params_for(env: &LabEnv, name: &str, hosts: &[usize]) -> Value {
     params
 }
 
-/// The failed checks of a plan (name, subject, answer), and how a start of it is answered.
+/// Plans an install and tries to start it. Returns the failed checks (name, subject, answer) and the start response.
 async fn try_to_start(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, StatusCode, Value) {
     let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
     let checks = plan["checks"].as_array().expect("checks").iter().filter(|check| check["verdict"] == "fail");
@@ -29,7 +29,7 @@ async fn try_to_start(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, Status
 #[tokio::test(flavor = "multi_thread")]
 async fn claimed_host_or_cluster_name_blocks_a_second_install() {
     let env = LabEnv::new(3).await;
-    // An operation that is under way for as long as this test wants.
+    // A silent mirror keeps the first operation running until the test releases it.
     let mirror = Mirror::start(&env.lab, Fault::Hang).await;
     let mut params = install_params_for(&env, "first", &[0, 1]);
     params["download_url"] = json!(mirror.url());

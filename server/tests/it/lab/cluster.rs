@@ -1,27 +1,27 @@
-//! A cluster that tests of its members begin with, and what they ask of it.
+//! A cluster fixture for lab tests, with helpers to query it and run operations.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::{app::text, lab::LabHost, until::until};
 use serde_json::{Value, json};
 
-/// A cluster on the first hosts of a site.
+/// A cluster on the first hosts of a `LabEnv`. The remaining hosts are spare.
 pub(super) struct LabCluster {
     pub(super) env: LabEnv,
     pub(super) id: String,
 }
 
 impl LabCluster {
-    /// `members` of three hosts carry it; the others are spare.
+    /// Installs `members` members on three leased hosts.
     pub(super) async fn with_members(members: usize) -> Self {
         Self::with_hosts(3, members).await
     }
 
-    /// `members` of so many hosts carry it; the others are spare.
+    /// Installs `members` members on `hosts` leased hosts.
     pub(super) async fn with_hosts(hosts: usize, members: usize) -> Self {
         Self::in_env(LabEnv::new(hosts).await, members).await
     }
 
-    /// `members` of a site's hosts carry it; the others are spare.
+    /// Installs `members` members on the first hosts of `env`.
     pub(super) async fn in_env(env: LabEnv, members: usize) -> Self {
         let params = env.install_params("demo");
         Self::install(env, members, params).await
@@ -42,12 +42,12 @@ impl LabCluster {
         self.env.app.get(&format!("/clusters/{}", self.id)).await
     }
 
-    /// Waits until the screen shows `voters`, all healthy.
+    /// Waits until the cluster view shows `voters` voters, all healthy.
     pub(super) async fn wait_healthy(&self, voters: usize) {
         self.wait_for_voters(voters, voters).await;
     }
 
-    /// Waits until the screen shows that of `all` voters so many are healthy, and one leads.
+    /// Waits until the cluster view shows a leader and `healthy` healthy voters out of `total`.
     pub(super) async fn wait_for_voters(&self, healthy: usize, total: usize) {
         until(TIMEOUT, "the screen shows the voters", async || {
             let view = self.view().await;
@@ -57,7 +57,7 @@ impl LabCluster {
         .await;
     }
 
-    /// Index of the host whose member leads.
+    /// Returns the index of the leader's host.
     pub(super) async fn leader_index(&self) -> usize {
         let view = self.view().await;
         let members = view["members"].as_array().expect("members");
@@ -82,7 +82,7 @@ impl LabCluster {
         })
     }
 
-    /// Parameters that replace the member `id` by one on this host.
+    /// Returns the parameters to replace the member `id` with a new member on the host at index `host`.
     pub(super) fn replace_params(&self, id: &str, host: usize) -> Value {
         json!({
             "cluster": self.id,
@@ -97,7 +97,7 @@ impl LabCluster {
         self.env.app.wait_done(&operation, TIMEOUT).await
     }
 
-    /// Runs what restores it, and lets clients in once that waits for a person.
+    /// Runs a restore or recovery, and confirms the step that waits for a user before clients are admitted.
     pub(super) async fn run_and_proceed(&self, kind: &str, params: Value) {
         let app = &self.env.app;
         let operation = app.start_operation(kind, params).await;
@@ -111,12 +111,11 @@ impl LabCluster {
         self.env.app.post("/plans", json!({"kind": kind, "params": params})).await
     }
 
-    /// Runs a script on the first host.
     pub(super) async fn exec_on_first(&self, script: &str) -> String {
         self.env.lab.exec(&self.env.lab.hosts()[0], script).await
     }
 
-    /// `initial-cluster` of each of `hosts` names exactly them.
+    /// Asserts that `initial-cluster` on each of `hosts` lists exactly those hosts.
     pub(super) async fn assert_configurations(&self, hosts: &[&LabHost]) {
         for host in hosts {
             let line = self.env.lab.exec(host, "grep ^initial-cluster: /etc/etcd/etcd.conf").await;

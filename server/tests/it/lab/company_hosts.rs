@@ -1,4 +1,5 @@
-//! Hosts with company restrictions: banners, `requiretty`, `secure_path`, umask 077, `noexec`, no Ed25519, and firewalls.
+//! Hosts with company restrictions: banners, `requiretty`, `secure_path`, umask 077, `noexec`, no Ed25519, and
+//! firewalls.
 
 use super::{LabEnv, cluster::LabCluster};
 use quorate_testkit::{

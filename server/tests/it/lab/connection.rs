@@ -1,4 +1,4 @@
-//! Finding the hosts of adopted members, reaching them, and changing both afterwards.
+//! Finding the hosts of adopted members, connecting to them, and changing hosts and connection settings later.
 
 use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until};
@@ -130,7 +130,7 @@ async fn soak_blocked_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
     cluster.run("update_member_urls", params).await;
     cluster.wait_healthy(3).await;
 
-    // No address leads to this host now: only the URL that its etcd advertises.
+    // No registered address matches this endpoint. The host is found only through the URL that its etcd advertises.
     let env = cluster.env;
     env.app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await;
     let params = json!({"name": "again", "endpoint": "alias.test", "access": env.adopt_params().await["access"]});

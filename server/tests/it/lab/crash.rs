@@ -1,4 +1,4 @@
-//! The console dies in the middle, for real, and the install goes on as if nothing had been.
+//! An install continues after the console process is killed or a host is lost.
 
 use super::{LabEnv, TIMEOUT, soak::ABORT_AFTER_ENV};
 use quorate_testkit::{
@@ -17,8 +17,8 @@ async fn install_survives_sigkill_in_every_step() {
     env.assert_installed().await;
 }
 
-/// SIGKILL once each step has begun, and a new console each time, until the operation is done. A person lets the step begin that waits
-/// for one; that it waits outlives the console too.
+/// Sends SIGKILL after each step has started and restarts the console, until the operation is done. If a step waits for
+/// confirmation, asserts that it still waits after the restart, and then confirms it.
 pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
     let path = format!("/operations/{operation}");
     let steps = env.app.get(&path).await["steps"].as_array().expect("steps").len();
@@ -52,9 +52,9 @@ pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
     assert!(starts > steps, "the console died inside a step at least once: {starts} starts of {steps} steps");
 }
 
-/// A host is lost while an install runs: the operation rests with its choices; once the host is back, retry finishes.
+/// Loses a host during an install. The operation must pause, and a retry must finish it once the host is back.
 async fn install_with_lost_host(disrupt: impl AsyncFn(&Lab, &LabHost), repair: impl AsyncFn(&Lab, &LabHost)) {
-    // The console ends right before the second step, and comes back to hosts of which one is gone.
+    // The console aborts just before the second step, and one host is down when it restarts.
     let mut env = LabEnv::with_login(3, logins::SUDO, &[(ABORT_AFTER_ENV, "3")]).await;
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
     env.app.wait_for_exit(TIMEOUT).await;

@@ -1,5 +1,6 @@
-//! Bad days of the mirror that the hosts themselves download from: each leaves a choice, and no binary gets in place
-//! before its archive was right.
+//! Failures of the mirror that hosts download from. Each failure pauses the operation, and no binary is installed
+//! before
+//! its archive is verified.
 
 use super::{
     LabEnv, TIMEOUT,
@@ -8,8 +9,8 @@ use super::{
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
-/// Fails unless the operation rests with its choices and a reason that names the host and holds `words`; nothing of
-/// the archive may have been put in place.
+/// Asserts that the operation is paused with a reason that names the host and contains `expected`, and that no binary
+/// was installed.
 async fn assert_paused(env: &LabEnv, paused: &Value, expected: &str) {
     assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
     let reason = text(&paused["summary"]["reason"]);

@@ -1,5 +1,6 @@
-//! Restore drills on hosts: beside a member, on a bare host, and on bad days in the middle. Invariant: whatever happens, the member that
-//! lives there goes on, and nothing of the drill stays.
+//! Restore drills on hosts: next to a member, on a bare host, and with failures midway. The member on the host must
+//! keep
+//! running, and the drill must leave nothing behind.
 
 use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{
@@ -10,13 +11,13 @@ use quorate_testkit::{
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// tar waits for a file: a drill rests in the middle, after its bytes have come.
+/// A fake `tar` that waits for a file, so that a drill blocks after its files were transferred.
 const BLOCKING_TAR: &str = "while [ ! -e /var/tmp/go-on ]; do sleep 0.05; done\nexec /usr/bin/tar \"$@\"";
-/// All that a drill ever has on a host.
+/// Lists all files and units that a drill can create on a host.
 const LIST_DRILL_ARTIFACTS: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/quorate-* /run/quorate-drill-* 2>/dev/null; \
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
 
-/// A member on the first host, a second one that is bare, and a snapshot that was gone through.
+/// A member on the first host, a bare second host, and a verified snapshot.
 struct DrillFixture {
     cluster: LabCluster,
     snapshot: Value,
@@ -24,7 +25,7 @@ struct DrillFixture {
 
 impl DrillFixture {
     async fn new() -> Self {
-        // Where the console has its releases from.
+        // The console downloads etcd releases from the lab's mirror.
         let env = LabEnv::with_login(2, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")]).await;
         let cluster = LabCluster::in_env(env, 1).await;
         let (app, lab) = (&cluster.env.app, &cluster.env.lab);
@@ -72,7 +73,7 @@ impl DrillFixture {
         .await
     }
 
-    /// It ended, and found what there was.
+    /// Waits for the drill and asserts that it restored the snapshot's content.
     async fn assert_succeeds(&self, id: &str) {
         let drill = self.wait_for_drill(id).await;
         assert_eq!((&drill["problem"], &drill["left"]), (&json!(""), &json!(false)), "{drill}");
@@ -80,11 +81,11 @@ impl DrillFixture {
         assert!(text(&drill["recovered_millis"]).parse::<u64>().expect("a number") > 0, "{drill}");
     }
 
-    /// Begins one that rests in the middle on this host.
+    /// Starts a drill that blocks midway on this host.
     async fn start_blocked_drill(&self, index: usize) -> String {
         self.cluster.env.lab.fake_program(self.host(index), "tar", BLOCKING_TAR).await;
         let id = self.start_drill(index).await;
-        // The directory that tar fills is made right before.
+        // The target directory of `tar` is created just before `tar` runs.
         let probe = format!("test -d /var/lib/quorate-host/drills/{id}/bin && echo there || true");
         until(TIMEOUT, "the drill rests in the middle", async || self.exec(index, &probe).await == "there\n").await;
         id
@@ -94,7 +95,7 @@ impl DrillFixture {
         assert_eq!(self.exec(index, LIST_DRILL_ARTIFACTS).await, "", "on {}", self.host(index).name);
     }
 
-    /// Which process the member is, and how often it was started.
+    /// Returns the member's PID, restart count and unit state.
     async fn member_process(&self) -> String {
         self.exec(0, "systemctl show -p MainPID -p NRestarts -p ActiveState etcd").await
     }
@@ -110,7 +111,7 @@ async fn drill_succeeds_next_to_a_member_and_on_a_bare_host_and_cleans_up() {
     }
     assert_eq!(fixture.member_process().await, before, "it was not touched");
 
-    // In the middle of one: who may see what, and what it may take.
+    // Check file permissions and resource limits while a drill is blocked.
     let id = fixture.start_blocked_drill(1).await;
     let scratch_dir = format!("/var/lib/quorate-host/drills/{id}");
     let modes = fixture
@@ -134,7 +135,7 @@ async fn drill_succeeds_next_to_a_member_and_on_a_bare_host_and_cleans_up() {
     let health = fixture.cluster.env.app.get(&format!("/clusters/{}/backups", fixture.cluster.id)).await;
     assert_eq!(health["drill_problem"], "", "one that was cancelled says nothing");
 
-    // A host that cannot take it is told where it was chosen.
+    // A host with too little free space is reported on the `host` field.
     let mount_small_disk =
         "mkdir -p /var/lib/quorate-host/drills && mount -t tmpfs -o size=64m small /var/lib/quorate-host/drills";
     fixture.exec(1, mount_small_disk).await;
@@ -168,7 +169,7 @@ async fn soak_drill_is_cleaned_up_after_a_power_loss_or_console_crash() {
     assert_eq!(health["drill_problem"], problem, "it is an alarm");
     fixture.cluster.env.lab.start(&fixture.host(1).clone()).await;
 
-    // The next one there takes it away first.
+    // The next drill on that host removes the leftovers first.
     fixture.exec(1, "touch /var/tmp/go-on").await;
     fixture.assert_succeeds(&fixture.start_drill(1).await).await;
     fixture.assert_cleaned_up(1).await;

@@ -1,5 +1,5 @@
-//! Three members that somebody else installed: they speak TLS with clients and each other, and want a login. What adopting them brings to
-//! light, and what can be done with them then, is the tests' business.
+//! A fixture for adoption tests: three members that were installed without the console, with client and peer TLS and
+//! authentication enabled.
 
 use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{
@@ -9,23 +9,23 @@ use quorate_testkit::{
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// Of etcd's user root; it must be found nowhere in what the console keeps or prints.
+/// The password of etcd's root user. It must not appear in anything that the console stores or prints.
 pub(super) const PASSWORD: &str = "marker-password-of-root";
 
-/// How an etcd lies on its host.
+/// How etcd is installed on a host.
 #[derive(Clone, Copy)]
 pub(super) enum Layout {
-    /// `etcd.service` with the usual file.
+    /// `etcd.service` with `/etc/etcd/etcd.conf`.
     Standard,
-    /// The same, and its log has a directory of its own.
+    /// Like `Standard`, with a separate WAL directory.
     SeparateWal,
-    /// Another unit, with a file that lies elsewhere.
+    /// A unit with another name, and a configuration file at another path.
     OtherUnit,
-    /// `etcd.service` with variables.
+    /// `etcd.service` with an environment file.
     EnvironmentFile,
 }
 
-/// The members, not adopted yet.
+/// A running cluster that has not been adopted yet.
 pub(super) struct UnmanagedCluster {
     pub(super) env: LabEnv,
     pub(super) pki: Pki,
@@ -33,7 +33,7 @@ pub(super) struct UnmanagedCluster {
 }
 
 impl UnmanagedCluster {
-    /// On three hosts, in these layouts. The first one's unit is `etcd.service`.
+    /// Installs three members with these layouts. The first layout must use `etcd.service`.
     pub(super) async fn new(layouts: [Layout; 3]) -> Self {
         let cluster = LabCluster::with_members(3).await;
         cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
@@ -51,19 +51,19 @@ impl UnmanagedCluster {
         unmanaged
     }
 
-    /// Where the member on this host listens.
+    /// Returns the URL of the member on the host at index `host`.
     pub(super) fn url(&self, host: usize, port: u16) -> String {
         format!("https://{}:{port}", self.env.lab.hosts()[host].address)
     }
 
-    /// The first member's, on its own host, without a login.
+    /// Returns an etcdctl command for the first member, to run on its host without a login.
     pub(super) fn etcdctl(&self) -> String {
         let dir = "/srv/pki";
         let endpoint = self.url(0, 2379);
         format!("etcdctl --endpoints={endpoint} --cacert={dir}/ca.crt --cert={dir}/member.crt --key={dir}/member.key")
     }
 
-    /// Puts files and unit of a member there, and starts it without waiting.
+    /// Writes a member's files and unit, and starts it without waiting.
     async fn install_member(&self, i: usize, layout: Layout) {
         let lab = &self.env.lab;
         let host = &lab.hosts()[i];
@@ -136,7 +136,7 @@ impl UnmanagedCluster {
         lab.exec(host, &start).await;
     }
 
-    /// What goes to `POST /credentials`.
+    /// Returns the body for `POST /credentials`.
     pub(super) fn credentials(&self) -> Value {
         json!({
             "ca": self.pki.ca_pem(), "certificate": self.client.certificate, "key": self.client.key,
@@ -144,14 +144,14 @@ impl UnmanagedCluster {
         })
     }
 
-    /// At which field a request is refused, and why.
+    /// Sends a request that must be rejected, and returns the invalid field and its message.
     pub(super) async fn expect_field_error(&self, path: &str, body: Value) -> (String, String) {
         let (status, problem) = self.env.app.request(Method::POST, path, Some(body)).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
         (text(&problem["fields"][0]["field"]), text(&problem["fields"][0]["message"]))
     }
 
-    /// Under management, with all that its members want from clients.
+    /// Adopts the cluster with full credentials.
     pub(super) async fn adopt(self) -> LabCluster {
         let access = self.env.app.post("/credentials", self.credentials()).await;
         let params = json!({"name": "theirs", "endpoint": self.url(1, 2379), "access": access["id"]});

@@ -1,4 +1,4 @@
-//! A cluster under management and after it was forgotten: the console's own rows change, nothing on the hosts does.
+//! Forgetting a cluster changes only the console's database, and nothing on the hosts.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
@@ -17,7 +17,7 @@ async fn forgotten_cluster_keeps_running_and_frees_its_name_and_hosts() {
     };
     let state_script = "systemctl show -p MainPID -p ActiveState etcd; sha256sum /etc/etcd/etcd.conf";
 
-    // While it is under management its name is taken, however it is written, and its host carries it.
+    // While the cluster is managed, its name is taken (case-insensitively) and its host is in use.
     for name in ["demo", "DEMO"] {
         let (status, problem) = plan(name).await;
         assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{name}: {problem}");

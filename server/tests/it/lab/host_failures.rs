@@ -1,4 +1,4 @@
-//! Bad input and bad days on the way to a host: each has its own message that says what to do.
+//! Invalid input and failures when connecting to a host. Each has its own actionable message.
 
 use super::LabEnv;
 use quorate_testkit::{
@@ -8,7 +8,7 @@ use quorate_testkit::{
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// A console and one leased host that knows its key.
+/// Starts a console and leases one host that authorizes the console's SSH key.
 async fn one_host() -> (App, Lab, tempfile::TempDir) {
     let lab = Lab::lease(1).await;
     let dir = tempfile::tempdir().expect("a directory");
@@ -18,7 +18,7 @@ async fn one_host() -> (App, Lab, tempfile::TempDir) {
     (app, lab, dir)
 }
 
-/// Adds a host, trusts it, and gives the problem that a check ends with.
+/// Adds and trusts a host, and returns the problem that its check fails with.
 async fn check_problem(app: &App, target: &str, elevation: &str, password: Option<&str>) -> Value {
     let added = app.post("/hosts", json!({"hosts": [{"target": target, "elevation": elevation}]})).await;
     let id = text(&added[0]["id"]);
@@ -92,7 +92,7 @@ async fn changed_host_key_blocks_the_host_until_it_is_trusted_again() {
     let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
     let contact = plan["checks"].as_array().expect("checks").iter().find(|c| c["name"] == "contact").expect("failed");
     assert_eq!(contact["verdict"], "fail");
-    // A person compares, trusts the new key, and it goes on.
+    // After a user trusts the new key, the host works again.
     let key = text(&env.app.get("/ssh-key").await["public_key"]);
     env.lab.authorize_on(host, &key).await;
     let offered = env.app.offered_fingerprints(id).await;

@@ -1,5 +1,5 @@
-//! A member is removed while its host is off: the host's part is done on first contact, unless what is found there may be
-//! somebody else's.
+//! Removing a member whose host is down. The host is cleaned up on the next contact, unless its etcd may belong to
+//! another cluster.
 
 use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{
@@ -11,12 +11,12 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 impl LabCluster {
-    /// A follower's host: its index.
+    /// Returns the index of a follower's host.
     async fn follower_index(&self) -> usize {
         (self.leader_index().await + 1) % self.env.lab.hosts().len()
     }
 
-    /// Cuts the power of a member's host and removes the member; gives the path of the host's tasks and the one task.
+    /// Powers off a member's host and removes the member. Returns the API path of the host's tasks and the only task.
     async fn remove_dead(&self, host_index: usize) -> (String, Value) {
         let dead = &self.env.lab.hosts()[host_index];
         let id = self.member_id(dead).await;
@@ -73,7 +73,7 @@ async fn soak_member_removal_is_finished_when_the_dead_host_returns() {
     }
     cluster.wait_healthy(2).await;
 
-    // The host is free: nothing of the old member is in the way of a new one.
+    // The host can now take a new member.
     cluster.run("add_member", cluster.add_params(host_index)).await;
     cluster.wait_healthy(3).await;
 }
@@ -83,7 +83,7 @@ async fn soak_host_task_does_not_touch_an_etcd_with_another_name() {
     let cluster = LabCluster::with_members(3).await;
     let host_index = cluster.follower_index().await;
     let dead = &cluster.env.lab.hosts()[host_index];
-    // A running etcd does not read it again.
+    // A running etcd does not reread its configuration file.
     cluster.env.lab.exec(dead, "sed -i \"s/^name:.*/name: 'another'/\" /etc/etcd/etcd.conf && sync").await;
     let (path, task) = cluster.remove_dead(host_index).await;
     cluster.env.lab.start(dead).await;

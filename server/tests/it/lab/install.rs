@@ -1,4 +1,4 @@
-//! The main job: three fresh hosts become a cluster, by the operation and by its runbook.
+//! Installing a cluster on fresh hosts, through the operation and through its runbook.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::{app::text, until::until};
@@ -28,7 +28,7 @@ async fn three_fresh_hosts_become_a_healthy_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_installed_and_monitored_through_ssh_only() {
     let env = LabEnv::new(1).await;
-    // Port 2379 is closed to everybody but the host itself.
+    // Block the console's direct access to port 2379.
     let host = &env.lab.hosts()[0];
     env.lab.exec(host, "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && nft add rule ip t in ip saddr 10.77.0.1 tcp dport 2379 drop").await;
     let mut params = env.install_params("tunnelled");
@@ -61,7 +61,7 @@ async fn the_runbook_reaches_the_same_end_state() {
     env.assert_installed().await;
 }
 
-/// Installs as the plan's runbook says, without the console.
+/// Installs by running the plan's runbook script instead of the operation.
 pub(super) async fn install_by_runbook(env: &LabEnv, params: Value) {
     let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
     let script = text(&plan["runbook"]);

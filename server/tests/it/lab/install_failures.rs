@@ -1,11 +1,11 @@
-//! Bad input and bad days of an install: failed checks that say what to do, and failures that leave a choice.
+//! Invalid input and failures during an install: failed checks give advice, and failed steps pause the operation.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// The failed checks of a plan: (name, subject, answer).
+/// Returns the name and subject of each failed check in an install plan.
 async fn failed_checks(env: &LabEnv, params: &Value) -> Vec<(String, String)> {
     let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
     let failed: Vec<&Value> =
@@ -13,7 +13,7 @@ async fn failed_checks(env: &LabEnv, params: &Value) -> Vec<(String, String)> {
     for check in &failed {
         assert!(!text(&check["advice"]).is_empty(), "{check} says what to do");
     }
-    // What fails a check cannot be started either.
+    // A plan with a failed check cannot be started.
     if !failed.is_empty() {
         let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
         let (status, problem) = env.app.request(Method::POST, "/operations", Some(start)).await;
@@ -45,13 +45,13 @@ async fn unmet_host_requirements_fail_the_install_checks() {
             "printf '#!/bin/sh\\necho Enforcing\\n' >/usr/local/bin/getenforce; chmod 755 /usr/local/bin/getenforce",
             "rm /usr/local/bin/getenforce",
         ),
-        // A socket unit is started once it listens, which a service of type simple is not.
+        // A socket unit counts as started only once it listens, unlike a `Type=simple` service.
         (
             "port_2379",
             "systemd-run --quiet --unit=squatter --socket-property=ListenStream=2379 /bin/cat",
             "systemctl stop squatter.socket",
         ),
-        // This directory is what tells that systemd is in charge (sd_booted); systemd itself reads it at reloads only.
+        // This directory shows that systemd is running (`sd_booted`). systemd itself reads it only on reload.
         (
             "systemd",
             "mv /run/systemd/system /run/systemd/system.away",
@@ -149,7 +149,7 @@ async fn install_does_not_start_if_host_facts_changed_after_the_review() {
 async fn full_disk_pauses_the_install_and_retry_finishes_it() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
-    // Room enough for the check of /usr/bin, none where the archive is put.
+    // The free space check of /usr/bin passes, but the archive's directory is too small.
     env.lab
         .exec(
             host,

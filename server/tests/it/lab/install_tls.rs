@@ -71,7 +71,7 @@ async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
         let params = tls_params(&env, "demo");
         let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
         let index = plan["steps"].as_array().expect("steps").iter().position(|s| s["key"] == step).expect(step);
-        // The console exits when the step begins, and returns to hosts of which one has lost power.
+        // The console exits when the step starts, and one host has lost power when it restarts.
         env.app.kill().await;
         env.app.set_environment(ABORT_AFTER_ENV, Some(&(2 * index + 1).to_string()));
         env.app.launch().await;

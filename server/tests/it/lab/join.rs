@@ -4,7 +4,8 @@ use super::{TIMEOUT, cluster::LabCluster, soak::ABORT_AFTER_ENV};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
-/// The files, directories and accounts that any of the layouts creates. Member data is never deleted, so it is left out.
+/// The files, directories and accounts that any of the layouts creates. Member data is never deleted, so it is left
+/// out.
 const FILES: &str = "find /etc/etcd* /etc/ssl/etcd /usr/bin/etcd* /usr/local/bin /etc/systemd/system/etcd* \
     /usr/lib/systemd/system/etcd* /etc/systemd/system/*.wants/etcd* -printf '%p %u:%g %m\n' 2>/dev/null | sort; true";
 
@@ -13,7 +14,7 @@ impl LabCluster {
         self.env.lab.exec(&self.env.lab.hosts()[host], script).await
     }
 
-    /// The check with this name in the plan that adds `host`.
+    /// Returns the check called `name` from the plan that adds a member on `host`.
     async fn add_member_check(&self, host: usize, name: &str) -> Value {
         let plan = self.plan("add_member", self.add_params(host)).await;
         let check = plan["checks"].as_array().expect("checks").iter().find(|check| check["name"] == name);

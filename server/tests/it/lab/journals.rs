@@ -1,4 +1,4 @@
-//! What members log is read from their hosts, goes on where the last reading ended, and is explained.
+//! Reading member logs from the hosts' journals, with cursors and explanations of known errors.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::{app::text, until::until};
@@ -23,7 +23,7 @@ async fn journals_resume_from_a_cursor_explain_errors_and_name_dead_hosts() {
         assert_eq!(ready.expect("etcd said so")["level"], "info");
     }
 
-    // A member without data that calls itself new: etcd refuses, and what it says is explained.
+    // A member without data whose cluster state is `new`: etcd refuses to start, and the console explains the error.
     let broken = &hosts[2];
     let member_journal = journals(&format!("?member={}", broken.name)).await;
     let cursor = text(&member_journal[0]["cursor"]);

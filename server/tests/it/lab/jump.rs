@@ -1,4 +1,4 @@
-//! A host behind another: added, trusted, installed on and watched through it, while every direct way is closed.
+//! A host behind a jump host is added, trusted, installed and monitored while all direct connections are blocked.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::{
@@ -10,7 +10,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Drops whatever comes from this machine: only other hosts reach it.
+/// Drops all traffic from the console's machine, so that only other hosts can reach `host`.
 pub(super) async fn block_console(lab: &Lab, host: &LabHost) {
     let rules = format!(
         "nft add table inet hidden && nft 'add chain inet hidden in {{ type filter hook input priority 0; }}' && \
@@ -25,7 +25,7 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     let mut env = LabEnv::new(2).await;
     let (jump_host, inner_host) = (env.lab.hosts()[0].clone(), env.lab.hosts()[1].clone());
     let bastion = env.host_ids[0].clone();
-    // It was registered as one that is dialled; the etcd archive is pushed, because the mirror is this machine.
+    // Remove the direct registration. The etcd archive must be pushed, because the mirror is on the blocked machine.
     env.app.request(Method::DELETE, &format!("/hosts/{}", env.host_ids[1]), None).await;
     block_console(&env.lab, &inner_host).await;
     let host_entry = json!({"target": inner_host.target(logins::SUDO), "name": inner_host.name, "jump": bastion});
@@ -54,7 +54,7 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     let title = text(&problem["title"]).to_lowercase();
     assert!(title.contains(&format!("{} is reached through {}", inner_host.name, jump_host.name)), "{problem}");
 
-    // The way's machine is another one: that is said of the way, and heals with it.
+    // The jump host's key changes. The error names the jump host, and trusting its new key restores access.
     env.lab.wipe(&jump_host).await;
     let (status, problem) = env.app.request(Method::POST, &format!("/hosts/{id}/facts"), Some(json!({}))).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
@@ -96,7 +96,7 @@ async fn host_keys_are_fetched_once_the_jump_host_is_trusted() {
     let offered = app.offered_fingerprints(&id).await;
     app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
     assert_eq!(app.post(&format!("/hosts/{id}/facts"), json!({})).await["facts"]["root"], true);
-    // A host that is the way to others needs no root to be well.
+    // A jump host is healthy without root access.
     let row = app.post(&format!("/hosts/{bastion}/facts"), json!({})).await;
     assert_eq!((&row["contact"]["state"], &row["facts"]["root"]), (&json!("ok"), &json!(false)));
 }

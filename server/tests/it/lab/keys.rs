@@ -6,7 +6,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Saves that are done before the power goes, so that it goes under load.
+/// The number of saves that finish before the power loss, so that it happens under load.
 const WARM_UP_SAVES: usize = 5;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,7 +25,7 @@ async fn soak_key_saves_report_correct_results_when_the_leader_loses_power() {
             let saved = response.0 == StatusCode::OK;
             responses.push(response);
             under_load.store(n >= WARM_UP_SAVES, Ordering::Relaxed);
-            // The two that are left took one.
+            // The two remaining members accepted a write.
             if after_power_loss && saved {
                 return responses;
             }

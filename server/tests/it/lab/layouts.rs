@@ -49,7 +49,7 @@ impl LabEnv {
 }
 
 impl LabCluster {
-    /// Builds a layout as [`Site::with_layout`] does, and adopts it.
+    /// Builds a layout as [`LabEnv::with_layout`] does, and adopts it.
     pub(super) async fn adopted(layout: &str, hosts: usize, members: usize) -> Self {
         let env = LabEnv::with_layout(layout, hosts, members).await;
         let operation = env.app.start_operation("adopt_cluster", env.adopt_params().await).await;

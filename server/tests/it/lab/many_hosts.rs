@@ -1,4 +1,5 @@
-//! A hundred registered hosts, looked at together: real sshds on many ports of the leased machines, some of them with something wrong.
+//! Bulk checks of a hundred hosts: real sshd processes on many ports of the leased machines, some with deliberate
+//! faults.
 
 use super::LabEnv;
 use quorate_testkit::{
@@ -16,7 +17,7 @@ async fn sweep_status(app: &App) -> Value {
     app.get("/hosts/checks").await
 }
 
-/// How many hosts a filter finds.
+/// Returns the number of hosts that match `filter`.
 async fn count_hosts(app: &App, filter: &str) -> usize {
     app.get(&format!("/hosts?filter={filter}")).await.as_array().expect("rows").len()
 }
@@ -26,7 +27,7 @@ async fn wait_for_sweep(app: &App) -> Value {
     sweep_status(app).await
 }
 
-/// Trusts whatever waits: each host's key was compared by whoever made the lab.
+/// Trusts all offered host keys. This is safe because the lab's hosts were created for the test.
 async fn trust_all(app: &App, ids: &[String]) {
     until(TIMEOUT, "all keys are fetched", async || {
         let rows = app.get("/hosts").await;
@@ -53,7 +54,7 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     for host in lab.hosts() {
         lab.open_extra_ssh_ports(host, 48).await;
     }
-    // What is wrong with one of the machines.
+    // One machine appears to enforce SELinux.
     lab.fake_program(&lab.hosts()[1], "getenforce", "echo Enforcing").await;
     let host_entry = |n: usize, login: &str, port: u16, labels: Value| {
         let target = format!("{login}@{}:{port}", lab.hosts()[n].address);
@@ -62,7 +63,7 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     let mut entries: Vec<Value> = (3001..=3048)
         .flat_map(|port| [0, 1].map(|n| host_entry(n, logins::SUDO, port, json!([format!("rack={n}")]))))
         .collect();
-    // Nothing listens on two, and two have a login that cannot become root.
+    // Two entries have closed ports, and two have a login that cannot become root.
     entries.extend([host_entry(0, "ops", 4001, json!([])), host_entry(1, "ops", 4002, json!([]))]);
     entries.extend([host_entry(0, "guest", 22, json!([])), host_entry(1, "guest", 22, json!([]))]);
     assert_eq!(entries.len(), 100);
@@ -70,7 +71,7 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     let ids: Vec<String> = added.as_array().expect("rows").iter().map(|row| text(&row["id"])).collect();
     trust_all(&app, &ids).await;
 
-    // While it runs, what is asked for twice is looked at once, and how far it is only grows.
+    // While a sweep runs, a host that is requested twice is checked once, and progress only increases.
     let started = app.post("/hosts/checks", json!({})).await;
     assert_eq!((&started["of"], &started["running"]), (&json!(100), &json!(true)), "{started}");
     let extended = app.post("/hosts/checks", json!({"filter": "rack=1"})).await;
@@ -90,14 +91,14 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     assert_eq!((count_hosts(&app, "check=selinux").await, count_hosts(&app, "check=selinux%20rack=0").await), (48, 0));
     assert_eq!(count_hosts(&app, "-check=no_way_in%20-check=selinux").await, 48);
 
-    // Cancelled: it ends at once, and what was under way is noted all the same.
+    // Cancelling ends the sweep at once. Checks in progress are still recorded on their hosts.
     app.post("/hosts/checks", json!({})).await;
     let (status, cancelled) = app.request(Method::DELETE, "/hosts/checks", None).await;
     assert!(status.is_success() && cancelled["running"] == false, "{cancelled}");
     assert!(cancelled["done"].as_u64() < Some(100), "{cancelled}");
     assert_eq!(sweep_status(&app).await, cancelled, "what ends later counts no more");
 
-    // Killed: the next console knows of none, and of every host.
+    // After a crash, the console has no sweep but still has every host.
     app.post("/hosts/checks", json!({})).await;
     app.kill().await;
     app.launch().await;

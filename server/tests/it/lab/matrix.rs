@@ -1,4 +1,4 @@
-//! Every operation on every layout of `layouts.sh`, judged by etcdctl and by a reboot of all members.
+//! Every operation on every layout of `layouts.sh`, verified with etcdctl and by a reboot of all members.
 
 use super::{TIMEOUT, cluster::LabCluster};
 use futures::{FutureExt, future::join_all};
@@ -46,7 +46,7 @@ impl LayoutTest {
         text(&member.unwrap_or_else(|| panic!("no member on host {index}: {view}"))["id"])
     }
 
-    /// Exactly the expected members vote, and each one accepts a write and has the data.
+    /// Asserts that exactly the expected members vote, and that each accepts a write and has the data.
     async fn verify(&self) {
         let env = &self.cluster.env;
         let list = env.etcdctl(0, "member list").await;

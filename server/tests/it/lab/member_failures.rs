@@ -1,13 +1,14 @@
-//! Bad days of a membership change: whoever dies or is cut off in the middle, the cluster keeps what it had, the operation
-//! says what is wrong, and goes on once that is mended.
+//! Failures during a membership change. When a host dies or is partitioned midway, the cluster stays available, and the
+//! operation reports the cause and continues after the repair.
 
 use super::{TIMEOUT, cluster::LabCluster, soak::ABORT_AFTER_ENV};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
 impl LabCluster {
-    /// Runs an operation up to right before the effects of the step `key`, where the console ends; `meanwhile` happens, and
-    /// the console comes back. Returns the operation.
+    /// Starts an operation and aborts the console just before the effects of step `key`. Then runs `meanwhile`,
+    /// restarts the
+    /// console and returns the operation ID.
     async fn interrupt_before_step(
         &mut self,
         kind: &str,
@@ -18,7 +19,7 @@ impl LabCluster {
         let plan = self.plan(kind, params.clone()).await;
         let steps = plan["steps"].as_array().expect("steps");
         let step = steps.iter().position(|step| step["key"] == key).unwrap_or_else(|| panic!("no {key} in {steps:?}"));
-        // Each step before leaves two entries, and this one its first.
+        // Each earlier step writes two log entries, and this step writes its first.
         self.env.app.set_environment(ABORT_AFTER_ENV, Some(&(2 * step + 1).to_string()));
         self.env.app.kill().await;
         self.env.app.launch().await;
@@ -30,7 +31,7 @@ impl LabCluster {
         operation
     }
 
-    /// Waits until the operation rests, which it does because of what `why` says.
+    /// Waits until the operation pauses, and asserts that its reason contains `expected`.
     async fn assert_paused(&self, operation: &str, expected: &str) {
         let paused = self.env.app.wait_idle(operation, TIMEOUT).await;
         assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
@@ -49,7 +50,7 @@ impl LabCluster {
 async fn soak_add_member_survives_the_loss_of_the_new_host() {
     let mut cluster = LabCluster::with_members(2).await;
     let spare = cluster.env.lab.hosts()[2].clone();
-    // Before its etcd starts: the learner is listed and nobody is there.
+    // Power off before etcd starts: the learner is listed but not running.
     let power_off = async |cluster: &LabCluster| cluster.env.lab.kill(&spare).await;
     let mut add = cluster.add_params(2);
     // By default, a host that already has the binaries gets no archive.
@@ -65,7 +66,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     let id = cluster.member_id(&spare).await;
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
 
-    // While it gets the log: that is waited for, and goes on by itself once the host is back.
+    // Power off during catch-up: the operation waits, and continues when the host is back.
     let operation =
         cluster.interrupt_before_step("add_member", add.clone(), &format!("catch_up_{}", spare.name), power_off).await;
     cluster.wait_for_voters(2, 2).await;
@@ -75,7 +76,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     let id = cluster.member_id(&spare).await;
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
 
-    // After it got its vote: two of three are a majority.
+    // Power off after the promotion: two of three voters are still a quorum.
     let operation = cluster.interrupt_before_step("add_member", add, "remove_archive", power_off).await;
     cluster.assert_paused(&operation, &spare.name).await;
     cluster.wait_for_voters(2, 3).await;

@@ -1,4 +1,4 @@
-//! Members come, go, lead and restart on real hosts, through the same API that everybody uses.
+//! Adding, removing, replacing and restarting members on real hosts, through the public API.
 
 use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, lab::LabHost, until::until};
@@ -30,7 +30,7 @@ async fn member_is_added_elected_restarted_removed_and_added_again() {
     assert_ne!(cluster.env.lab.exec(&hosts[2], "systemctl show --property=MainPID etcd").await, before);
     cluster.wait_healthy(3).await;
 
-    // The leader leaves.
+    // Remove the leader.
     let leader_index = cluster.leader_index().await;
     let leader = hosts[leader_index].clone();
     let remaining: Vec<&LabHost> = hosts.iter().filter(|h| h.name != leader.name).collect();
@@ -43,7 +43,7 @@ async fn member_is_added_elected_restarted_removed_and_added_again() {
     let moved_data = cluster.env.lab.exec(&leader, "ls /var/lib/etcd; ls /var/lib/etcd/aside-*/member").await;
     assert!(moved_data.contains("snap") && !moved_data.lines().any(|line| line == "member"), "{moved_data}");
 
-    // Its host is free for the next one.
+    // The removed member's host can take a new member.
     cluster.run("add_member", cluster.add_params(leader_index)).await;
     cluster.wait_healthy(3).await;
     assert_ne!(cluster.member_id(&leader).await, id, "a new member with a new id");
@@ -82,7 +82,7 @@ async fn soak_add_member_is_fully_rolled_back_from_its_last_step() {
     let hosts = cluster.env.lab.hosts();
     let spare = &hosts[2];
     let before = cluster.env.lab.exec(&hosts[0], "cat /etc/etcd/etcd.conf").await;
-    // The file of another member cannot be written: the new one has its vote by then.
+    // Make another member's configuration read-only. The write fails after the new member has been promoted.
     cluster.env.lab.exec(&hosts[1], "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd").await;
     let operation = cluster.env.app.start_operation("add_member", cluster.add_params(2)).await;
     let paused = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
@@ -113,7 +113,7 @@ async fn soak_dead_member_can_be_removed_but_one_needed_for_quorum_cannot() {
     })
     .await;
 
-    // A healthy one is needed now, and etcd 3.5.16 adds none.
+    // Quorum now needs both healthy members, and etcd 3.5.16 cannot add a member in this state.
     let plan = cluster.plan("remove_member", json!({"cluster": cluster.id, "member": needed})).await;
     let failed_checks = |plan: &Value| -> Vec<String> {
         let checks = plan["checks"].as_array().expect("checks").iter();
@@ -124,12 +124,12 @@ async fn soak_dead_member_can_be_removed_but_one_needed_for_quorum_cannot() {
     let (status, _) = cluster.env.app.request(Method::POST, "/operations", Some(start)).await;
     assert_eq!(status, StatusCode::CONFLICT);
 
-    // The dead one goes although its host is away.
+    // The dead member can be removed although its host is down.
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
     cluster.wait_healthy(2).await;
     assert!(cluster.member(dead).await.is_none());
 
-    // Its host comes back with its old etcd, which finds itself removed and joins nothing.
+    // The host returns with its old etcd, which finds that it was removed and does not rejoin.
     cluster.env.lab.start(dead).await;
     until(TIMEOUT, "the host answers", async || {
         let facts = format!("/hosts/{}/facts", cluster.env.host_ids[2]);
@@ -185,7 +185,7 @@ async fn drift_is_repaired_settings_are_changed_and_the_cluster_is_uninstalled()
     assert_eq!(drift().await, []);
     cluster.env.assert_installed().await;
 
-    // Settings that all share: written everywhere, and read by each member at its restart.
+    // Shared settings are written to every host, and each member reads them when it restarts.
     let pid = async |host: &LabHost| cluster.env.lab.exec(host, "systemctl show --property=MainPID etcd").await;
     let mut before = Vec::new();
     for host in hosts {
@@ -214,21 +214,21 @@ async fn soak_member_removed_with_etcdctl_is_noticed_by_the_view_and_planner() {
     let cluster = LabCluster::with_members(3).await;
     let hosts = cluster.env.lab.hosts();
     let id = cluster.member_id(&hosts[2]).await;
-    // etcd says no until all voters have been connected for five seconds.
+    // etcd rejects the removal until all voters have been connected for five seconds.
     until(TIMEOUT, "etcdctl removes it", async || {
         cluster.env.lab.try_exec(&hosts[0], &format!("etcdctl member remove {id}")).await.status.success()
     })
     .await;
     until(TIMEOUT, "the screen follows", async || cluster.member(&hosts[2]).await.is_none()).await;
     let member = cluster.member_id(&hosts[0]).await;
-    // It may have led: until the others agree on a leader nobody vouches for the list that a plan is made from.
+    // The removed member may have been the leader. A plan needs a confirmed member list, which requires a new leader.
     until(TIMEOUT, "the plan names who left", async || {
         let plan = cluster.plan("rolling_restart", json!({"cluster": cluster.id, "members": [member]})).await;
         let checks = plan["checks"].as_array().expect("checks");
         checks.iter().any(|c| c["name"] == "expected_members" && text(&c["answer"]).contains(&hosts[2].name))
     })
     .await;
-    // Its id is nobody's any more.
+    // The removed member's ID is now unknown.
     let request = json!({"kind": "remove_member", "params": {"cluster": cluster.id, "member": id}});
     let (status, response) = cluster.env.app.request(Method::POST, "/plans", Some(request)).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{response}");

@@ -1,5 +1,5 @@
-//! A mirror of etcd's releases that fails on demand, on this machine, where the lab's hosts reach it. Invariant: the
-//! sums are always the true ones, so whatever fails, fails while the archive is brought.
+//! A local mirror of etcd releases that fails on demand. The checksums are always correct, so every failure happens
+//! while the archive is downloaded.
 
 use quorate_testkit::lab::Lab;
 use tokio::{
@@ -8,29 +8,27 @@ use tokio::{
     sync::watch,
 };
 
-/// What is wrong with the archive.
+/// The fault to inject into the archive download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Nothing.
     None,
-    /// It is another file than the sums say.
+    /// The content does not match the checksum.
     WrongContent,
-    /// It is not there.
     NotFound,
-    /// The connection ends in the middle of it.
+    /// The connection closes halfway through the body.
     Truncated,
-    /// No answer until the fault is another.
+    /// No response until the fault is changed.
     Hang,
 }
 
-/// A running mirror; it ends with the test.
+/// A running mirror, which stops when the test ends.
 pub(super) struct Mirror {
     url: String,
     fault: watch::Sender<Fault>,
 }
 
 impl Mirror {
-    /// One that has what the lab's own mirror has.
+    /// Starts a proxy for the lab's own mirror.
     pub(super) async fn start(lab: &Lab, fault: Fault) -> Self {
         let listener = TcpListener::bind((lab.console_address(), 0)).await.expect("a port on the lab's bridge");
         let url = format!("http://{}", listener.local_addr().expect("address"));
@@ -49,13 +47,13 @@ impl Mirror {
         &self.url
     }
 
-    /// From now on this is wrong; who waits in silence is answered.
+    /// Changes the fault, and releases requests that are blocked by `Fault::Hang`.
     pub(super) fn set_fault(&self, fault: Fault) {
         self.fault.send_replace(fault);
     }
 }
 
-/// One request, one answer. Clients that go away are no fault of the test.
+/// Serves one request. A client that disconnects is not a test failure.
 async fn serve_request(mut stream: TcpStream, upstream: String, mut fault: watch::Receiver<Fault>) {
     let Some(path) = read_request_path(&mut stream).await else { return };
     let file = reqwest::get(format!("{upstream}{path}")).await.expect("the lab's mirror answers");
@@ -78,7 +76,7 @@ async fn serve_request(mut stream: TcpStream, upstream: String, mut fault: watch
     let _ = stream.shutdown().await;
 }
 
-/// The path of a request, once its head is there.
+/// Reads the request head and returns the request path.
 async fn read_request_path(stream: &mut TcpStream) -> Option<String> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

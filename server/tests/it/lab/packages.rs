@@ -1,21 +1,22 @@
-//! etcd out of the hosts' package manager: the same cluster as from an archive, and nothing of it left running after undo.
+//! Installing etcd from distribution packages. The cluster matches one installed from an archive, and a rollback leaves
+//! nothing running.
 
 use super::{LabEnv, TIMEOUT, install::install_by_runbook};
 use quorate_testkit::{app::text, lab::LabHost};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-/// What apt and systemd say of etcd on a host, and whose unit it is.
+/// Prints the package versions, the path of the unit file and the unit state.
 const PACKAGE_STATE: &str =
     "dpkg-query --show --showformat '${Package} ${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client
     systemctl show --property=FragmentPath --value etcd.service; systemctl is-active etcd; systemctl is-enabled etcd";
 
-/// What undo leaves: no binary, no unit of any kind, no user; configuration of the package is in nobody's way.
+/// Lists what a rollback must remove: binaries, units and the user. The package's configuration files may stay.
 const LIST_LEFTOVERS: &str = "ls -d /usr/bin/etcd* /etc/etcd /var/lib/etcd /etc/systemd/system/etcd* \
     /etc/systemd/system/multi-user.target.wants/etcd.service /usr/lib/systemd/system/etcd.service 2>/dev/null
     getent passwd etcd; apt-mark showhold; pidof etcd; true";
 
-/// Hosts that know the packages of the lab's mirror.
+/// Leases hosts and updates their package lists from the lab's mirror.
 async fn env_with_packages(hosts: usize) -> LabEnv {
     let env = LabEnv::new(hosts).await;
     for host in env.lab.hosts() {
@@ -53,12 +54,12 @@ async fn packages_are_installed_pinned_and_kept_after_an_uninstall() {
         assert_eq!(package_state(&env, host).await, expected, "on {}", host.name);
         assert_eq!(env.lab.exec(host, "ls /var/lib/etcd").await, "member\n", "the package made no cluster of its own");
     }
-    // The unit beside the package's is no drift.
+    // The console's unit next to the package's unit is not drift.
     for member in env.app.get(&format!("/clusters/{cluster}/configurations")).await.as_array().expect("members") {
         assert_eq!(member["drift"], json!([]), "{member}");
     }
 
-    // After an uninstall the same hosts take the same packages again, though nobody offers them any more.
+    // After an uninstall, the hosts reuse the installed packages although no repository offers them.
     let uninstalled = env.app.start_operation("uninstall_cluster", json!({"cluster": cluster})).await;
     env.app.wait_done(&uninstalled, TIMEOUT).await;
     for host in env.lab.hosts() {
@@ -74,7 +75,7 @@ async fn packages_are_installed_pinned_and_kept_after_an_uninstall() {
 async fn soak_rollback_removes_the_packages_and_restores_replaced_files() {
     let env = env_with_packages(2).await;
     let [fresh, used] = env.lab.hosts() else { panic!("two hosts") };
-    // Of an earlier install from an archive.
+    // Leftovers of an earlier install from an archive.
     let create_old_files = "printf '#!/bin/sh\\necho etcd Version: 3.5.15\\n' >/usr/bin/etcd; chmod 0755 /usr/bin/etcd
         printf '[Service]\\nExecStart=/usr/bin/etcd\\n' >/usr/lib/systemd/system/etcd.service; systemctl daemon-reload";
     env.lab.exec(used, create_old_files).await;
@@ -88,7 +89,7 @@ async fn soak_rollback_removes_the_packages_and_restores_replaced_files() {
 
     let operation = env.app.start_operation("install_cluster", package_params(&env)).await;
     let path = format!("/operations/{operation}");
-    // It stops right behind the packages, before the console has written a unit of its own.
+    // Stop right after the package step, before the console writes its own unit.
     env.app.wait_for_step(&operation, 1, TIMEOUT).await;
     let (status, body) = env.app.request(Method::POST, &format!("{path}/cancel"), Some(json!({}))).await;
     assert!(status.is_success(), "{status} {body}");

@@ -24,19 +24,17 @@ pub(super) struct Patroni {
     dir: TempDir,
     bin_dir: PathBuf,
     postgres: PathBuf,
-    /// Of the REST API and of PostgreSQL.
+    /// The ports of the REST API and of PostgreSQL.
     ports: [u16; 2],
     agent: Option<Child>,
     session: Option<Child>,
 }
 
 impl Patroni {
-    /// The directory of the programs from PyPI.
     pub(super) fn pypi_bin_dir(lab: &Lab) -> PathBuf {
         lab.dir().join("cache/patroni/bin")
     }
 
-    /// The directory of the programs from Debian's package.
     pub(super) fn debian_bin_dir() -> PathBuf {
         "/usr/bin".into()
     }
@@ -147,7 +145,7 @@ impl Patroni {
 
 impl Drop for Patroni {
     fn drop(&mut self) {
-        // The test runner shows it if the test has failed.
+        // The test runner shows this log if the test fails.
         println!("{}", self.log());
         for child in [&mut self.agent, &mut self.session].into_iter().flatten() {
             let _ = child.kill().and_then(|()| child.wait());

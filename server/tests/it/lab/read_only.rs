@@ -1,5 +1,5 @@
-//! A data directory that cannot be written. The tests run as root, whom permissions do not stop, so it is a mount that
-//! is read-only; making one takes the rights that the lab takes, and that is all this has to do with the lab.
+//! A read-only data directory. Permissions do not stop root, so the test uses a read-only mount. It is a lab test only
+//! because mounting needs the same privileges as the lab.
 
 use crate::support::PASSWORD;
 use std::{
@@ -22,7 +22,7 @@ fn quorate_read_only(dir: &Path, args: &[&str]) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("run");
     let mut stdin = child.stdin.take().expect("stdin");
-    // Who does not come as far as asking for the password closes the pipe: that is no fault.
+    // A command that fails before it reads the password closes the pipe, which is not an error.
     let _ = stdin.write_all(PASSWORD.as_bytes());
     drop(stdin);
     child.wait_with_output().expect("wait")

@@ -1,4 +1,4 @@
-//! One path through the main features on the current release of each etcd line.
+//! One pass through the main features on the current release of each etcd minor version.
 
 use super::{LabEnv, TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{

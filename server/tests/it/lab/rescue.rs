@@ -1,5 +1,6 @@
-//! Quorum is lost for good: the page says what is left, a rescue goes on without the dead, and the console itself fences them when
-//! they boot together, again and again where that gets stuck. The console dies in every step of a rescue. What happens on the hosts in detail is the operations' own lab tests' business.
+//! Quorum recovery through the console: the survivor report, fencing of lost members that boot again (with retries),
+//! and
+//! console crashes in every step. The lab tests of the `operations` crate cover the details on the hosts.
 
 use super::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_testkit::{
@@ -16,7 +17,7 @@ async fn soak_lost_members_that_boot_after_a_rescue_are_fenced() {
     for n in 0..5 {
         lab.exec(first, &format!("etcdctl put app/{n} value-{n}")).await;
     }
-    // On one of them the fence will get stuck: its data cannot be set aside.
+    // Fencing will pause on this host, because its data cannot be moved.
     let failing_host = &lab.hosts()[2];
     let failing_mv =
         "case \"$*\" in */aside-*) echo 'mv: No space left on device' >&2; exit 1;; esac; exec /bin/mv \"$@\"";
@@ -58,7 +59,7 @@ async fn soak_lost_members_that_boot_after_a_rescue_are_fenced() {
         operations.as_array().expect("rows").iter().find(is_paused_fence).map(|o| text(&o["id"]))
     })
     .await;
-    // Nobody presses anything: it is tried again, and does it once it can.
+    // The console retries without user action, and succeeds once the fault is gone.
     lab.exec(failing_host, "rm /usr/local/bin/mv").await;
     let finished = until_some(TIMEOUT, "it goes on", async || {
         let detail = app.get(&format!("/operations/{fence}")).await;
@@ -81,7 +82,8 @@ async fn soak_lost_members_that_boot_after_a_rescue_are_fenced() {
 async fn soak_rescue_does_not_mistake_an_unmounted_data_disk_for_an_empty_one() {
     let cluster = LabCluster::with_members(3).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);
-    // As after an outage: fstab knows the disk, `nofail` lets the host boot without it, and etcd finds a bare directory.
+    // As after an outage: the disk is in fstab, `nofail` lets the host boot without it, and etcd finds an empty
+    // directory.
     let unmount_script = "systemctl stop etcd && mv /var/lib/etcd /srv/disk && install -d -o etcd -g etcd -m 0700 /var/lib/etcd \
                    && echo '/srv/disk /var/lib/etcd none bind,nofail 0 0' >>/etc/fstab";
     for host in &lab.hosts()[1..] {
@@ -115,7 +117,8 @@ async fn soak_rescue_does_not_mistake_an_unmounted_data_disk_for_an_empty_one() 
 }
 
 impl LabCluster {
-    /// Two members of which the second is lost, and parameters of a rescue.
+    /// Creates a two-member cluster, kills the second member, and returns the cluster with the parameters of a quorum
+    /// recovery.
     pub(super) async fn without_quorum() -> (Self, Value) {
         let cluster = Self::with_hosts(2, 2).await;
         let lab = &cluster.env.lab;
@@ -126,7 +129,8 @@ impl LabCluster {
         (cluster, params)
     }
 
-    /// The first goes on alone with what it had, and nothing of the operation is left there.
+    /// Asserts that the first member runs alone with its data, and that the operation left no files or units on its
+    /// host.
     pub(super) async fn assert_rescued(&self) {
         self.wait_healthy(1).await;
         let lab = &self.env.lab;

@@ -1,5 +1,5 @@
-//! A restore in place by the real console: two people begin it at once, and it dies in every step. What comes back is the operations'
-//! own lab tests' business.
+//! In-place restore through a real console: two concurrent starts, and a crash in every step. The lab tests of the
+//! `operations` crate verify the restored data in detail.
 
 use super::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_testkit::{
@@ -11,7 +11,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 impl LabCluster {
-    /// Five keys, a snapshot of them that was gone through, and nothing of them afterwards; parameters of a restore.
+    /// Writes five keys, takes a verified snapshot, deletes the keys, and returns the parameters of a restore.
     pub(super) async fn prepare_restore(&self) -> Value {
         let first = &self.env.lab.hosts()[0];
         for n in 0..5 {
@@ -22,7 +22,8 @@ impl LabCluster {
         json!({"cluster": self.id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}})
     }
 
-    /// A new snapshot in the console's own vault, once all that is in it is known. For one call a console.
+    /// Takes a snapshot into the default vault and waits until its content is verified. Call this only once per
+    /// console.
     pub(super) async fn verified_snapshot(&self) -> String {
         let app = &self.env.app;
         link_etcd_binaries(app.data_dir(), VERSION);
@@ -36,14 +37,14 @@ impl LabCluster {
         id
     }
 
-    /// What a restore brings back goes, and what it takes comes.
+    /// Deletes the keys that a restore must bring back, and writes a key that it must remove.
     pub(super) async fn change_keys(&self) {
         let first = &self.env.lab.hosts()[0];
         let script = "etcdctl del app/ --prefix && etcdctl put later written-after-the-snapshot";
         self.env.lab.exec(first, script).await;
     }
 
-    /// It has what the snapshot had, and nothing of the operation is left on its hosts.
+    /// Asserts that the cluster has the snapshot's keys, and that the operation left no files on the hosts.
     pub(super) async fn assert_restored(&self) {
         let lab = &self.env.lab;
         let first = &lab.hosts()[0];

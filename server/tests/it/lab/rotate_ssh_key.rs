@@ -1,5 +1,5 @@
-//! The console's own SSH key becomes another one on real hosts: on one that is only the way to others and has no root, on one behind it,
-//! and later on one that was off; while the console dies in every step. And back again.
+//! Rotation of the console's SSH key on real hosts: a jump host without root, a host behind it, and a host that is down
+//! and is updated later. Also covers console crashes in every step, and rollback.
 
 use super::{LabEnv, TIMEOUT, crash::sigkill_in_every_step, jump::block_console};
 use quorate_testkit::{
@@ -18,19 +18,19 @@ impl LabEnv {
         line.split(' ').nth(1).expect("a key").to_owned()
     }
 
-    /// How often a key stands in the authorized_keys of a host's login.
+    /// Counts how often `key` occurs in the `authorized_keys` file of `login`.
     async fn count_authorized(&self, host: &LabHost, login: &str, key: &str) -> usize {
         let file = format!("cat /home/{login}/.ssh/authorized_keys");
         self.lab.exec(host, &file).await.matches(key).count()
     }
 
-    /// Asks a host for its facts; whether it answered.
+    /// Returns whether the console can log in to the host and collect its facts.
     async fn can_connect(&self, id: &str) -> bool {
         self.app.request(Method::POST, &format!("/hosts/{id}/facts"), Some(json!({}))).await.0 == StatusCode::OK
     }
 }
 
-/// The last lines of an operation's output that a host has.
+/// Returns the operation's latest output lines for `host`.
 fn output_lines<'a>(detail: &'a Value, host: &str) -> Vec<&'a str> {
     let lines = detail["output"].as_array().expect("output").iter().filter(|line| line["host"] == host);
     lines.map(|line| line["text"].as_str().expect("text")).collect()
@@ -161,7 +161,7 @@ async fn login_that_loses_both_ssh_keys_regains_the_new_key_and_is_deferred() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
     let old_key = env.console_key().await;
-    // Something else empties the file in the very moment in which the old key goes.
+    // Simulate another program that empties the file just as the old key is removed.
     let mv = "/bin/mv \"$@\" || exit; for last; do :; done; case $last in */authorized_keys) : >\"$last\" ;; esac";
     env.lab.fake_program(host, "mv", mv).await;
     let operation = env.app.start_operation(KIND, json!({})).await;

@@ -1,4 +1,5 @@
-//! `secrets_never_leak` on real hosts: a sealed sudo password drives a whole install and shows up nowhere.
+//! The lab counterpart of the secret leak test: an encrypted sudo password is used for a whole install and appears
+//! nowhere.
 
 use super::TIMEOUT;
 use quorate_testkit::{
@@ -10,7 +11,7 @@ use serde_json::json;
 use std::path::Path;
 use tokio::task::JoinHandle;
 
-/// Every file below `dir`, as text that a secret could be found in.
+/// Appends the path and lossily decoded content of every file under `dir` to `contents`.
 pub(super) fn collect_files(dir: &Path, contents: &mut Vec<(String, String)>) {
     for entry in std::fs::read_dir(dir).expect("readable").flatten() {
         let path = entry.path();
@@ -23,7 +24,7 @@ pub(super) fn collect_files(dir: &Path, contents: &mut Vec<(String, String)>) {
     }
 }
 
-/// A browser of the admin's.
+/// Returns an HTTP client that is logged in as the admin.
 async fn logged_in(app: &App) -> Client {
     let browser = Client::builder().cookie_store(true).build().expect("client");
     let login = form(&browser, app, "login").body(format!("name={ADMIN}&password={PASSWORD}"));
@@ -37,7 +38,7 @@ fn form(browser: &Client, app: &App, name: &str) -> RequestBuilder {
     request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
 }
 
-/// Reads a stream beside the test until it ends.
+/// Reads an event stream in the background until it ends.
 async fn collect_stream(request: RequestBuilder) -> JoinHandle<String> {
     let request = request.header(header::ACCEPT, "text/event-stream");
     let mut stream = request.send().await.expect("a stream");
@@ -67,7 +68,7 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
     let body = json!({"password": logins::SUDO_PASSWORD});
     let (status, response) = app.request(Method::PUT, &format!("/hosts/{id}/sudo-password"), Some(body)).await;
     assert!(status.is_success(), "{status} {response}");
-    // A look at the host that ends between plan and start would move the facts.
+    // Refresh the facts now. A host check that finished between planning and start would change the plan.
     app.post(&format!("/hosts/{id}/facts"), json!({})).await;
 
     let params = json!({"name": "sealed", "members": [{"host": id, "name": host.name}], "version": "3.5.16", "download_url": lab.mirror()});
@@ -79,7 +80,7 @@ async fn secrets_never_leak_through_an_install_with_a_sudo_password() {
     let api_stream = app.url(&format!("/api/v1/operations/{operation}/events"));
     let api_stream = collect_stream(Client::new().get(api_stream).bearer_auth(app.token())).await;
     let detail = app.wait_done(&operation, TIMEOUT).await;
-    // The script's stream ends with the operation, the tab's with the session.
+    // The API stream ends with the operation, and the browser stream ends with the session.
     let api_stream = api_stream.await.expect("read");
     assert_eq!(form(&browser, &app, "logout").send().await.expect("logout").status(), StatusCode::OK);
     let browser_stream = browser_stream.await.expect("read");

@@ -1,5 +1,4 @@
-//! A cluster that somebody else installed, with certificates, a login, and a directory of its own for the log, comes back as any other:
-//! by a restore in place, and from its last host.
+//! In-place restore and quorum recovery of an adopted cluster with TLS, authentication and a separate WAL directory.
 
 use super::foreign::{Layout, PASSWORD, UnmanagedCluster};
 use serde_json::json;

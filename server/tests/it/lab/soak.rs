@@ -1,11 +1,12 @@
-//! `make soak`: the console ends itself right after every single log entry of an install, of a restore in place and of a rescue, once
-//! each, and is killed in every step of a restore into a new cluster and of the way back from a restore.
+//! Crash tests for `make soak`. The console aborts once after each log entry of an install, an in-place restore and a
+//! quorum
+//! recovery. It is also killed in every step of a restore to a new cluster and of a return from a restore.
 
 use super::{LabEnv, TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
-/// Ends the console right after so many log entries.
+/// The environment variable that makes the console abort after the given number of operation log entries.
 pub(super) const ABORT_AFTER_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +30,7 @@ async fn soak_install_survives_a_crash_after_each_log_entry() {
 }
 
 impl LabEnv {
-    /// Sends what the console may not live to answer.
+    /// Sends a POST request, and tolerates a console that aborts before it responds.
     pub(super) async fn post_allowing_crash(&self, path: &str, body: &Value) {
         let url = self.app.url(&format!("/api/v1{path}"));
         let result = reqwest::Client::new().post(url).bearer_auth(self.app.token()).json(body).send().await;
@@ -43,8 +44,10 @@ impl LabEnv {
         text(&operations.as_array().expect("rows").iter().find(|row| row["kind"] == kind).expect("one")["id"])
     }
 
-    /// An operation by a console that ends itself right after so many of its log entries; the next one brings it to its end. A person
-    /// lets the step begin that waits for one. Answers how many entries the engine writes in all.
+    /// Runs an operation on a console that aborts after `abort_after` log entries, then restarts the console and
+    /// finishes the
+    /// operation, confirming the step that waits for a user. Returns the total number of entries that the engine
+    /// writes.
     async fn run_with_abort(&mut self, abort_after: usize, kind: &str, params: Value) -> usize {
         let plan = self.app.post("/plans", json!({"kind": kind, "params": params})).await;
         let steps = plan["steps"].as_array().expect("steps").clone();
@@ -55,7 +58,7 @@ impl LabEnv {
         self.app.set_environment(ABORT_AFTER_ENV, Some(&abort_after.to_string()));
         self.app.launch().await;
         self.post_allowing_crash("/operations", &start).await;
-        // Each step before begins and ends; then it says that it waits.
+        // Each earlier step writes two entries, and the waiting step writes one more before it waits.
         if abort_after > waiting_step * 2 + 1 {
             let operation = self.newest_operation(kind).await;
             assert_eq!(self.app.wait_idle(&operation, TIMEOUT).await["summary"]["state"], "waiting");

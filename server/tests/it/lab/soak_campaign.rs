@@ -1,4 +1,4 @@
-//! Random operations under random faults, with etcd as the judge. `SEED` selects the sequence and `ROUNDS` its length.
+//! Random operations under random faults, verified against etcd. `SEED` selects the sequence and `ROUNDS` its length.
 
 mod checks;
 
@@ -38,7 +38,7 @@ struct Campaign {
     writer: Writer,
     /// Indexes of the hosts that must be members when the current operation is done.
     members: Vec<usize>,
-    /// Index in `LINES` of the release that they must run.
+    /// Index in `VERSIONS` of the release that the members must run.
     version_index: usize,
 }
 

@@ -17,7 +17,7 @@ async fn drift(cluster: &LabCluster) -> Vec<String> {
     names
 }
 
-/// `spoil` changes the token of one member.
+/// Asserts that drift is detected and repaired. `break_script` must change the cluster token of one member.
 async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
     let cluster = LabCluster::adopted(layout, 3, 3).await;
     assert_eq!(drift(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");

@@ -140,7 +140,7 @@ async fn check_maintenance(layout: &str) {
         report["members"].as_array().expect("members").iter().filter(|m| m["differs"] == true).collect();
     assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
     assert_eq!(differing[0]["name"], env.lab.hosts()[VICTIM].name.replace("lab", "node"));
-    // The corrupt member leads, so it would be the source of the rebuild.
+    // Make the corrupt member the leader, which would normally be the source of the rebuild.
     let is_leader = |status: Value| status["leader"] == status["header"]["member_id"];
     for host in [0, 2] {
         if is_leader(cluster.etcd_status(host).await) {

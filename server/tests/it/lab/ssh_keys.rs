@@ -1,4 +1,4 @@
-//! A host that does not know the console's own key: it is entered with one that was imported, and with what an agent offers.
+//! Logging in to a host that lacks the console's own key, with an imported key and with an SSH agent.
 
 use quorate_testkit::{
     app::{App, text},
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::{fs, path::Path, process::Stdio, time::Duration};
 use tokio::process::Command;
 
-/// Makes a key pair; the public line.
+/// Generates a key pair and returns the public key line.
 async fn keygen(file: &Path, passphrase: &str) -> String {
     let args = ["-q", "-t", "ed25519", "-N", passphrase, "-f"];
     let status = Command::new("ssh-keygen").args(args).arg(file).status().await;
@@ -18,7 +18,7 @@ async fn keygen(file: &Path, passphrase: &str) -> String {
     fs::read_to_string(file.with_extension("pub")).expect("a public key").trim().to_owned()
 }
 
-/// Lets this key log in, and no other.
+/// Makes `public` the only authorized key.
 async fn authorize_only(lab: &Lab, host: &LabHost, public: &str) {
     lab.exec(host, &format!("printf '%s\\n' '{public}' >/home/{}/.ssh/authorized_keys", logins::SUDO)).await;
 }

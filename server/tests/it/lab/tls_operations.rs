@@ -1,4 +1,4 @@
-//! `enable_tls`, `renew_certificates` and `rotate_ca`, judged by etcdctl.
+//! `enable_tls`, `renew_certificates` and `rotate_ca`, verified with etcdctl.
 
 mod soak;
 mod soak_patroni;

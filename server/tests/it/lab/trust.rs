@@ -1,5 +1,6 @@
-//! Hosts that are trusted without anybody comparing keys: by pasted known_hosts lines, and by an authority that signed their keys. And a trust
-//! that is given while the host is being asked.
+//! Trusting hosts without a manual key comparison: through pasted known_hosts lines or a host CA. Also covers trust
+//! that
+//! is granted during a key scan.
 
 use quorate_testkit::{
     app::{App, text},
@@ -18,7 +19,7 @@ use tokio::{
 
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A console and leased hosts that know its key, none registered.
+/// Starts a console and leases hosts that authorize its SSH key. No host is registered yet.
 async fn unregistered_hosts(hosts: usize) -> (App, Lab, tempfile::TempDir) {
     let lab = Lab::lease(hosts).await;
     let dir = tempfile::tempdir().expect("a directory");
@@ -27,7 +28,7 @@ async fn unregistered_hosts(hosts: usize) -> (App, Lab, tempfile::TempDir) {
     (app, lab, dir)
 }
 
-/// Waits until the host's row is as `wanted`, and gives it.
+/// Waits until the host's row satisfies `predicate`, and returns the row.
 async fn wait_for_host(app: &App, id: &str, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
     let mut row = Value::Null;
     until(HOST_TIMEOUT, description, async || {
@@ -42,7 +43,7 @@ fn host_entry(host: &LabHost) -> Value {
     json!({"target": host.target(logins::SUDO), "name": host.name})
 }
 
-/// Known_hosts lines of a host's keys, its name hashed.
+/// Returns known_hosts lines for the host's keys, with the host name hashed.
 async fn hashed_known_hosts(lab: &Lab, host: &LabHost) -> String {
     let plain: String = lab.host_keys(host).iter().map(|key| format!("{} {key}\n", host.address)).collect();
     let hash = "cat >/tmp/known && ssh-keygen -q -H -f /tmp/known >/dev/null 2>&1 && cat /tmp/known && rm /tmp/known*";
@@ -56,7 +57,7 @@ async fn hashed_known_hosts(lab: &Lab, host: &LabHost) -> String {
 async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
     let (app, lab, _dir) = unregistered_hosts(2).await;
     let (host_a, host_b) = (&lab.hosts()[0], &lab.hosts()[1]);
-    // The second host's lines name the first one's keys.
+    // The lines for the second host contain the first host's keys.
     let mismatched_lines: String =
         lab.host_keys(host_a).iter().map(|key| format!("{} {key}\n", host_b.address)).collect();
     let lines = format!("{}{mismatched_lines}", hashed_known_hosts(&lab, host_a).await);
@@ -73,7 +74,7 @@ async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
     let audit_log = app.get("/audit").await.to_string();
     assert!(audit_log.contains("by pasted known_hosts lines: SHA256:"), "{audit_log}");
 
-    // The right lines for the one that waits; then one that revokes what was trusted.
+    // Paste the correct lines for the untrusted host, and then lines that revoke its keys.
     let correct_lines: String = lab.host_keys(host_b).iter().map(|key| format!("{} {key}\n", host_b.address)).collect();
     let result = app.post("/hosts/known-hosts", json!({"known_hosts": correct_lines})).await;
     assert_eq!((&result["trusted"], &result["refused"]), (&json!([host_b.name]), &json!([])), "{result}");
@@ -102,7 +103,7 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     let ids: Vec<String> = rows.as_array().expect("rows").iter().map(|row| text(&row["id"])).collect();
     app.offered_fingerprints(&ids[0]).await;
     app.offered_fingerprints(&ids[1]).await;
-    // It vouches for other addresses only, then for these.
+    // Add the CA first for unrelated host patterns, and then for these hosts.
     let ca_body = |name: &str, patterns: &str, ca: &HostCa| json!({"name": name, "patterns": patterns, "public_key": ca.public_key()});
     app.post("/host-cas", ca_body("elsewhere", "*.corp", &ca)).await;
     let corp = app.post("/host-cas", ca_body("corp", "10.77.*", &ca)).await;
@@ -121,7 +122,7 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
         plan["checks"].as_array().expect("checks").iter().filter(|check| check["name"] == "own_machine").count();
     assert_eq!(same_machine_checks, 0, "two hosts of one authority are two machines: {}", plan["checks"]);
 
-    // A new key with a new certificate is no change, and an expired one is said and heals.
+    // A new key with a valid certificate stays trusted. An expired certificate is reported until it is renewed.
     let (host, id) = (&lab.hosts()[0], &ids[0]);
     let facts = format!("/hosts/{id}/facts");
     let before = app.get(&format!("/hosts/{id}")).await["trust"]["keys"].clone();
@@ -137,7 +138,7 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     let row = app.post(&facts, json!({})).await;
     assert_eq!((&row["trust"]["ca"], &row["contact"]["state"]), (&corp["id"], &json!("ok")), "{row}");
 
-    // No certificate any more: nothing is sent until a person decides.
+    // Without a certificate, the console does not connect until a user trusts the key.
     HostCa::remove_certificate(&lab, host).await;
     let (status, problem) = app.request(Method::POST, &facts, Some(json!({}))).await;
     assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
@@ -145,7 +146,7 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     assert_eq!(row["trust"]["state"], "waiting", "{row}");
     assert!(text(&row["contact"]["reason"]).contains("certificate"), "{row}");
 
-    // An authority that hosts are trusted by goes with their trust, or with another one that signed their keys.
+    // Removing a CA that is in use requires distrusting its hosts. A host that another CA has signed is trusted again.
     let path = format!("/host-cas/{}", text(&corp["id"]));
     let (status, problem) = app.request(Method::DELETE, &path, None).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
@@ -164,11 +165,11 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     }
 }
 
-/// A port of this machine that leads to a host's sshd while it is open, and holds whoever comes while it is not.
+/// A local TCP proxy to a host's sshd. While the gate is closed, new connections wait.
 struct Gate {
     port: u16,
     open: watch::Sender<bool>,
-    /// How many came.
+    /// The number of connections accepted so far.
     connections: watch::Sender<u32>,
 }
 
@@ -226,7 +227,7 @@ async fn host_certificates_work_through_a_jump_host() {
     app.post("/host-cas", json!({"name": "corp", "patterns": "*", "public_key": ca.public_key()})).await;
     let rows = app.post("/hosts", json!({"hosts": [host_entry(jump_host)]})).await;
     let jump = rows[0]["id"].clone();
-    // Its way may not be trusted yet: then it is asked once that is.
+    // The jump host may not be trusted yet. In that case, the keys are fetched once it is.
     let hosts = json!([{"target": inner_host.target(logins::SUDO), "jump": jump}]);
     let rows = app.post("/hosts", json!({ "hosts": hosts })).await;
     let row = wait_for_host(&app, &text(&rows[0]["id"]), "it is looked at", |row| row["facts"].is_object()).await;

@@ -1,4 +1,4 @@
-//! Undo puts back exactly what was there, from whichever step boundary the operation was stopped at.
+//! Rollback restores the previous state exactly, at whichever step boundary the operation stopped.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::{
@@ -9,20 +9,23 @@ use quorate_testkit::{
 use reqwest::Method;
 use serde_json::{Value, json};
 
-/// At the beginning of these steps a cancel is asked for, so the operation stops at the boundary after one of them:
-/// with nothing of etcd there, with its files there, with etcd running, and as late as a cancel can surely come.
+/// The test cancels at the start of each of these steps, so the operation stops after it: with no etcd files, with the
+/// files written, with etcd running, and at the last point where a cancel reliably arrives in time.
 const CANCEL_STEPS: [&str; 4] = ["bring_archive", "write_files", "start", "state_existing"];
-/// A systemctl that blocks the later step `verify` while /var/tmp/hold exists, so that the install cannot end before the cancel.
+/// A systemctl that blocks the later step `verify` while /var/tmp/hold exists, so that the install cannot end before
+/// the cancel.
 const BLOCKING_SYSTEMCTL: &str =
     "case \"$*\" in 'is-enabled --quiet '*) while [ -e /var/tmp/hold ]; do sleep 0.05; done ;; esac
 exec /usr/bin/systemctl \"$@\"";
 
-/// A fresh host.
+/// The `host_state` of a fresh host.
 const FRESH: &str = "inactive\n";
-/// A fresh host whose etcd ran and was undone: data is never deleted, so its directory stays, and with it its owner.
+/// The `host_state` of a fresh host after etcd ran and was rolled back. Data is never deleted, so the data directory
+/// and
+/// its owner remain.
 const FRESH_WITH_DATA_DIR: &str = "/var/lib/etcd etcd:etcd 700\netcd\ninactive\n";
 
-/// Everything an install touches: names, owners, modes, contents. What undo moved aside is `asides`' business.
+/// Returns the names, owners, modes and checksums of everything that an install touches, except moved data directories.
 async fn host_state(lab: &Lab, host: &LabHost) -> String {
     lab.exec(
         host,
@@ -36,7 +39,7 @@ async fn host_state(lab: &Lab, host: &LabHost) -> String {
     .await
 }
 
-/// The one thing that undo leaves where etcd ran: its data, moved aside, one directory for each operation undone.
+/// Lists the data directories that rollbacks moved aside: one for each rolled back operation in which etcd ran.
 async fn moved_data_dirs(lab: &Lab, host: &LabHost) -> Vec<String> {
     let list = "find /var/lib/etcd -maxdepth 2 -path '/var/lib/etcd/aside-*' 2>/dev/null; true";
     let mut paths: Vec<String> = lab.exec(host, list).await.lines().map(str::to_owned).collect();
@@ -51,8 +54,8 @@ fn expected_data_dirs(tokens: &[String]) -> Vec<String> {
     expected
 }
 
-/// Starts an install, asks for cancel as soon as the step of this key begins, and undoes it from wherever it stopped.
-/// Gives the operation's token if etcd was started.
+/// Starts an install, cancels it as soon as `step` starts, and rolls it back. Returns the cluster token if etcd was
+/// started.
 async fn cancel_and_undo(env: &LabEnv, step: &str) -> Option<String> {
     let blocked_host = &env.lab.hosts()[0];
     env.lab.fake_program(blocked_host, "systemctl", BLOCKING_SYSTEMCTL).await;
@@ -103,7 +106,7 @@ async fn rollback_leaves_fresh_hosts_unchanged() {
         }
     }
     assert!(tokens.len() >= 2, "etcd ran before the late steps");
-    // The hosts are free again, and a last install goes through.
+    // The hosts are free again, so a final install succeeds.
     let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
     env.app.wait_done(&operation, TIMEOUT).await;
 }

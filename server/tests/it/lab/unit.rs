@@ -1,5 +1,5 @@
-//! The manual's commands and the systemd unit on a real host: the console starts, is ready, keeps its key out of the data directory,
-//! reaches other hosts, and survives what an operator does with it.
+//! The manual's installation commands and the systemd unit on a real host. The console must start, keep its master key
+//! outside the data directory, reach other hosts, and survive routine administration.
 
 use super::TIMEOUT;
 use quorate_testkit::{
@@ -11,14 +11,14 @@ use reqwest_with_tls::{Client, Method};
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// Puts a file on the host.
+/// Writes a file on the host.
 async fn write_file(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: &[u8]) {
     let output = lab.exec_with_input(host, &format!("cat >{path} && chmod {mode} {path}"), content).await;
     assert!(output.status.success(), "{path}: {output:?}");
 }
 
-/// The commands of the manual's "Install without a package", for this host: without building, and with a certificate
-/// that is made where an operator would put theirs.
+/// Returns the commands of the manual's "Install without a package" for this host. They skip the build, and generate a
+/// certificate where an operator would put their own.
 fn manual_commands(address: &str) -> String {
     let text = include_str!("../../../../docs/installation.md");
     let section = text.split_once("## Install without a package").expect("the section").1;
@@ -37,9 +37,9 @@ fn manual_commands(address: &str) -> String {
     format!("set -e\n{}", commands.replace("systemctl enable", &certificate))
 }
 
-/// Asks the console on the host, as a program with a token does; its certificate is its own.
+/// Calls the API of the console on `host` with a token, accepting its self-signed certificate.
 async fn call_api(host: &LabHost, token: &str, method: Method, path: &str, body: &Value) -> Value {
-    // Another test of this process may have done it.
+    // Another test in this process may have installed the provider already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = Client::builder().tls_danger_accept_invalid_certs(true).build().expect("client");
     let url = format!("https://{}:8443/api/v1{path}", host.address);
@@ -51,7 +51,7 @@ async fn call_api(host: &LabHost, token: &str, method: Method, path: &str, body:
     body
 }
 
-/// The console reaches another host by SSH from under its hardened unit.
+/// Asserts that the console can reach another host over SSH from inside its hardened unit.
 async fn assert_reaches_host(host: &LabHost, lab: &Lab, other: &LabHost, token: &str) {
     let key = text(&call_api(host, token, Method::GET, "/ssh-key", &Value::Null).await["public_key"]);
     lab.authorize_on(other, &key).await;
@@ -97,7 +97,7 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     let score: f64 = score.split_whitespace().find_map(|word| word.parse().ok()).unwrap_or_else(|| panic!("{score}"));
     assert!(score < 3.0, "exposure {score}");
 
-    // What an operator does beside it, as root.
+    // Run administrative commands as root while the console is running.
     let cli = |args: &str| format!("printf 'tide lamp orbit fig' | quorate {args} --config /etc/quorate/quorate.toml");
     lab.exec(host, &cli("user add --name anna --role admin --password-stdin")).await;
     let token = lab.exec(host, &cli("token create --name ci --role admin")).await;
@@ -113,7 +113,7 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     assert_eq!(lab.exec(host, find_foreign_owners).await, "", "nothing belongs to root afterwards");
     lab.exec(host, "systemctl reload quorate && systemctl is-active quorate").await;
 
-    // Another master key.
+    // Rotate the master key.
     lab.exec(host, "systemctl stop quorate").await;
     let rotated = lab.exec(host, &cli("secrets rotate")).await;
     assert!(rotated.contains("/etc/quorate/master.key"), "{rotated}");
@@ -131,7 +131,7 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     lab.exec(host, &format!("{} && systemctl start quorate", cli("secrets rotate"))).await;
     wait_until_ready().await;
 
-    // Killed, it comes back; stopped, it is gone.
+    // systemd restarts the console after a kill, but not after a stop.
     lab.exec(host, "systemctl kill --signal=KILL quorate").await;
     wait_until_ready().await;
     let journal = lab.exec(host, "journalctl -u quorate --no-pager -o cat").await;

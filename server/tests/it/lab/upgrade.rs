@@ -1,4 +1,4 @@
-//! Upgrades and downgrades, judged by the members' own reports and by etcdctl.
+//! Upgrades and downgrades, verified with the members' own version reports and with etcdctl.
 
 mod soak;
 
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 const FILES: &str = "find /etc/etcd* /etc/default/etcd /etc/systemd/system/etcd.service* /usr/bin/etcd* \
     /usr/local/bin/etcd* -type f -exec sha256sum {} + 2>/dev/null | sort";
 
-/// An adopted cluster on all hosts of its site, with the key `kept`.
+/// An adopted cluster on all leased hosts, with the key `kept`.
 struct UpgradeFixture(LabCluster);
 
 impl UpgradeFixture {
@@ -52,7 +52,7 @@ impl UpgradeFixture {
         serde_json::from_str(&self.get(host, "/version").await).expect("JSON")
     }
 
-    /// Every member runs `version`, accepts a write and has the data, and nothing is left staged.
+    /// Asserts that every member runs `version`, accepts a write and has the data, and that no staged files remain.
     async fn assert_version(&self, version: &str) {
         let (env, minor) = (&self.0.env, &version[..3]);
         for host in 0..env.host_ids.len() {
@@ -66,7 +66,7 @@ impl UpgradeFixture {
         assert_eq!(staged.concat(), "");
     }
 
-    /// Index of the host whose member leads.
+    /// Returns the index of the leader's host.
     async fn leader_index(&self) -> usize {
         let view = self.0.view().await;
         let leader = view["members"].as_array().expect("members").iter().find(|member| member["id"] == view["leader"]);

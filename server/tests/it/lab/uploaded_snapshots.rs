@@ -1,15 +1,15 @@
-//! Snapshots that somebody brings, held against the etcd that is installed.
+//! Version checks of uploaded snapshots against the installed etcd.
 
 use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, until::until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-/// What etcd notes of its cluster, key and value.
+/// The key and value in which etcd stores its cluster version.
 const VERSION_RECORD: &[u8] = b"clusterVersion3.5.0";
 
 impl LabCluster {
-    /// A snapshot that names the etcd it is of, as it lies in the vault.
+    /// Takes snapshots until one contains the cluster version, and returns its bytes from the vault.
     async fn snapshot_with_version(&self) -> Vec<u8> {
         let app = &self.env.app;
         until_some(TIMEOUT, "a snapshot that names its etcd", async || {
@@ -25,7 +25,7 @@ impl LabCluster {
         .await
     }
 
-    /// Brings a file of the cluster.
+    /// Uploads a snapshot file for this cluster.
     async fn upload_snapshot(&self, bytes: Vec<u8>) -> Value {
         let app = &self.env.app;
         let url = app.url(&format!("/api/v1/snapshots?cluster={}", self.id));
@@ -40,7 +40,7 @@ impl LabCluster {
 async fn restore_rejects_a_snapshot_newer_than_the_installed_etcd() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let mut newer = cluster.snapshot_with_version().await;
-    // As 3.6 writes it; without etcd's digest, which would be another.
+    // Rewrite the version as etcd 3.6 stores it, and drop etcd's checksum, which would no longer match.
     newer.truncate(newer.len() - 32);
     while let Some(offset) = newer.windows(VERSION_RECORD.len()).position(|window| window == VERSION_RECORD) {
         newer[offset + VERSION_RECORD.len() - 5..][..5].copy_from_slice(b"3.6.0");
@@ -63,7 +63,7 @@ async fn restore_rejects_a_snapshot_newer_than_the_installed_etcd() {
     let (status, problem) = cluster.env.app.request(Method::POST, "/operations", Some(body)).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
 
-    // A rescue offers it, and says why it is no way.
+    // Quorum recovery lists the snapshot, with the reason why it cannot be used.
     let survivors = cluster.env.app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
     let options = survivors["ways"].as_array().expect("ways");
     let option = |id: &Value| options.iter().find(|option| option["way"]["snapshot"] == *id).expect("a way");

@@ -1,4 +1,4 @@
-//! A member gets other addresses on real hosts: etcd lists them, every file has them, and it is found there.
+//! Changing a member's URLs on real hosts. etcd, every configuration file and the console must use the new URLs.
 
 use super::{TIMEOUT, cluster::LabCluster};
 use quorate_testkit::{app::text, lab::LabHost, until::until};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 const CONF: &str = "cat /etc/etcd/etcd.conf";
 const PID: &str = "systemctl show --property=MainPID etcd";
-/// The file cannot be written until `UNLOCK`.
+/// Makes the configuration file read-only until `UNLOCK` runs.
 const LOCK: &str = "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd";
 const UNLOCK: &str = "chattr -i /etc/etcd/etcd.conf; umount /etc/etcd 2>/dev/null; true";
 
@@ -15,14 +15,14 @@ fn url(host: &LabHost, port: u16) -> String {
 }
 
 impl LabCluster {
-    /// Parameters by which the member on `host` gets these ports.
+    /// Returns the parameters that move the member on `host` to these ports.
     async fn url_params(&self, host: &LabHost, peer: u16, client: Option<u16>) -> Value {
         let client = client.map_or(String::new(), |port| url(host, port));
         let member = self.member_id(host).await;
         json!({"cluster": self.id, "member": member, "peer_url": url(host, peer), "client_url": client})
     }
 
-    /// The screen, etcd and every etcd.conf say that the member on `host` is at these ports.
+    /// Asserts that the cluster view, etcd and every etcd.conf show the member on `host` at these ports.
     async fn assert_member_ports(&self, host: &LabHost, peer: u16, client: u16) {
         let (peer_url, client_url) = (url(host, peer), url(host, client));
         until(TIMEOUT, "the screen shows its addresses", async || {
@@ -49,7 +49,6 @@ impl LabCluster {
         }
     }
 
-    /// Nothing on any host differs from what the cluster says of itself.
     async fn assert_no_drift(&self) {
         let report = self.env.app.get(&format!("/clusters/{}/configurations", self.id)).await;
         for member in report.as_array().expect("members") {
@@ -57,7 +56,7 @@ impl LabCluster {
         }
     }
 
-    /// Takes back an operation that is stuck.
+    /// Rolls back a paused operation.
     async fn roll_back(&self, operation: &str) {
         self.env.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
         let undone = self.env.app.wait_idle(operation, TIMEOUT).await;
@@ -76,7 +75,7 @@ async fn changes_both_urls_of_a_follower_and_the_peer_url_of_the_leader() {
     cluster.wait_healthy(3).await;
     cluster.assert_no_drift().await;
 
-    // Once it is there, there is nothing to do.
+    // Planning the same change again fails, because the URLs already match.
     let plan = cluster.plan("update_member_urls", params).await;
     let failed_check = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
     assert_eq!(text(&failed_check.expect("a refusal")["advice"]), "Enter a different peer or client URL");
@@ -88,7 +87,7 @@ async fn changes_both_urls_of_a_follower_and_the_peer_url_of_the_leader() {
     cluster.wait_healthy(3).await;
     cluster.assert_no_drift().await;
 
-    // They come up there by themselves, and the next plans find them.
+    // The members restart on their new URLs, and later plans find them there.
     cluster.run("rolling_restart", json!({"cluster": cluster.id})).await;
     cluster.wait_healthy(3).await;
 }
@@ -112,14 +111,16 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
         operation
     };
 
-    // Its own file cannot be written, when etcd lists the new URL already: it was not restarted, and is not by the undo.
+    // The member's own file is read-only after etcd has the new URL. The member was not restarted, and the rollback
+    // does not
+    // restart it.
     let operation = run_until_paused(moved).await;
     cluster.roll_back(&operation).await;
     cluster.assert_member_ports(moved, 2380, 2379).await;
     assert_eq!(lab.exec(moved, PID).await, pid, "a restart was not needed");
     cluster.wait_healthy(3).await;
 
-    // Another's file cannot be written: it runs at its new addresses by then.
+    // Another member's file is read-only. By then, the moved member already runs on its new URLs.
     let operation = run_until_paused(other).await;
     assert_ne!(lab.exec(moved, PID).await, pid);
     cluster.wait_healthy(3).await;

@@ -41,7 +41,7 @@ async fn serve(command: &mut Command, address: SocketAddr) -> Child {
     child
 }
 
-/// Null while the server is starting.
+/// Fetches JSON. Returns null while the server is starting.
 async fn get(url: &str) -> Value {
     tokio::time::sleep(Duration::from_millis(200)).await;
     let Ok(response) = reqwest::get(url).await else { return Value::Null };

@@ -1,5 +1,5 @@
-//! How copies of the console's database are told. Invariant: pure; the domain says what is overdue, here is only how it is said, and what a
-//! vault means for a console whose machine is lost.
+//! Status messages, table rows and storage warnings for console backups. The domain crate decides whether a backup is
+//! overdue.
 
 use crate::{
     components::{
@@ -15,7 +15,7 @@ use quorate_domain::{
     snapshots::{SnapshotState, Vault, VaultLocation},
 };
 
-/// How copies stand, worst first.
+/// Returns the status messages, most severe first.
 pub(super) fn status_messages(health: &ConsoleBackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
     let mut messages = Vec::new();
     let last = match health.last_good {
@@ -46,7 +46,6 @@ pub(super) fn status_messages(health: &ConsoleBackupHealth, now: Timestamp) -> V
     messages
 }
 
-/// A copy in the table.
 pub(super) fn row(backup: &ConsoleBackup, vaults: &[Vault]) -> Row {
     let state = match backup.state {
         SnapshotState::Taking => Cell::Badge { tone: Tone::Busy, text: "in progress".into() },
@@ -77,7 +76,8 @@ pub(super) fn row(backup: &ConsoleBackup, vaults: &[Vault]) -> Row {
     }
 }
 
-/// What the choice of a vault means for a console whose machine is lost; empty if all is well.
+/// Warns if backups in this vault could be unusable after the console machine is lost. Returns an empty string if there
+/// is no such risk.
 pub(super) fn storage_warning(vault: &Vault) -> String {
     if let VaultLocation::Local { .. } = vault.location {
         return format!(

@@ -1,5 +1,7 @@
-//! What lies beside a snapshot in its vault: the manifest, and the members' configurations. Invariant: it is read when somebody asks for
-//! it, and then the audit trail has a row: configurations may hold secrets; they are shown as text and nothing else.
+//! The files stored with a snapshot: the manifest and the members' configuration files.
+//!
+//! They may contain secrets, so they are loaded only on request, and each view is recorded in the audit log. They are
+//! rendered as plain text only.
 
 use crate::{
     components::{button::Button, problem::ProblemBox, task::Task},
@@ -12,7 +14,6 @@ use quorate_domain::{
     snapshots::{MemberFiles, SnapshotBundle},
 };
 
-/// The panel.
 pub(super) fn panel(id: SnapshotId) -> AnyView {
     let (task, bundle) = (Task::new(), RwSignal::new(None::<SnapshotBundle>));
     let show = Callback::new(move |()| {
@@ -42,7 +43,7 @@ pub(super) fn panel(id: SnapshotId) -> AnyView {
     .boxed()
 }
 
-/// What the manifest says, in a sentence.
+/// Summarizes the manifest in one sentence.
 fn manifest_summary(bundle: &SnapshotBundle) -> String {
     match &bundle.manifest {
         None => "The manifest is missing. Without this console, the snapshot file cannot be identified.".to_owned(),

@@ -1,4 +1,4 @@
-//! What is known of a snapshot, in words. Invariant: whatever is not known says so.
+//! The details and verification panels of a snapshot. Unknown values are shown as unknown.
 
 use super::super::list::origin_cell;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
 
-/// `12 MiB of 40 MiB`.
+/// Formats the progress, such as `Uploading: 12 MiB of 40 MiB`.
 pub(super) fn progress_text(snapshot: &Snapshot) -> String {
     let (received, total) = (snapshot.bytes.0, snapshot.expected.0);
     match (snapshot.origin == SnapshotOrigin::Upload, total) {
@@ -59,12 +59,11 @@ fn facts(snapshot: &Snapshot, vault: Option<&Vault>) -> Vec<(&'static str, Cell)
     ]
 }
 
-/// What it is.
 pub(super) fn details(snapshot: &Snapshot, vault: Option<&Vault>) -> AnyView {
     fact_list(facts(snapshot, vault))
 }
 
-/// Whether etcd's own digest was right.
+/// Describes the result of verifying the checksum that etcd appends to a snapshot.
 fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
     match snapshot.etcd_checksum_valid {
         Some(true) => "valid",
@@ -74,14 +73,14 @@ fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
     }
 }
 
-/// What a restore from this snapshot would inherit or lack.
+/// Warnings about state that a restore from this snapshot would inherit or lack.
 fn caveats(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
     let v2 = snapshot.omits_v2_data.then(|| V2_OMITTED.to_owned());
     snapshot.alarms.iter().flatten().map(alarm).chain(v2)
 }
 
-/// How it is known to be whole, and what is in it.
+/// Renders the snapshot's checksums, key count and warnings.
 pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
     let id = |text: &str| if text.is_empty() { Cell::Empty } else { Cell::Id(text.to_owned()) };
     let content = snapshot.content.as_ref();

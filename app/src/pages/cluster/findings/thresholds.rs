@@ -17,7 +17,7 @@ use quorate_domain::{
     findings::{ThresholdField, Thresholds},
 };
 
-/// The content of the dialog that is `open`.
+/// Renders the form inside the dialog that `open` controls.
 pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
     let inputs: Vec<_> = Thresholds::FIELDS.iter().map(|field| (*field, RwSignal::new(String::new()))).collect();

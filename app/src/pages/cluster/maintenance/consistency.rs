@@ -1,4 +1,4 @@
-//! The consistency check, and the way to repair a member whose data differs.
+//! The consistency check, with a link to repair a member whose data differs.
 
 use super::{has_alarm, start_button};
 use crate::{

@@ -41,7 +41,7 @@ const COLUMNS: [Column; 5] = [
 ];
 const KEY_HINT: &str = "Unencrypted PEM, RSA or ECDSA. The console stores it encrypted and never shows it.";
 
-/// `changed` runs after a CA was imported.
+/// `on_import` runs after a CA was imported.
 pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, on_import: Callback<()>, admin: bool) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
     let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));

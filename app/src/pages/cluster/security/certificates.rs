@@ -85,7 +85,7 @@ fn note(tone: Tone, text: String) -> AnyView {
     view! { <div class=class>{tone.icon().view()}<p>{text}</p></div> }.boxed()
 }
 
-/// Names the certificate that ends first, if it has expired or expires within 30 days.
+/// Names the certificate that expires first, if it has expired or expires within 30 days.
 fn warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
     let mut inspection = Inspection::default();
     inspection.set_certificates(certificates);
@@ -93,7 +93,7 @@ fn warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, 
     Some((if finding.severity == Severity::Critical { Tone::Bad } else { Tone::Risk }, finding.evidence))
 }
 
-/// `2027-03-01`, in UTC.
+/// Formats the date in UTC, such as `2027-03-01`.
 pub(super) fn date(at: Timestamp) -> String {
     at.to_utc_text().chars().take(10).collect()
 }

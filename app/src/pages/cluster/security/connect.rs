@@ -33,7 +33,8 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
     let tls = memo(move || cluster.with(|(tls, _)| *tls));
     let has_ca = move || pki.with(|pki| pki.as_ref().is_some_and(|pki| pki.current.is_some() || pki.next.is_some()));
     let can_issue = memo(move || admin && tls.get() && has_ca());
-    // etcd's JSON gateway, which Patroni uses, refuses a certificate with a Common Name while authentication is enabled.
+    // etcd's JSON gateway, which Patroni uses, refuses a certificate with a Common Name while authentication is
+    // enabled.
     let user_in_certificate = memo(move || can_issue.get() && client.with(|client| client != PATRONI));
     let configuration = memo(move || {
         let (user, directory, (_, endpoints)) = (user.get(), directory.get(), cluster.get());
@@ -130,7 +131,8 @@ fn downloads(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyV
     .boxed()
 }
 
-/// The voters' client URLs. The scheme is the cluster's, because members advertise `http` until `enable_tls` has finished.
+/// The voters' client URLs. The scheme is the cluster's, because members advertise `http` until `enable_tls` has
+/// finished.
 fn endpoints(view: &ClusterView) -> Vec<String> {
     let endpoint = |member: &MemberView| {
         let url = client_url(&member.client_urls, &member.peer_urls, None)?;

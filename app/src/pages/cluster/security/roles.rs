@@ -29,7 +29,7 @@ use quorate_domain::{
 const COLUMNS: [Column; 3] = [Column::text("Role"), Column::unsorted("Permissions"), Column::actions()];
 
 pub(super) fn panel(auth: Fetched<EtcdAuth>) -> AnyView {
-    // An empty name is a new role.
+    // An empty name means that a new role is being added.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
     let open = open_while_some(editing);
     let rows =
@@ -78,7 +78,8 @@ fn row(role: &EtcdRole) -> Row {
 #[derive(Clone)]
 struct PermissionDraft {
     number: usize,
-    /// All keys, or a range from etcdctl: only its access can be edited. An empty `prefix` therefore never grants all keys.
+    /// Set for a permission on all keys or on a range created with etcdctl, where only the access type can be edited.
+    /// An empty `prefix` therefore never grants access to all keys.
     fixed: Option<EtcdPermission>,
     prefix: RwSignal<String>,
     access: RwSignal<String>,

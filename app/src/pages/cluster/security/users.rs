@@ -71,7 +71,7 @@ pub(super) fn panels(id: &ClusterId) -> AnyView {
 }
 
 fn users(auth: Fetched<EtcdAuth>) -> AnyView {
-    // An empty name is a new user.
+    // An empty name means that a new user is being added.
     let (editing, deleting) = (RwSignal::new(None::<String>), RwSignal::new(None));
     let open = open_while_some(editing);
     let rows = memo(move || auth.value.with(|auth| auth.as_ref().map(rows).unwrap_or_default()));
@@ -109,7 +109,7 @@ pub(super) fn dialog_title(kind: &str, name: String) -> String {
     if name.is_empty() { format!("Add a {kind}") } else { format!("Edit {kind} {name}") }
 }
 
-/// The API replaces an object of the same name, which a form for a new one must not do.
+/// The API overwrites an object with the same name, so a creation form must reject existing names itself.
 pub(super) fn name_taken(kind: &str) -> AppError {
     AppError(Problem::field("name", format!("A {kind} with this name exists already")))
 }

@@ -1,5 +1,6 @@
-//! What a comparison asks for and found so far. Invariant: pure; both sides stay at the revisions of the first answer, and what is
-//! counted is whole even where the list is cut.
+//! The query and accumulated results of a comparison.
+//!
+//! Both sides stay at the revisions of the first response. The counts are complete even if the list is truncated.
 
 use super::super::{export::parse_revision, new_key::parse_prefix};
 use crate::format;
@@ -10,10 +11,9 @@ use quorate_domain::{
     problem::FieldError,
 };
 
-/// Differences that the page remembers; more are only counted.
+/// The maximum number of differences to list. Further differences are only counted.
 const MAX_LISTED: usize = 5000;
 
-/// What was found so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct CompareResults {
     pub(super) only_in_source: u64,
@@ -21,9 +21,9 @@ pub(super) struct CompareResults {
     pub(super) different: u64,
     pub(super) identical: u64,
     pub(super) list: Vec<KeyDifference>,
-    /// What was compared; its revisions are known once there was an answer.
+    /// The query for the next page. Its revisions are set by the first response.
     pub(super) query: CompareQuery,
-    /// Nothing was left out at the end.
+    /// Whether the last page has been received.
     pub(super) is_complete: bool,
 }
 
@@ -55,7 +55,7 @@ impl CompareResults {
         self.differences() + self.identical
     }
 
-    /// `3 only here · 1 only there · 2 differ · 900 the same`.
+    /// Formats the counts, such as `3 only in source · 1 only in target · 2 different · 900 identical`.
     pub(super) fn summary(&self) -> String {
         let counts = [
             (self.only_in_source, "only in source"),
@@ -66,7 +66,6 @@ impl CompareResults {
         counts.map(|(count, label)| format!("{} {label}", format::count(count))).join(" · ")
     }
 
-    /// At which revisions.
     pub(super) fn revisions_text(&self) -> String {
         let revision = |revision: Option<JsonU64>| format::count(revision.unwrap_or_default().0);
         format!(
@@ -77,7 +76,8 @@ impl CompareResults {
     }
 }
 
-/// What was typed, or all that is wrong with it. `there` is the cluster itself for two revisions of it.
+/// Builds the query from the form, or returns all field errors. To compare two revisions of one cluster, `target` is
+/// the source's ID.
 pub(super) fn query(
     source: &ClusterId,
     target: &str,
@@ -105,7 +105,7 @@ pub(super) fn query(
     Ok(CompareQuery { prefix, revision, other, other_revision, ..CompareQuery::default() })
 }
 
-/// Sizes and revisions of both sides, as far as there are any.
+/// Formats the size and revision of the key on each side where it exists.
 pub(super) fn note(difference: &KeyDifference) -> String {
     let sides = [("source", &difference.here), ("target", &difference.there)];
     let parts = sides.into_iter().filter_map(|(side, meta)| {

@@ -1,13 +1,15 @@
-//! Where somebody is among all leases. Invariant: pure; the way back leads through the pages that were there, and what is put into a page
-//! beside its own leases (a new one, one that was looked for) does not count.
+//! The position in the paged lease list.
+//!
+//! Going back revisits the same pages. Leases that are added to a page by a grant or a search do not affect the
+//! numbering.
 
 use crate::format;
 use quorate_domain::{LeaseId, keys::LeasePage};
 
-/// Where a page begins: behind this lease, which is the one of this number.
+/// The start of a page: the last lease before it, and the number of leases before it.
 type PageStart = (Option<LeaseId>, u64);
 
-/// A page of leases and those before it.
+/// The current page and the pages before it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct LeasePager {
     previous_pages: Vec<PageStart>,
@@ -15,17 +17,17 @@ pub(super) struct LeasePager {
     page_len: u64,
     /// The last lease of this page, if others follow.
     next: Option<LeaseId>,
-    /// How many there are.
+    /// The total number of leases.
     pub(super) total: u64,
 }
 
 impl LeasePager {
-    /// The same place, now that its page is there.
+    /// Updates the position with its loaded page.
     pub(super) fn with_page(self, page: &LeasePage) -> Self {
         Self { page_len: page.leases.len() as u64, next: page.next, total: page.total.0, ..self }
     }
 
-    /// The lease behind which the page begins.
+    /// The lease after which the page starts.
     pub(super) fn after(&self) -> Option<LeaseId> {
         self.start.0
     }
@@ -42,20 +44,20 @@ impl LeasePager {
         !self.is_first() || !self.is_last()
     }
 
-    /// The page behind this one.
+    /// The position of the next page.
     pub(super) fn forward(&self) -> Self {
         let previous_pages = self.previous_pages.iter().copied().chain([self.start]).collect();
         Self { previous_pages, start: (self.next, self.start.1 + self.page_len), ..self.clone() }
     }
 
-    /// The page before this one.
+    /// The position of the previous page.
     pub(super) fn back(&self) -> Self {
         let mut back = self.clone();
         back.start = back.previous_pages.pop().unwrap_or_default();
         back
     }
 
-    /// `101 to 200 of 12 345`.
+    /// Formats the range, such as `101 to 200 of 12 345`.
     pub(super) fn range_text(&self) -> String {
         let (first, last) = (self.start.1 + 1, self.start.1 + self.page_len);
         format!("{} to {} of {}", format::count(first), format::count(last), format::count(self.total))

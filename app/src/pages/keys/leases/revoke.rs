@@ -1,4 +1,5 @@
-//! The dialog that ends a lease. Invariant: what goes with it is shown before it is done, and is typed when it is much.
+//! The dialog that revokes a lease. It lists the keys that will be deleted, and requires their count to be typed if
+//! there are many.
 
 use super::{LeasesPageState, key_count_text, key_links};
 use crate::{
@@ -9,14 +10,13 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::keys::Lease;
 
-/// More keys than this, and their number has to be typed before they go.
+/// Above this number of keys, the user must type the count to confirm.
 const CONFIRM_THRESHOLD: u64 = 10;
 
-/// Where what went can be had again.
 const RECOVERY_HINT: &str = "The keys are saved for 7 days on the Keys tab, under “Import / export”, “Saved files…”. Import that file to \
  restore them without a lease.";
 
-/// The dialog; it is open while a lease is to be revoked.
+/// Renders the dialog, which is open while a lease is selected for revocation.
 pub(super) fn dialog(state: LeasesPageState) -> AnyView {
     let open = open_while_some(state.revoking);
     let (task, toasts) = (Task::new(), Toasts::get());
@@ -48,12 +48,13 @@ pub(super) fn dialog(state: LeasesPageState) -> AnyView {
     .into_any()
 }
 
-/// How many keys go with it. That is known of whichever was asked for by itself, as before this dialog.
+/// The number of attached keys. It is always known here, because the lease is loaded individually before the dialog
+/// opens.
 fn key_count(lease: &Lease) -> u64 {
     lease.key_count.unwrap_or_default()
 }
 
-/// Whether enough was typed to end a lease of so many keys.
+/// Whether the typed text confirms revoking a lease with `count` keys.
 fn is_confirmed(count: u64, typed_count: &str) -> bool {
     count <= CONFIRM_THRESHOLD || typed_count.trim().parse() == Ok(count)
 }
@@ -62,7 +63,7 @@ fn deletion_summary(count: u64) -> String {
     if count == 0 { "No keys attached.".to_owned() } else { format!("{} will be deleted.", key_count_text(count)) }
 }
 
-/// What goes with a lease, and a field where much does.
+/// Lists the keys that will be deleted, with a confirmation field if there are many.
 fn preview(state: LeasesPageState, lease: &Lease, typed_count: RwSignal<String>) -> AnyView {
     let (id, count) = (lease.id, key_count(lease));
     let summary = deletion_summary(count);

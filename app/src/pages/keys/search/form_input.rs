@@ -1,5 +1,5 @@
-//! What was typed to search for, and the question that it makes. Invariant: what cannot be asked is told at its field
-//! before anything is sent. The boxes that it is typed into are the search's.
+//! The search form's input and its conversion to a query. Invalid input is reported at its field before any request is
+//! sent.
 
 use crate::pages::keys::leases::parse_lease_id;
 use quorate_domain::{
@@ -8,16 +8,15 @@ use quorate_domain::{
     keys::{Key, KeySearch, MatchMode},
 };
 
-/// What was typed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SearchInput {
-    /// Only below it; empty for everywhere.
+    /// Empty to search all keys.
     pub(super) prefix: Key,
     pub(super) pattern: String,
     pub(super) match_mode: MatchMode,
     pub(super) ignore_case: bool,
     pub(super) in_values: bool,
-    /// Minutes; empty for ever.
+    /// In minutes. Empty for no limit.
     pub(super) modified_within: String,
     pub(super) lease: String,
     pub(super) min_size: String,
@@ -31,7 +30,7 @@ impl SearchInput {
         self.pattern.is_empty() && filters.iter().all(|text| text.trim().is_empty())
     }
 
-    /// The question, or what is wrong with it.
+    /// Validates the input and builds the query.
     pub(super) fn to_query(&self, now: Timestamp) -> Result<KeySearch, Problem> {
         let size = |text: &str, field: &str| match text.trim() {
             "" => Ok(None),

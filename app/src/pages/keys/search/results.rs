@@ -1,5 +1,4 @@
-//! What a search found, and how that is told. Invariant: what was not looked at is never passed off as searched. Who asks,
-//! and for how long, is the search's.
+//! The accumulated results of a search and their status line. An incomplete search is always reported as incomplete.
 
 use crate::{
     format,
@@ -10,10 +9,8 @@ use crate::{
 };
 use quorate_domain::keys::{Hit, Key, KeySearch, SearchPage};
 
-/// What was found so far.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SearchResults {
-    /// The question.
     pub(super) query: KeySearch,
     pub(super) hits: Vec<Hit>,
     pub(super) progress: ScanProgress,
@@ -22,7 +19,8 @@ pub(super) struct SearchResults {
 }
 
 impl SearchResults {
-    /// Takes an answer in; whether it is to go on by itself: not where all was looked at, it would read too much, or `enough` was found.
+    /// Adds a page of hits. Returns whether to continue automatically: false at the last page, when the read budget is
+    /// spent, or at `max_hits`.
     pub(super) fn add_page(&mut self, page: SearchPage, max_hits: usize) -> bool {
         self.progress.add_page(&page);
         self.hits.extend(page.hits);
@@ -30,7 +28,7 @@ impl SearchResults {
         self.next.is_some() && !self.progress.is_budget_spent() && self.hits.len() < max_hits
     }
 
-    /// `12 found · looked at 12 000 of 1 002 341 keys, 48 MiB read`.
+    /// Formats the status, such as `12 found · searched 12 000 of 1 002 341 keys, 48 MiB read`.
     pub(super) fn status_text(&self, busy: bool) -> String {
         let mut parts = vec![
             format!("{} found", format::count(self.hits.len() as u64)),

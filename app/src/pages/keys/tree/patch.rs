@@ -1,21 +1,23 @@
-//! A part of a level read again, after a key in it was changed. Invariant: what the answer speaks of becomes what it says; every other
-//! entry stays where it is, and what was not read yet is not begun.
+//! Reloads part of a level after one of its keys has changed.
+//!
+//! The response replaces only the range that it covers. Other entries stay in place, and entries beyond the loaded
+//! range are not added.
 
 use super::Tree;
 use quorate_domain::keys::{Key, KeyEntry, KeyPage};
 
-/// Whether `one` comes before `other` in a list.
+/// Whether `a` comes before `b` in the list's order.
 fn precedes(a: &Key, b: &Key, descending: bool) -> bool {
     if descending { a > b } else { a < b }
 }
 
 impl Tree {
-    /// How many entries of a level were read.
+    /// The number of loaded entries in a level.
     pub(in super::super) fn loaded_count(&self, prefix: &Key) -> usize {
         self.levels.iter().find(|level| level.prefix == *prefix).map_or(0, |level| level.entries.len())
     }
 
-    /// The last entry of a level that is neither `key`, nor the folder it lies in, nor behind it; none when it is the first.
+    /// The last entry that precedes `key` and is not a folder containing it. `None` if there is no such entry.
     pub(in super::super) fn entry_before(&self, prefix: &Key, key: &Key, descending: bool) -> Option<Key> {
         let level = self.levels.iter().find(|level| level.prefix == *prefix)?;
         let contains_key = |entry: &KeyEntry| entry.meta.is_none() && entry.name.is_prefix_of(key.as_bytes());
@@ -23,7 +25,7 @@ impl Tree {
         level.entries.iter().rev().find(is_before).map(|entry| entry.name.clone())
     }
 
-    /// Takes in what follows the entry `after` now.
+    /// Replaces the entries that follow `after` with `page`.
     pub(in super::super) fn patch(&mut self, prefix: &Key, after: Option<&Key>, page: KeyPage, descending: bool) {
         let Some(level) = self.level(prefix) else { return };
         let loaded = &level.entries;
@@ -31,18 +33,18 @@ impl Tree {
             None => 0,
             Some(after) => match loaded.iter().position(|entry| entry.name == *after) {
                 Some(index) => index + 1,
-                // It went meanwhile, and whoever took it away reads again, too.
+                // The entry was removed meanwhile, and its removal triggers another reload.
                 None => return,
             },
         };
-        // Without a next page the answer speaks of the rest of the level.
+        // Without a next page, the response covers the rest of the level.
         let last = page.next.as_ref().and_then(|_| page.entries.last()).map(|entry| entry.name.clone());
         let is_covered = |entry: &&KeyEntry| last.as_ref().is_none_or(|last| !precedes(last, &entry.name, descending));
         let to = from + loaded.iter().skip(from).take_while(is_covered).count();
         let mut entries = page.entries;
         let end = loaded.last().map(|entry| entry.name.clone());
         if level.next.is_some() {
-            // What lies behind what was read comes with the next page.
+            // Entries beyond the loaded range arrive with the next page.
             entries.retain(|entry| end.as_ref().is_some_and(|end| !precedes(end, &entry.name, descending)));
         } else if to == loaded.len() {
             level.next = page.next;
@@ -64,7 +66,7 @@ mod tests {
         tree.rows(0..tree.len()).iter().map(|row| row.name.to_string()).collect()
     }
 
-    /// Reads on behind `key`'s place, as the console answers.
+    /// Patches the tree at `key` with a simulated server response.
     fn patch_at(tree: &mut Tree, key: &str, entries: Vec<KeyEntry>, next: Option<&str>) {
         let before = tree.entry_before(&Key::default(), &Key::raw(key), false);
         tree.patch(&Key::default(), before.as_ref(), page(entries, next), false);

@@ -1,5 +1,5 @@
-//! The AWS credential chain of the console's process. These credentials belong to the machine's operator, not to the console's
-//! admins, so they are used only for buckets that the configuration lists.
+//! The AWS credential chain of the console's process. These credentials belong to the machine's operator, not to the
+//! console's admins, so they are used only for buckets that the configuration lists.
 
 mod system;
 
@@ -33,7 +33,8 @@ impl std::fmt::Debug for AwsChain {
 }
 
 impl AwsChain {
-    /// A chain that reads `environment`. Each of `buckets` is `BUCKET` or `s3://BUCKET` at AWS, or `ENDPOINT/BUCKET` elsewhere.
+    /// A chain that reads `environment`. Each of `buckets` is `BUCKET` or `s3://BUCKET` at AWS, or `ENDPOINT/BUCKET`
+    /// elsewhere.
     pub fn new(buckets: &[String], environment: HashMap<String, String>) -> Self {
         let normalize = |entry: &String| entry.trim().trim_start_matches("s3://").trim_end_matches('/').to_owned();
         let buckets = buckets.iter().map(normalize).collect();
@@ -73,7 +74,8 @@ impl AwsChain {
         Ok(cached.insert(self.resolve().await?).clone())
     }
 
-    /// The library's own chain skips a source that fails. That would hide the cause, and could replace a pod's role with its node's.
+    /// The library's own chain skips a source that fails. That would hide the cause, and could replace a pod's role
+    /// with its node's.
     async fn resolve(&self) -> Result<Credential, VaultError> {
         let profile = DefaultCredentialProvider::builder().no_web_identity().no_process().no_ecs().no_imds().build();
         let sources: [(&str, &dyn ProvideCredentialDyn<Credential = Credential>); 5] = [

@@ -1,12 +1,12 @@
-//! What an S3 store's failure means. Invariant: pure; an answer's own code decides, then its status, then what the network said; no
-//! text that leaves here holds a signature or a key, because requests are not part of it.
+//! Classifies S3 errors: by the response's error code, then by its HTTP status, then by the network error. Messages
+//! never contain a signature or a key, because they never include the request.
 
 use crate::error::VaultError;
 use object_store::{Error, client::HttpError};
 use quorate_domain::snapshots::S3Credentials;
 use std::error::Error as _;
 
-/// Codes of S3 and of those who speak it: MinIO's begin with X.
+/// Error codes of S3 and compatible stores. MinIO's codes start with X.
 const CREDENTIAL_CODES: [&str; 6] = [
     "InvalidAccessKeyId",
     "SignatureDoesNotMatch",
@@ -20,7 +20,7 @@ const REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraint
 const BUSY_CODES: [&str; 5] =
     ["SlowDown", "ServiceUnavailable", "InternalError", "RequestTimeout", "XMinioServerNotInitialized"];
 
-/// What is known of the request: where it went, and what it was for (completes "does not allow to …").
+/// The request that failed. `action` completes "cannot …".
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestContext<'a> {
     pub(crate) endpoint: &'a str,
@@ -31,7 +31,7 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) credentials: S3Credentials,
 }
 
-/// The failure in the operator's words.
+/// Converts an object store error to a message for the operator.
 pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError {
     let mut sources = std::iter::successors(error.source(), |&inner| inner.source());
     if let Some(from_provider) = sources.find_map(|inner| inner.downcast_ref::<VaultError>()) {
@@ -129,7 +129,7 @@ fn classify_by_kind(error: &Error, request: RequestContext<'_>, summary: &str) -
     }
 }
 
-/// What the network said, if it was the network.
+/// The cause, if this is a network error.
 fn network_error(error: &Error) -> Option<String> {
     let mut next = error.source();
     while let Some(inner) = next {
@@ -141,7 +141,7 @@ fn network_error(error: &Error) -> Option<String> {
     None
 }
 
-/// The innermost text: "Connection refused (os error 111)".
+/// The innermost error's text, such as "Connection refused (os error 111)".
 fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut inner = error;
     while let Some(next) = inner.source() {
@@ -150,7 +150,8 @@ fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     inner.to_string()
 }
 
-/// All texts of an error; each of object_store's holds those below it already, so this repeats, which does no harm.
+/// The texts of an error and all of its sources. object_store's messages already include their sources, but the
+/// repetition is harmless.
 fn full_error_text(error: &Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
@@ -167,7 +168,7 @@ fn between<'a>(text: &'a str, open: &str, close: &str) -> Option<&'a str> {
     Some(rest.split_once(close)?.0.trim())
 }
 
-/// A line that fits a page, whatever a proxy answered with.
+/// Shortens text to a single line, because a proxy can respond with anything.
 fn truncate(text: &str) -> String {
     text.chars().take(200).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }

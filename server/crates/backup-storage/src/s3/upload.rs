@@ -1,5 +1,5 @@
-//! A multipart upload on its way. Invariant: the upload is completed by `commit` and aborted by every other end, also when the sink is
-//! dropped; an abort that does not reach the store is told in the log, because the bucket then keeps invisible parts.
+//! A multipart upload. `commit` completes it; any other exit aborts it, including a drop. A failed abort is logged,
+//! because the bucket then keeps invisible parts.
 
 use super::Bucket;
 use crate::{error::VaultError, sink::Sink};
@@ -14,11 +14,11 @@ use tokio::{
     time::timeout,
 };
 
-/// Stores take 10 000 parts: this is enough for databases of 80 GB, and etcd's end at 8 or 16.
+/// With S3's limit of 10,000 parts, this allows 80 GB. etcd databases are at most 8 to 16 GB.
 const PART_BYTES: usize = 8 * 1024 * 1024;
-/// So many parts are under way while one fills; all of them are in memory.
+/// The number of parts that upload while the next is filled. All of them are in memory.
 const MAX_IN_FLIGHT: usize = 2;
-/// A store that does not answer is not waited for longer when an upload is given up.
+/// How long to wait for an unresponsive store when aborting.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 enum UploadCommand {
@@ -26,7 +26,7 @@ enum UploadCommand {
     Complete,
 }
 
-/// The blocking end. `ended` answers with the object's length, or why there is none.
+/// The blocking side of an upload. `result` receives the object's size or the error.
 pub(super) struct Upload {
     part: Vec<u8>,
     commands: Option<mpsc::Sender<UploadCommand>>,
@@ -34,7 +34,6 @@ pub(super) struct Upload {
     name: String,
 }
 
-/// Begins an upload.
 pub(super) async fn start(bucket: Bucket, name: String) -> Result<Upload, VaultError> {
     let started = bucket.store.put_multipart(&bucket.path_of(&name)).await;
     let upload = started.map_err(|error| bucket.to_error(&name, "write", &error))?;
@@ -42,13 +41,13 @@ pub(super) async fn start(bucket: Bucket, name: String) -> Result<Upload, VaultE
     let (result_sender, result) = oneshot::channel();
     let owned_name = name.clone();
     tokio::spawn(async move {
-        // Nobody waits any more for an upload that was dropped.
+        // The receiver is gone if the upload was dropped.
         let _ = result_sender.send(drive(bucket, &owned_name, upload, command_receiver).await);
     });
     Ok(Upload { part: Vec::with_capacity(PART_BYTES), commands: Some(commands), result: Some(result), name })
 }
 
-/// The uploading end: parts until it is told to complete, else it aborts.
+/// The async side of an upload. It uploads parts until it receives `Complete`, and otherwise aborts.
 async fn drive(
     bucket: Bucket,
     name: &str,
@@ -60,14 +59,14 @@ async fn drive(
     let error = match uploaded {
         Ok(Some(bytes)) => match upload.complete().await {
             Ok(_) => return Ok(bytes),
-            // The answer may be lost, and a second try finds the upload gone, though the first one did it.
+            // If the response is lost, the retry fails because the first attempt already completed the upload.
             Err(_) if matches!(bucket.fail_fast().size(name).await, Ok(size) if size == bytes) => return Ok(bytes),
             Err(error) => Some(error),
         },
         Ok(None) => None,
         Err(error) => Some(error),
     };
-    // A part that is under way while its upload is aborted can stay in the bucket.
+    // Wait for parts in flight, because they could stay in the bucket after the abort.
     let drained = async { while in_flight.join_next().await.is_some() {} };
     let _ = timeout(ABORT_TIMEOUT, drained).await;
     in_flight.shutdown().await;
@@ -82,7 +81,7 @@ async fn drive(
     Err(error.map_or_else(|| VaultError::aborted(name), |error| bucket.to_error(name, "write", &error)))
 }
 
-/// Uploads parts; all bytes if it is to be completed.
+/// Uploads parts. Returns the total size if the upload should be completed, or `None` if the sender was dropped.
 async fn upload_parts(
     upload: &mut dyn MultipartUpload,
     commands: &mut mpsc::Receiver<UploadCommand>,
@@ -124,7 +123,7 @@ impl Upload {
         self.send_command(UploadCommand::Part(part.into()))
     }
 
-    /// Waits until the upload is completed or nothing is left of it.
+    /// Waits until the upload is completed or aborted.
     fn wait(&mut self) -> Result<u64, VaultError> {
         self.commands = None;
         let result = self.result.take().and_then(|result| result.blocking_recv().ok());

@@ -1,6 +1,7 @@
 //! Reads a zip file front to back, without its central directory.
 //!
-//! The `zip` crate needs to seek for entries whose size follows their data, which is how macOS, Java and pipes write them.
+//! The `zip` crate needs to seek for entries whose size follows their data, which is how macOS, Java and pipes write
+//! them.
 
 use super::archive::{invalid, read_up_to};
 use flate2::{CrcReader, bufread::DeflateDecoder};

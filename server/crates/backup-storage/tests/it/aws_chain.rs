@@ -1,5 +1,5 @@
-//! The AWS credential chain. Chains are built only by `Aws::chain`, which points instance metadata and STS at a loopback server and
-//! ignores the environment of the test process.
+//! The AWS credential chain. Chains are built only by `Aws::chain`, which points instance metadata and STS at a
+//! loopback server and ignores the environment of the test process.
 
 use axum::{Router, body::to_bytes, extract::Request, http::StatusCode};
 use quorate_backup_storage::{AwsChain, Vault, VaultError, VaultSecrets};

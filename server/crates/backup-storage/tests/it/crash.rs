@@ -1,4 +1,4 @@
-//! A console that dies, and a disk that ends, leave nothing that looks like a snapshot.
+//! A console crash or a full disk leaves nothing that looks like a snapshot.
 
 use crate::support::{chunks, files, listed_names, local_vault, noise, private_dir};
 use quorate_backup_storage::{ContentKind, VaultError};
@@ -10,11 +10,11 @@ use std::{
 
 const DIR_VARIABLE: &str = "QUORATE_VAULT_CRASH_DIR";
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
-/// More than the disk of the second child takes.
+/// More than the file size limit of `child_on_a_full_disk`.
 const BYTES: usize = 6 * 1024 * 1024;
 
 fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
-    // The shell sets limits that the test then inherits; its arguments are no text of it.
+    // The shell sets limits that the test inherits. The command is passed as arguments, so it needs no quoting.
     let script = format!("{limits} exec \"$@\"");
     let binary = std::env::current_exe().expect("this test");
     let mut command = Command::new("sh");
@@ -22,7 +22,7 @@ fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
     command.output().expect("a child")
 }
 
-/// Not a test by itself: the process that dies when all is written and nothing has its name.
+/// The child process of the crash test. It aborts after writing all data, before the rename.
 #[tokio::test]
 async fn dying_child() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
@@ -46,7 +46,7 @@ async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
     assert_eq!(files(dir.path()), [""; 0]);
 }
 
-/// Not a test by itself: the process whose files may not grow beyond 2 MiB. The kernel ends the write as it does on a full disk.
+/// The child process of the full-disk test. Its files are limited to 2 MiB, so the write fails as on a full disk.
 #[tokio::test]
 async fn child_on_a_full_disk() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };

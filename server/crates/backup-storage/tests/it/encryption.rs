@@ -1,4 +1,4 @@
-//! Encryption: what goes in comes out for whoever has the identity, and for nobody else.
+//! Encryption: files can be read only with the matching identity.
 
 use crate::support::{
     SECRET_ACCESS_KEY, Server, chunks, files, local_vault, local_vault_with_keys, noise, private_dir, read_to_end,

@@ -1,4 +1,4 @@
-//! Snapshots of a real etcd: with its digest, without, and damaged in each way.
+//! Snapshots of a real etcd: with its checksum, without it, and with each kind of damage.
 
 use crate::support::{chunks, files, local_vault, private_dir};
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use quorate_testkit::etcd::EtcdCluster;
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
 
-/// A snapshot as etcd sends it.
+/// Writes some keys and takes a snapshot.
 async fn take_snapshot(cluster: &EtcdCluster) -> Vec<u8> {
     let mut client = Client::connect([cluster.member(0).client_url()], None).await.unwrap();
     for key in 0..400 {

@@ -1,4 +1,4 @@
-//! A vault in a bucket of a real S3 server, over real sockets, with checked signatures.
+//! A vault in a bucket of a real S3 server, which verifies signatures.
 
 use crate::support::{
     ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server, chunks, files, listed_names, noise, read_to_end,
@@ -13,7 +13,7 @@ fn vault_on(server: &Server) -> Vault {
 }
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
-/// Three parts and some.
+/// A little more than three upload parts.
 const BYTES: usize = 26_000_000;
 
 async fn put(vault: &Vault, bytes: &[u8]) -> Result<FileSummary, VaultError> {

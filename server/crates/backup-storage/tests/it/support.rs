@@ -1,4 +1,4 @@
-//! A folder, and vaults in it or in the bucket of an S3 server.
+//! Test fixtures: local and S3 vaults, and sample data.
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
@@ -10,7 +10,6 @@ use tempfile::TempDir;
 
 pub(crate) use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server};
 
-/// A private folder.
 pub(crate) fn private_dir() -> TempDir {
     let dir = tempfile::tempdir().expect("a folder");
     std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o700)).expect("its mode");
@@ -31,7 +30,7 @@ pub(crate) fn local_vault_with_keys(
     Vault::open(&place, recipient, &VaultSecrets { identity, ..Default::default() })
 }
 
-/// Bytes that do not repeat soon, the same every time.
+/// Deterministic pseudo-random bytes.
 pub(crate) fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9E37_79B9_7F4A_7C15_u64;
     std::iter::repeat_with(|| {
@@ -60,7 +59,7 @@ pub(crate) async fn listed_names(vault: &Vault) -> Vec<String> {
     vault.list().await.expect("a list").into_iter().map(|entry| entry.name).collect()
 }
 
-/// What lies in a folder, hidden files too.
+/// The sorted names of all files in a directory, including hidden ones.
 pub(crate) fn files(path: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(path).expect("the folder");
     let mut entries: Vec<_> =

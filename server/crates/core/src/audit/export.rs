@@ -1,5 +1,5 @@
-//! The audit trail as a file. Invariant: a file holds the rows that its filter finds, oldest first, up to the newest one there was
-//! when it was begun (its own row included), as its reader may see them; a cell of a CSV file is never a formula.
+//! Exports the audit log as a file. The file contains the matching records, oldest first, up to and including the
+//! record of the export itself, redacted for the reader. CSV cells are escaped so that they are never formulas.
 
 use crate::{
     audit::{Audit, AuditDraft},
@@ -12,23 +12,20 @@ use std::{borrow::Cow, io, str::FromStr};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Rows of one part of a file.
 const ROWS_PER_CHUNK: u32 = 1000;
-/// Parts that are made before somebody takes them.
+/// The number of chunks that are generated ahead of the reader.
 const BUFFERED_CHUNKS: usize = 2;
 const HEADER: [&str; 9] = ["seq", "at", "actor", "source", "action", "object", "outcome", "detail", "hash"];
 
-/// How a file is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditFormat {
-    /// For spreadsheets, with a line of names; times as RFC 3339.
+    /// CSV with a header row and RFC 3339 timestamps.
     Csv,
-    /// One JSON object a line, as the API shows rows.
+    /// One JSON object per line, in the same format as the API.
     Ndjson,
 }
 
 impl AuditFormat {
-    /// The ending of its name.
     pub fn extension(self) -> &'static str {
         match self {
             Self::Csv => "csv",
@@ -36,7 +33,6 @@ impl AuditFormat {
         }
     }
 
-    /// What it is to HTTP.
     pub fn content_type(self) -> &'static str {
         match self {
             Self::Csv => "text/csv; charset=utf-8; header=present",
@@ -57,14 +53,11 @@ impl FromStr for AuditFormat {
     }
 }
 
-/// The parts of a file in order. After an error the file is not whole.
+/// The chunks of an export, in order. After an error, the file is incomplete.
 pub type AuditExportStream = ReceiverStream<io::Result<Vec<u8>>>;
 
 impl Audit {
-    /// Begins to write the rows that `filter` finds; the rest is written as it is taken.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Starts an export of the records that match `filter`. Chunks are generated as the stream is read.
     pub async fn export_audit(
         &self,
         permit: &Permit<act::ViewAudit>,
@@ -80,7 +73,7 @@ impl Audit {
         tokio::spawn(async move {
             if let Err(error) = write_chunks(&store, &filter, redaction.as_ref(), last_seq, format, &sender).await {
                 tracing::warn!(error = chain(&error), "audit log export failed");
-                // Whoever takes the file may be gone; nobody else needs to know.
+                // Ignore a send error: the client may have disconnected.
                 let _ = sender.send(Err(io::Error::other("cannot read the rest of the audit log"))).await;
             }
         });
@@ -114,7 +107,6 @@ async fn write_chunks(
     }
 }
 
-/// Rows as they stand in a file.
 fn encode_rows(rows: &[AuditEvent], format: AuditFormat) -> io::Result<Vec<u8>> {
     match format {
         AuditFormat::Csv => encode_csv(&rows.iter().map(csv_cells).collect::<Vec<_>>()),
@@ -122,7 +114,6 @@ fn encode_rows(rows: &[AuditEvent], format: AuditFormat) -> io::Result<Vec<u8>> 
     }
 }
 
-/// One JSON object a line.
 pub(super) fn encode_ndjson(rows: &[AuditEvent]) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     for row in rows {
@@ -146,7 +137,7 @@ fn csv_cells(row: &AuditEvent) -> [Cow<'_, str>; 9] {
     ]
 }
 
-/// Text that a spreadsheet takes for text: names are chosen by others, and one such as `=HYPERLINK(…)` would be run.
+/// Prevents CSV injection. Names are user input, and a spreadsheet would evaluate a name such as `=HYPERLINK(…)`.
 fn escape_formula(text: &str) -> Cow<'_, str> {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']) { format!("'{text}").into() } else { text.into() }
 }

@@ -4,14 +4,11 @@ use crate::{audit::Audit, error::CoreError};
 use quorate_domain::{ClusterId, Scope, keys::Key};
 use sha2::{Digest, Sha256};
 
-/// Characters that the names of several keys take in a row, which has room for 400 with what else it says.
+/// The maximum length of a list of key names. The list shares a 400-character field with other text.
 const MAX_KEY_LIST_CHARS: usize = 280;
 
 impl Audit {
-    /// `prod /app/mode`, or `prod` alone for all of its keys.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Formats a cluster and key as `prod /app/mode`, or as `prod` if the key is empty (all keys).
     pub(crate) async fn key_object(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
         let cluster_name = self.cluster_object(cluster).await?;
         Ok(if key.is_empty() {
@@ -21,10 +18,7 @@ impl Audit {
         })
     }
 
-    /// A cluster by its name, an opened snapshot by its own; one that the console does not have by its id.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the name of a cluster or opened snapshot, or the ID if the cluster is unknown.
     pub(crate) async fn cluster_object(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         if let Some((name, _)) = self.opened.source(cluster) {
             return Ok(name);
@@ -33,25 +27,19 @@ impl Audit {
         Ok(record.map_or_else(|| cluster.to_string(), |record| record.name))
     }
 
-    /// A key alone: itself, or where that is wanted its SHA-256.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the key, or its SHA-256 if the cluster's settings require hashing.
     pub(crate) async fn key_in_audit(&self, cluster: &ClusterId, key: &Key) -> Result<String, CoreError> {
         let hashed = self.hashes_keys(cluster).await?;
         Ok(format_key(key, hashed))
     }
 
-    /// Several keys in one row, as [`Self::key_in_audit`] tells each; those that there is no room for are left out.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Formats a list of keys, each as in [`Self::key_in_audit`]. Keys that do not fit are omitted.
     pub(crate) async fn keys_in_audit(&self, cluster: &ClusterId, keys: &[Vec<u8>]) -> Result<String, CoreError> {
         let hashed = self.hashes_keys(cluster).await?;
         Ok(join_truncated(keys.iter().map(|key| format_key(&Key(key.clone()), hashed)), MAX_KEY_LIST_CHARS))
     }
 
-    /// An opened snapshot follows the settings of its cluster.
+    /// An opened snapshot uses the settings of its cluster.
     async fn hashes_keys(&self, id: &ClusterId) -> Result<bool, CoreError> {
         let Some(cluster) = self.opened.source(id).map_or_else(|| Some(id.clone()), |(_, cluster)| cluster) else {
             return Ok(false);
@@ -59,7 +47,7 @@ impl Audit {
         Ok(self.store.key_settings(&cluster).await?.unwrap_or_default().hash_in_audit)
     }
 
-    /// What was asked for, where it was refused; what cannot be told as it should be is left out.
+    /// Formats the scope of a denied request. Falls back to the cluster ID if the names cannot be loaded.
     pub(crate) async fn scope_object(&self, scope: &Scope) -> String {
         let (cluster, object) = match scope {
             Scope::Global => return String::new(),
@@ -74,7 +62,8 @@ fn format_key(key: &Key, hashed: bool) -> String {
     if hashed { hash(key) } else { key.to_string() }
 }
 
-/// The first names, as far as `room` characters go; what is left out is a “…”. None is cut but a first one that does not fit by itself.
+/// Joins as many names as fit in `remaining` characters and appends “…” if any are omitted. A name is truncated only if
+/// it is the first and does not fit.
 fn join_truncated(names: impl Iterator<Item = String>, mut remaining: usize) -> String {
     let mut line = String::new();
     for name in names {

@@ -1,6 +1,6 @@
-//! Sending audit rows to places outside (`sinks`). Invariant: rows go in order and each arrives at least once: the cursor moves
-//! after a batch has arrived, never before. Nobody waits for it: rows are read after they were committed, and a place that does
-//! not answer is asked again and again, with longer and longer pauses, while pages say so.
+//! Forwards audit records to external sinks, in order and at least once: the cursor advances only after a batch is
+//! delivered. Records are read after they are committed, so forwarding never blocks a request. A failing sink is
+//! retried with exponential backoff, and the UI shows the failure.
 
 use super::{syslog, webhook};
 use crate::{
@@ -16,14 +16,12 @@ use quorate_domain::{
 use quorate_store::AuditCursor;
 use std::{sync::Arc, time::Duration};
 
-/// Rows of one batch.
 const BATCH_SIZE: u32 = 200;
-/// How often it is looked whether there is a new row.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The shortest and the longest pause after a failure.
+/// The minimum and maximum delay after a failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
-/// A place with its client.
+/// The client for a sink.
 enum SinkClient {
     Syslog,
     Webhook(reqwest::Client),
@@ -57,7 +55,7 @@ impl Audit {
         }
     }
 
-    /// Sends all that waits.
+    /// Sends all pending records to the sink.
     async fn ship(&self, sink: &AuditSink, sender: &Result<SinkClient, Problem>) -> Result<(), Problem> {
         let mut cursor = self.load_cursor(sink).await?;
         loop {
@@ -102,7 +100,7 @@ impl Audit {
         Ok(())
     }
 
-    /// How sending goes, for pages.
+    /// Returns the forwarding status of each sink for the UI.
     pub(super) async fn shipping_status(&self, newest_seq: i64) -> Result<Vec<AuditShipping>, CoreError> {
         let mut statuses = Vec::new();
         for sink in &self.config.audit_sinks {

@@ -1,6 +1,8 @@
-//! Audit rows for a syslog server. Invariant: a line is RFC 5424 with all fields of the row and its hash as structured data, so that
-//! the chain can be checked where it arrives. Syslog acknowledges nothing: a batch over TCP counts as arrived when the server
-//! has closed the connection in order after it was ended from here, which a server does that has read to the end.
+//! Forwards audit records to a syslog server. Each message is in RFC 5424 format and carries all fields and the hash as
+//! structured data, so the receiver can verify the chain.
+//!
+//! Syslog has no acknowledgements. A TCP batch counts as delivered when the server closes the connection cleanly after
+//! the console's shutdown, which shows that the server read to the end.
 
 use crate::config::audit_sinks::{SyslogServer, SyslogTransport, delivery_problem};
 use quorate_domain::{
@@ -20,17 +22,18 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-/// How long connecting, and sending a batch, may take.
+/// The timeout for connecting and for sending a batch.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a server may take to close its end after it has read all. One that keeps it open has read it, too.
+/// How long to wait for the server to close the connection. If it stays open, the batch still counts as delivered.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Facility 13 is "log audit".
 const FACILITY: u8 = 13;
-/// The number that RFC 5612 keeps for those who have none of their own.
+/// The structured data ID. RFC 5612 reserves the enterprise number 32473 for examples; Quorate has no registered
+/// number.
 const DATA_ID: &str = "quorate@32473";
 const BOM: &str = "\u{feff}";
 
-/// Sends rows; all of them arrived, as far as syslog tells, when it answers.
+/// Sends the records. `Ok` means that all were delivered, as far as syslog can confirm delivery.
 pub(super) async fn send(server: &SyslogServer, ca_pem: Option<&str>, rows: &[AuditEvent]) -> Result<(), Problem> {
     let name = host_name();
     let lines = rows.iter().map(|row| format_message(&name, row));
@@ -39,7 +42,7 @@ pub(super) async fn send(server: &SyslogServer, ca_pem: Option<&str>, rows: &[Au
     }
     let mut frames = Vec::new();
     for line in lines {
-        // RFC 6587's octet counting: a line may hold anything.
+        // Octet-counting framing (RFC 6587) allows any byte in a message.
         frames.extend_from_slice(format!("{} ", line.len()).as_bytes());
         frames.extend_from_slice(line.as_bytes());
     }
@@ -103,7 +106,7 @@ async fn write_and_close(mut stream: impl AsyncRead + AsyncWrite + Unpin, frames
     }
 }
 
-/// One row as a line of RFC 5424.
+/// Formats a record as an RFC 5424 message.
 fn format_message(host: &str, row: &AuditEvent) -> String {
     let severity = match row.outcome {
         AuditOutcome::Ok => 6,
@@ -144,7 +147,7 @@ fn escape_param_value(value: &str) -> String {
     })
 }
 
-/// This machine's name, or a dash.
+/// Returns this machine's host name, or `-` if it is unknown.
 fn host_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name: String = name.trim().chars().filter(char::is_ascii_graphic).take(255).collect();

@@ -1,26 +1,24 @@
-//! Limits audit records that unauthenticated clients can cause to 100 at once and then one a minute, which reports how
-//! many were dropped. Attempts on an existing user are always recorded; `auth` limits those.
+//! Rate-limits the audit records that unauthenticated clients can cause: a burst of 100, then one per minute, which
+//! reports how many were dropped. Attempts on an existing user are always recorded; `auth` limits those.
 
 use super::AuditDraft;
 use crate::{audit::Audit, error::CoreError};
 use quorate_domain::Timestamp;
 use std::sync::{Mutex, PoisonError};
 
-/// So many at once.
 const BURST: u32 = 100;
-/// One more after so long.
+/// The bucket gains one record per interval.
 const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
-/// How many such rows may be made.
+/// A token bucket for audit records caused by unauthenticated clients.
 #[derive(Debug)]
 pub(crate) struct RecordLimit(Mutex<Budget>);
 
 #[derive(Debug)]
 struct Budget {
     remaining: u32,
-    /// Up to when it was filled up.
     refilled_at: Timestamp,
-    /// Since the last row.
+    /// The number of records dropped since the last written record.
     dropped: u64,
 }
 
@@ -31,7 +29,8 @@ impl Default for RecordLimit {
 }
 
 impl RecordLimit {
-    /// Takes a row; answers how many were left out before it, or none where this one is.
+    /// Consumes budget for one record. Returns the number of records dropped before it, or `None` if it must be dropped
+    /// too.
     fn take(&self, now: Timestamp) -> Option<u64> {
         let mut budget = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let refill = (now.0 - budget.refilled_at.0).max(0) / REFILL_INTERVAL_MILLIS;
@@ -49,10 +48,7 @@ impl RecordLimit {
 }
 
 impl Audit {
-    /// Writes a row about what nobody in particular tried, unless there are too many of them.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Records an attempt by an unauthenticated client, unless the rate limit is exceeded.
     pub(crate) async fn record_unauthenticated(&self, mut draft: AuditDraft) -> Result<(), CoreError> {
         let Some(dropped) = self.unauthenticated.take(self.clock.now()) else { return Ok(()) };
         if dropped > 0 {

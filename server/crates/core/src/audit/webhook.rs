@@ -1,9 +1,9 @@
-//! HTTP delivery of audit records and notifications. Invariant: a batch goes to the one URL that was configured, redirects are not followed, and what its
-//! receiver answers is judged by the status alone. The signature covers the moment and every byte, so that nobody else can make
-//! a batch, and an old one that is played again shows its age.
+//! HTTP delivery of audit records and notifications. Requests go only to the configured URL: redirects are not
+//! followed, and only the response status is used. The signature covers the timestamp and the body, so the receiver can
+//! detect forged and replayed requests.
 //!
-//! `Quorate-Signature: t=<seconds since 1970>,v1=<hex>`, where the hex digits are HMAC-SHA-256 with the secret over those seconds
-//! in decimal, a full stop, and the body.
+//! `Quorate-Signature: t=<Unix seconds>,v1=<hex>`, where the hex value is the HMAC-SHA-256 of `<seconds>.<body>`, keyed
+//! with the secret.
 
 use super::export::encode_ndjson;
 use crate::{
@@ -17,14 +17,12 @@ use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 use std::time::Duration;
 
-/// How long a receiver may take for a batch.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
-/// The header with the signature.
 pub(crate) const SIGNATURE_HEADER: &str = "quorate-signature";
 
-/// A client for one place.
+/// Builds an HTTP client. If `ca_pem` is given, only those CA certificates are trusted.
 pub(crate) fn client(ca_pem: Option<&str>) -> Result<Client, Problem> {
-    // reqwest comes without a provider of its own; whoever installed one before installed this one.
+    // reqwest has no built-in crypto provider. An error means that this provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let ca_error = |_| delivery_problem("Cannot load the CA certificates");
     let mut builder = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("quorate");
@@ -34,7 +32,7 @@ pub(crate) fn client(ca_pem: Option<&str>) -> Result<Client, Problem> {
     builder.build().map_err(ca_error)
 }
 
-/// Posts rows; its receiver has them when it answers.
+/// Posts the records as NDJSON. `Ok` means that the receiver accepted them.
 pub(super) async fn send(
     client: &Client,
     url: &WebhookUrl,
@@ -51,7 +49,8 @@ pub(super) async fn send(
     deliver(request).await
 }
 
-/// Sends a request and checks its status. The response body is ignored, because error pages often repeat the secret path.
+/// Sends a request and checks its status. The response body is ignored, because error pages often repeat the secret
+/// path.
 pub(crate) async fn deliver(request: RequestBuilder) -> Result<(), Problem> {
     match request.send().await {
         Ok(response) if response.status().is_success() => Ok(()),
@@ -64,7 +63,7 @@ pub(crate) async fn deliver(request: RequestBuilder) -> Result<(), Problem> {
     }
 }
 
-/// Why nobody answered, without the URL, whose path can be a secret.
+/// Describes a request error without the URL, whose path may be secret.
 fn error_message(error: &reqwest::Error) -> String {
     let mut text = if error.is_timeout() {
         format!("Timed out after {} s waiting for the webhook", TIMEOUT.as_secs())
@@ -95,7 +94,7 @@ mod tests {
 
     #[test]
     fn signature_matches_openssl() {
-        // Reckoned with another program: printf '1709210096.{}\n' | openssl dgst -sha256 -hmac Jefe
+        // Calculated with: echo 1709210096.{} | openssl dgst -sha256 -hmac Jefe
         let signed = signature(&SecretString::from("Jefe"), Timestamp(1_709_210_096_999), b"{}\n");
         assert_eq!(signed, "t=1709210096,v1=8123e89df295f4945240b68cc7b1ad5bfbd5396e52dcb67747da55e45b6b6071");
     }

@@ -1,4 +1,4 @@
-//! Issues permits, and checks re-authentication and typed confirmations. Every refusal is audited.
+//! Issues permits, and checks re-authentication and typed confirmations. Every denial is audited.
 
 use crate::{
     actor::{Actor, AuthMethod},
@@ -11,7 +11,7 @@ use quorate_domain::{
 };
 
 impl Auth {
-    /// For the scope of an opened snapshot: the scope of its cluster. This counts as activity on the snapshot.
+    /// Maps the scope of an opened snapshot to the scope of its cluster. This counts as activity on the snapshot.
     fn opened_scope(&self, scope: &Scope) -> Option<Scope> {
         let (Scope::Cluster(id) | Scope::Keys(id, _)) = scope else { return None };
         let (_, cluster) = self.opened.source(id)?;
@@ -19,11 +19,10 @@ impl Auth {
         Some(scope_of(cluster.as_ref()))
     }
 
-    /// Asks whether `actor` may do `A` in `scope`. A refusal is written to the audit trail.
+    /// Authorizes `actor` to perform `A` in `scope`. A denial is recorded in the audit log.
     ///
-    /// # Errors
-    /// `Forbidden` when the role, the rules for keys, or the kind of token does not allow it; `NotFound` for a cluster that the
-    /// actor does not see, as if there were none.
+    /// Returns `Forbidden` if the role, key rules or token type do not allow the action. Returns `NotFound` for a
+    /// cluster that is hidden from the actor, so that its existence is not revealed.
     pub async fn permit<A: Act>(&self, actor: &Actor, scope: Scope) -> Result<Permit<A>, CoreError> {
         let reason = match Permit::issue(actor, &scope, self.opened_scope(&scope).as_ref()) {
             Ok(permit) => return Ok(permit),
@@ -35,47 +34,32 @@ impl Auth {
             .unwrap_or_else(|| Problem::new(ProblemKind::Forbidden, reason).into()))
     }
 
-    /// Asks whether `actor` may do `A` with a snapshot: in its cluster, if it has one or had one that is forgotten. That there
-    /// is none is the method's to say, also of one that the actor does not see.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes an action on a snapshot, in the scope of its cluster, even if that cluster was removed from the
+    /// inventory. The service method reports a missing or hidden snapshot.
     pub async fn permit_snapshot<A: Act>(&self, actor: &Actor, id: &SnapshotId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.snapshot(id).await?.and_then(|snapshot| snapshot.owning_cluster().cloned());
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
-    /// The same with a drill.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes an action on a drill, in the scope of its cluster.
     pub async fn permit_drill<A: Act>(&self, actor: &Actor, id: &DrillId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.drill(id).await?.and_then(|drill| drill.cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
-    /// The same with an operation.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes an action on an operation, in the scope of its cluster.
     pub async fn permit_operation<A: Act>(&self, actor: &Actor, id: &OperationId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.cluster_of_operation(id).await?;
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
-    /// The same with a request for approval.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes an action on an approval request, in the scope of its cluster.
     pub async fn permit_approval<A: Act>(&self, actor: &Actor, id: &ApprovalId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.store.approval_request(id).await?.map(|request| request.cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
-    /// Asks whether `actor` may run what a request for approval asks for, and so decide it.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes a decision on an approval request. The actor must be allowed to run the requested operation.
     pub async fn permit_decision(&self, actor: &Actor, id: &ApprovalId) -> Result<RunPermit, CoreError> {
         let request = self.store.approval_request(id).await?;
         match request.filter(|request| actor.rights.can_see(&request.cluster)) {
@@ -84,19 +68,14 @@ impl Auth {
         }
     }
 
-    /// The same with a snapshot that is open, by the id it is open under.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes an action on an opened snapshot, in the scope of its cluster. `id` is the ID under which it was
+    /// opened.
     pub async fn permit_opened<A: Act>(&self, actor: &Actor, id: &ClusterId) -> Result<Permit<A>, CoreError> {
         let cluster_id = self.opened.source(id).and_then(|(_, cluster)| cluster);
         self.permit(actor, visible_scope(actor, cluster_id)).await
     }
 
-    /// Asks whether `actor` may plan and start operations of `class` in `scope`.
-    ///
-    /// # Errors
-    /// As [`Auth::permit`].
+    /// Authorizes `actor` to plan and start operations of `class` in `scope`.
     pub async fn permit_class(
         &self,
         actor: &Actor,
@@ -109,12 +88,9 @@ impl Auth {
         })
     }
 
-    /// The last gate before a start: a dangerous operation needs the password given again within five minutes (a
-    /// session) or the scope `destructive` (a token), and the typed name where the plan asks for one.
-    /// `title` names the operation in the audit row of a refusal.
-    ///
-    /// # Errors
-    /// `Reauthenticate`, `Forbidden`, or `Invalid` at the field `confirm`.
+    /// The final check before an operation starts. A dangerous operation requires a re-authentication in the last five
+    /// minutes (session) or the `destructive` scope (token). If the plan requires a typed name, it must match. `title`
+    /// identifies the operation in the audit record of a denial.
     pub async fn check_start(
         &self,
         permit: &RunPermit,
@@ -133,10 +109,8 @@ impl Auth {
         }
     }
 
-    /// The half of [`Auth::check_start`] that concerns the actor, for dangerous acts that are not operations.
-    ///
-    /// # Errors
-    /// `Reauthenticate` for a session, `Forbidden` for a token; both leave an audit row.
+    /// Performs the actor checks of [`Auth::check_start`], for dangerous actions that are not operations. Returns
+    /// `Reauthenticate` for a session or `Forbidden` for a token, and audits the denial.
     pub async fn check_dangerous(&self, actor: &Actor, title: &str) -> Result<(), CoreError> {
         if let AuthMethod::Token { destructive: false, name, .. } = &actor.auth_method {
             let reason = format!("The token {name} is not allowed to start destructive operations");
@@ -147,10 +121,8 @@ impl Auth {
         self.require_reauthentication(actor, "operation.start", title).await
     }
 
-    /// Whether a person in the browser gave the password lately: somebody who finds an unlocked browser must not go on from there.
-    ///
-    /// # Errors
-    /// `Reauthenticate` for a session, with an audit row `action` about `object`.
+    /// Requires a session to have re-authenticated recently, which protects against the use of an unattended browser.
+    /// Otherwise audits a denial of `action` on `object` and returns `Reauthenticate`.
     pub(crate) async fn require_reauthentication(
         &self,
         actor: &Actor,
@@ -171,10 +143,8 @@ impl Auth {
         Err(problem.into())
     }
 
-    /// Refuses accounts to tokens that the command line did not make, where the permit itself is for something else.
-    ///
-    /// # Errors
-    /// `Forbidden`, with an audit row.
+    /// Denies account management to tokens that were not created with the CLI. Used where the permit covers a different
+    /// action.
     pub(crate) async fn check_account_access(
         &self,
         actor: &Actor,
@@ -186,7 +156,8 @@ impl Auth {
         Err(Problem::new(ProblemKind::Forbidden, reason).into())
     }
 
-    /// What a denial's row says it was about; whoever does not see a cluster reads the own rows, and finds no name there.
+    /// Returns the object name for a denial record. A hidden cluster appears only as its ID, because the actor can read
+    /// their own records.
     pub(crate) async fn denial_object(&self, actor: &Actor, scope: &Scope) -> String {
         match scope {
             Scope::Cluster(cluster) | Scope::Keys(cluster, _) if !actor.rights.can_see(cluster) => cluster.to_string(),
@@ -195,7 +166,7 @@ impl Auth {
     }
 }
 
-/// The scope of something of `cluster`; of a cluster that `actor` does not see there is nothing.
+/// Returns the scope of `cluster`, or the global scope if the cluster is hidden from `actor`.
 fn visible_scope(actor: &Actor, cluster: Option<ClusterId>) -> Scope {
     scope_of(cluster.filter(|cluster| actor.rights.can_see(cluster)).as_ref())
 }

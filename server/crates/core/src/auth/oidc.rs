@@ -1,16 +1,16 @@
 //! Single sign-on with OpenID Connect (authorization code with PKCE). A user is identified by issuer and subject, never
-//! by name or email. Groups set the role at each login, and a refused login is audited.
+//! by name or email. Groups set the role at each login, and a rejected login is audited.
 //!
-//! What applies to whoever comes this way:
-//! - There is no password here. Where one is asked for again, the provider proves the person anew (`prompt=login`, and the moment
-//!   of that login is checked), or a code does, of whoever has a second factor here.
-//! - A second factor is the provider's to ask for: the console's policy (`login_policy`) is about passwords. Who has set one up in
-//!   the console gives a code of it all the same.
-//! - Whose groups match no more loses all sessions at the next try to log in; API tokens end when the user is disabled or deleted.
+//! Single sign-on users have no password. They re-authenticate at the provider (`prompt=login`, and the login time is
+//! verified), or with a code if they have enrolled a second factor in the console. The console's `login_policy` applies
+//! only to password logins, so requiring a second factor is the provider's job. A user who has enrolled one in the
+//! console must still enter a code.
 //!
-//! The provider is asked anew at each login, so that a key that was changed there is known: `provider` speaks to it, over `http`;
-//! `attempt` is a login from the button to the way back, `arrive` finds or makes the user, `check` judges settings (pure). State,
-//! nonce and verifier of an attempt are the browser's to keep, signed (`users::browsers`).
+//! A user whose groups no longer match loses all sessions at the next login attempt. API tokens stay valid until the
+//! user is disabled or deleted.
+//!
+//! Discovery runs at each login, so rotated signing keys take effect immediately. The browser stores the state, nonce
+//! and verifier of an attempt, signed by the console.
 
 mod attempt;
 mod enrollment;
@@ -37,26 +37,21 @@ use quorate_domain::{
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::PoisonError;
 
-/// The name of the settings, and of the sealed client secret.
+/// The setting key for both the OIDC settings and the encrypted client secret.
 const SETTING_KEY: &str = "oidc";
-/// Where the provider sends people back to, below the console's URL.
+/// The path of the redirect URI, relative to the console's URL.
 pub const CALLBACK_PATH: &str = "/login/oidc/callback";
 
 impl Auth {
-    /// The settings of single sign-on.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the single sign-on settings.
     pub async fn oidc(&self, _permit: &Permit<act::ViewUsers>) -> Result<Oidc, CoreError> {
         let has_secret = self.store.encrypted_setting(SETTING_KEY).await?.is_some();
         Ok(Oidc { settings: self.oidc_settings().await?, has_secret, redirect_uri: self.redirect_uri() })
     }
 
-    /// Changes them. A secret that is none stays as it is, an empty one is forgotten; one that is kept is never sent to another
-    /// issuer than the one it was given for. Who decides who is an admin could let anybody in, so it takes a password given lately.
-    ///
-    /// # Errors
-    /// `Invalid` at fields; `Reauthenticate`.
+    /// Updates the single sign-on settings. A `secret` of `None` keeps the stored secret, and an empty one deletes it.
+    /// A stored secret is never sent to a different issuer. Requires re-authentication, because these settings
+    /// determine who is an admin.
     pub async fn set_oidc(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -83,11 +78,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Asks a provider whether a login with these settings could work: its configuration, its keys, and whether it knows the
-    /// client. Changes nothing.
-    ///
-    /// # Errors
-    /// `Invalid` at the field that is wrong.
+    /// Tests the settings against the provider without storing them: its discovery document, signing keys and client
+    /// credentials.
     pub async fn test_oidc(
         &self,
         _permit: &Permit<act::ManageUsers>,
@@ -102,16 +94,14 @@ impl Auth {
         Ok(provider.test_configuration(&settings).await.map_err(|error| error.into_field_problem())?)
     }
 
-    /// What the page of the login offers besides a password: the button's words, if there is one, and for whom passwords are.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the label of the single sign-on button and who may use a password, or `None` if single sign-on is
+    /// disabled.
     pub async fn sso_login_options(&self) -> Result<Option<(String, PasswordLoginPolicy)>, CoreError> {
         let settings = self.oidc_settings().await?;
         Ok(settings.enabled.then_some((settings.label, settings.passwords)))
     }
 
-    /// Whether a password opens anything to somebody of this role: passwords can be kept for admins.
+    /// Returns whether a user with this role may log in with a password. Password login can be restricted to admins.
     pub(crate) async fn is_password_login_allowed(&self, role: Role) -> Result<bool, CoreError> {
         let settings = self.oidc_settings().await?;
         Ok(!settings.enabled || settings.passwords == PasswordLoginPolicy::Everyone || role == Role::Admin)
@@ -121,13 +111,12 @@ impl Auth {
         Ok(self.store.setting(SETTING_KEY).await?.unwrap_or_default())
     }
 
-    /// Where the provider sends people back to.
     fn redirect_uri(&self) -> String {
         let serving = self.serving.read().unwrap_or_else(PoisonError::into_inner);
         format!("{}{CALLBACK_PATH}", serving.url)
     }
 
-    /// The secret that goes with `settings`: the given one, or the kept one if that was for the same issuer.
+    /// Returns the client secret for `settings`: the supplied secret, or the stored secret if the issuer is unchanged.
     async fn secret_for(
         &self,
         before: &OidcSettings,

@@ -23,18 +23,13 @@ use quorate_domain::{
 use quorate_store::{SecondFactorRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 
-/// How many recovery codes there are.
 const RECOVERY_CODE_COUNT: usize = 10;
-/// The name of the setting.
 const POLICY_SETTING: &str = "login_policy";
-/// What a wrong, spent or late code is told.
 const WRONG_CODE: &str = "The code is incorrect or was already used; wait for the next code";
 
 impl Auth {
-    /// Ends a login that is halfway with a code, or with a recovery code.
-    ///
-    /// # Errors
-    /// `Invalid` at `code`; `Throttled`; `Unauthenticated` when the password has to be given anew.
+    /// Completes a pending login with a TOTP code or a recovery code. Returns `Unauthenticated` if the user must enter
+    /// the password again.
     pub async fn finish_login(
         &self,
         pending: &PendingLogin,
@@ -48,19 +43,13 @@ impl Auth {
         Ok(LoggedIn { user: row.id, auth_epoch: row.auth_epoch })
     }
 
-    /// Begins to make the second factor that a login which is halfway asks for. Nothing counts before a code was given.
-    ///
-    /// # Errors
-    /// `Unauthenticated` when the password has to be given anew.
+    /// Starts the enrollment that a pending login requires. The second factor stays inactive until a code confirms it.
     pub async fn enrol_during_login(&self, pending: &PendingLogin) -> Result<TotpEnrolment, CoreError> {
         let row = self.pending_login_user(pending, true).await?;
         self.enrol(&row.id, &row.name).await
     }
 
-    /// Makes it count by its first code, and ends the login.
-    ///
-    /// # Errors
-    /// As [`Auth::finish_login`].
+    /// Confirms the enrollment with its first code and completes the login.
     pub async fn finish_enrolment(
         &self,
         pending: &PendingLogin,
@@ -74,10 +63,7 @@ impl Auth {
         Ok((LoggedIn { user: row.id, auth_epoch: row.auth_epoch }, codes))
     }
 
-    /// How the actor's own second factor stands.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the status of the actor's second factor.
     pub async fn own_second_factor(&self, actor: &Actor) -> Result<TwoFactorStatus, CoreError> {
         let row = self.store.second_factor(&actor.user).await?;
         let since = row.as_ref().and_then(|row| row.confirmed_at);
@@ -86,19 +72,13 @@ impl Auth {
         Ok(TwoFactorStatus { since, recovery_codes, required })
     }
 
-    /// Begins to make the actor's own second factor.
-    ///
-    /// # Errors
-    /// `Reauthenticate`; `Conflict` when there is one.
+    /// Starts the enrollment of a second factor for the actor.
     pub async fn enrol_own_second_factor(&self, actor: &Actor) -> Result<TotpEnrolment, CoreError> {
         self.check_enrollment(actor).await?;
         self.enrol(&actor.user, &actor.name).await
     }
 
-    /// Makes the actor's own second factor count by its first code.
-    ///
-    /// # Errors
-    /// `Invalid` at `code`; `Throttled`; `Reauthenticate`; `Conflict` when there is nothing to confirm.
+    /// Activates the actor's second factor with its first code.
     pub async fn confirm_own_second_factor(
         &self,
         actor: &Actor,
@@ -109,10 +89,7 @@ impl Auth {
         self.confirm_enrollment((&actor.user, &actor.name), code, draft).await
     }
 
-    /// Fresh recovery codes for the actor, in place of those before.
-    ///
-    /// # Errors
-    /// `Reauthenticate`; `Conflict` without a second factor.
+    /// Replaces the actor's recovery codes.
     pub async fn renew_recovery_codes(&self, actor: &Actor) -> Result<RecoveryCodes, CoreError> {
         self.require_reauthenticated_session(actor, "second_factor.renew_codes").await?;
         if !self.has_second_factor(&actor.user).await? {
@@ -126,10 +103,7 @@ impl Auth {
         Ok(codes)
     }
 
-    /// Takes the actor's own second factor away.
-    ///
-    /// # Errors
-    /// `Reauthenticate`; `Conflict` while the console asks the actor for one.
+    /// Removes the actor's second factor, unless the login policy requires one.
     pub async fn remove_own_second_factor(&self, actor: &Actor) -> Result<(), CoreError> {
         self.require_reauthenticated_session(actor, "second_factor.remove").await?;
         if self.is_second_factor_required(actor).await? {
@@ -151,10 +125,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Takes a user's second factor away, for one who lost it; all sessions of the user end.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for a user without one, and for oneself; `Reauthenticate`.
+    /// Removes another user's second factor, for example after the loss of a device, and ends all of that user's
+    /// sessions.
     pub async fn reset_second_factor(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
         if *user == permit.actor().user {
             return Err(CoreError::conflict("Remove your own two-factor authentication under Settings instead"));
@@ -173,18 +145,11 @@ impl Auth {
         Ok(())
     }
 
-    /// What is asked of people who log in.
-    ///
-    /// # Errors
-    /// The storage failed.
     pub async fn login_policy(&self, _permit: &Permit<act::ViewUsers>) -> Result<LoginPolicy, CoreError> {
         self.load_login_policy().await
     }
 
-    /// Changes it; whoever is logged in stays so.
-    ///
-    /// # Errors
-    /// `Reauthenticate`.
+    /// Updates the login policy. Existing sessions are not affected.
     pub async fn set_login_policy(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -200,8 +165,8 @@ impl Auth {
         Ok(())
     }
 
-    /// Whether the console asks the actor for a second factor. It does so beside passwords only: of whoever has none the provider
-    /// asks what it wants.
+    /// Returns whether the login policy requires a second factor for the actor. The policy applies only to users with a
+    /// password; the provider sets the requirements for the others.
     async fn is_second_factor_required(&self, actor: &Actor) -> Result<bool, CoreError> {
         Ok(actor.has_password && self.load_login_policy().await?.second_factor.applies_to(&actor.rights))
     }
@@ -214,10 +179,8 @@ impl Auth {
         Ok(self.store.has_second_factor(user).await?)
     }
 
-    /// Takes a code or a recovery code of a user, and spends it; answers which of them it was. A wrong one is the row `failed`.
-    ///
-    /// # Errors
-    /// `Throttled`, or `Invalid` at `code`.
+    /// Verifies and consumes a TOTP code or a recovery code, and returns which kind it was. Writes `failure_record` to
+    /// the audit log if the code is wrong.
     pub(crate) async fn verify_code(
         &self,
         (user, name): (&UserId, &str),
@@ -272,7 +235,7 @@ impl Auth {
         let attempt = Attempt::Code { name };
         self.count_attempt_for_user(attempt, Some(user)).await?;
         let now = self.clock.now();
-        // In the change itself: another tab may propose another key at any time.
+        // Read the key inside the transaction, because another tab can start a new enrollment at any time.
         let mut tx = self.store.begin().await?;
         let proposed = tx.second_factor(user).await?.filter(|row| row.confirmed_at.is_none());
         let Some(proposed) = proposed else {
@@ -294,7 +257,8 @@ impl Auth {
         Ok(codes)
     }
 
-    /// The user of a login that is halfway, if it may still go on; `enrol` says for which of the two steps.
+    /// Returns the user of a pending login if that login is still valid. `enrol` selects the expected step: enrollment
+    /// or code entry.
     async fn pending_login_user(&self, pending: &PendingLogin, enrol: bool) -> Result<UserRow, CoreError> {
         let expired = self.clock.now() >= pending.at.plus_millis(PENDING_LOGIN_TTL_MILLIS);
         let row = self.store.user(&pending.user).await?;
@@ -312,7 +276,7 @@ impl Auth {
         self.require_reauthenticated_session(actor, "second_factor.enrol").await
     }
 
-    /// Own accounts are for persons: a session whose password was given again.
+    /// Requires a recently re-authenticated browser session. Tokens cannot change account settings.
     async fn require_reauthenticated_session(&self, actor: &Actor, action: &str) -> Result<(), CoreError> {
         match actor.auth_method {
             AuthMethod::Session => self.require_reauthentication(actor, action, &actor.name).await,

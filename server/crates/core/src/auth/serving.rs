@@ -8,12 +8,11 @@ use quorate_domain::serving::ServingInfo;
 use std::sync::PoisonError;
 
 impl Auth {
-    /// Notes how it is served from now on.
+    /// Stores the current listener and certificate details.
     pub fn set_serving(&self, serving: ServingInfo) {
         *self.serving.write().unwrap_or_else(PoisonError::into_inner) = serving;
     }
 
-    /// How it is served.
     pub fn serving(&self, _permit: &Permit<act::ViewClusters>) -> ServingInfo {
         self.serving.read().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -1,6 +1,6 @@
 //! Login and sessions. A session is valid while its user is active and has the same `auth_epoch`. An unknown name and a
-//! wrong password take the same time and give the same response. `entered` decides for every login method whether a
-//! session starts.
+//! wrong password take the same time and give the same response. For every login method, `login_outcome` decides
+//! whether a session starts.
 
 mod list;
 
@@ -22,58 +22,54 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long a password given again counts.
+/// How long a re-authentication is valid.
 pub const REAUTHENTICATION_MILLIS: i64 = 5 * 60 * 1000;
 
-/// How often sessions that have run out are dropped.
+/// How often expired sessions are deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
-/// Who just proved to be whom; the server puts it into a fresh session.
+/// A fully authenticated user, for whom the server creates a new session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedIn {
-    /// The user.
     pub user: UserId,
-    /// The session ends when the user's epoch moves on from this.
+    /// The session ends when the user's epoch changes.
     pub auth_epoch: i64,
 }
 
-/// Who proved the password, and still has to show a second factor or to make one. The server keeps it apart from sessions: it
-/// is good for that one step.
+/// A login that has passed the first factor and must still enter or enroll a second factor. The server stores it
+/// separately from sessions, because it is valid only for that step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingLogin {
-    /// The user.
     pub user: UserId,
-    /// It ends when the user's epoch moves on from this.
+    /// The pending login becomes invalid when the user's epoch changes.
     pub auth_epoch: i64,
-    /// When the password was right.
+    /// When the first factor was verified.
     pub at: Timestamp,
-    /// Whether a second factor has to be made.
+    /// Whether the user must enroll a second factor.
     pub enrol: bool,
 }
 
-/// How long somebody may take for the second step.
 pub const PENDING_LOGIN_TTL_MILLIS: i64 = 10 * 60 * 1000;
 
-/// Where a login stands once the password was right.
+/// The state of a login after the first factor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginOutcome {
-    /// All was proved.
     Complete(LoggedIn),
-    /// The second factor is missing.
+    /// A second factor is still required.
     Pending(PendingLogin),
 }
 
-/// How somebody proved who they are.
+/// The first factor of a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LoginMethod {
-    /// By a password, or a code in its place.
+    /// A password, or a one-time code that replaces it.
     Password,
-    /// By a provider, which asks for what it wants: a second factor that was set up here is asked for, none has to be made.
+    /// Single sign-on. An enrolled second factor is still required, but enrollment is not enforced.
     Provider,
 }
 
 impl LoginOutcome {
-    /// What the page does next.
+    /// Returns the next step for the login page.
     pub fn step(&self) -> LoginStep {
         match self {
             LoginOutcome::Complete(_) => LoginStep::Done,
@@ -88,13 +84,13 @@ impl Auth {
         jobs.every("session_expiry", SWEEP_INTERVAL, self, |service| async move { service.sweep_sessions().await });
     }
 
-    /// Checks a name and a password. Both outcomes are audit rows. Tries out of a browser that this user was logged in with before are
-    /// counted apart, so that strangers who guess at a name do not keep its owner out; other browsers take turns with all others of
-    /// their network, whose limit is told in `users::doors`.
+    /// Verifies a user name and password, and audits the result.
     ///
-    /// # Errors
-    /// `Throttled` with the seconds to wait, or when too many log in from there at once; `Unauthenticated`, the same for an unknown,
-    /// invited or disabled user and for a wrong password; `Forbidden` with the right one where passwords are for admins only.
+    /// Attempts from a browser that the user has logged in from before are counted separately, so an attacker who
+    /// guesses passwords cannot lock the user out. Other browsers share their network's queue in
+    /// `users::login_limiter`.
+    ///
+    /// Returns the same `Unauthenticated` error for a wrong password and for an unknown, invited or disabled user.
     pub async fn login(
         &self,
         name: &str,
@@ -110,7 +106,7 @@ impl Auth {
         };
         self.count_attempt_for_user(attempt, row.as_ref().map(|row| &row.id)).await?;
         let slot = if browser.is_none() {
-            // Who is sent away before the password was looked at has not tried.
+            // A request that is rejected before the password check does not count as an attempt.
             let slot = self.login.limiter.acquire(source).await;
             Some(slot.inspect_err(|_| self.login.throttle.refund(attempt))?)
         } else {
@@ -126,7 +122,7 @@ impl Auth {
                 };
                 match known {
                     Some(row) => self.audit.record(failure_record(&row.name)).await?,
-                    // The name typed is not written: people type their password into the wrong field.
+                    // Do not record the submitted name: users sometimes type their password into that field.
                     None => self.audit.record_unauthenticated(failure_record("an unknown name")).await?,
                 }
                 return Err(Problem::new(ProblemKind::Unauthenticated, "Incorrect user name or password").into());
@@ -143,7 +139,7 @@ impl Auth {
         let outcome = self.login_outcome(&row, LoginMethod::Password).await?;
         match outcome {
             LoginOutcome::Complete(_) => self.record_login(&row, source, "").await?,
-            // Also when nothing follows: whoever has somebody's password shows here.
+            // Record this step even if no code follows, so that the use of a stolen password is visible.
             LoginOutcome::Pending(_) => {
                 let draft = AuditDraft::by_name(&row.name, source, "session.password", &row.name);
                 self.audit.record(draft.detail("password correct; two-factor authentication required")).await?;
@@ -152,10 +148,8 @@ impl Auth {
         Ok(outcome)
     }
 
-    /// Where a login stands of `row`, who just proved to be that user. All ways to log in lead through here.
-    ///
-    /// # Errors
-    /// `Unauthenticated` for whoever may not log in.
+    /// Decides whether a user who has passed the first factor is logged in or needs a second factor. Every login method
+    /// calls this.
     pub(crate) async fn login_outcome(&self, row: &UserRow, method: LoginMethod) -> Result<LoginOutcome, CoreError> {
         if !row.may_log_in() {
             return Err(Problem::new(ProblemKind::Unauthenticated, "This user cannot log in").into());
@@ -171,7 +165,7 @@ impl Auth {
         Ok(LoginOutcome::Complete(LoggedIn { user, auth_epoch }))
     }
 
-    /// Writes that somebody is in; `how` says what was shown beside the password.
+    /// Records a successful login. `detail` describes the login method or second factor.
     pub(crate) async fn record_login(&self, row: &UserRow, source: &str, detail: &str) -> Result<(), CoreError> {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
@@ -181,18 +175,12 @@ impl Auth {
         Ok(())
     }
 
-    /// Writes that the actor logged out; the server deletes the session.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Records the logout in the audit log. The server deletes the session.
     pub async fn logout(&self, actor: &Actor) -> Result<(), CoreError> {
         self.audit.record(AuditDraft::by(actor, "session.logout", &actor.name)).await
     }
 
-    /// The actor behind a session; none when the user is gone, disabled, or was changed since the login.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the actor for a session, or `None` if the user was deleted, disabled or changed since the login.
     pub async fn actor_for_session(
         &self,
         user: &UserId,
@@ -215,11 +203,8 @@ impl Auth {
         }))
     }
 
-    /// Takes the password again, and a code of whoever has a second factor, and says until when they count. The server keeps the
-    /// answer in the session.
-    ///
-    /// # Errors
-    /// `Throttled`, or `Invalid` at the field `password` or `code`.
+    /// Verifies the password again, and a code if the user has a second factor. Returns the expiry time of the
+    /// re-authentication, which the server stores in the session.
     pub async fn reauthenticate(
         &self,
         actor: &Actor,
@@ -232,11 +217,8 @@ impl Auth {
         Ok(self.clock.now().plus_millis(REAUTHENTICATION_MILLIS))
     }
 
-    /// The same for whoever has no password: a code of the second factor alone. Without one, the provider proves it
-    /// ([`Auth::begin_oidc`]).
-    ///
-    /// # Errors
-    /// `Throttled`, or `Invalid` at `password` or `code`.
+    /// Re-authenticates a user without a password by a second-factor code alone. Users who have neither re-authenticate
+    /// at the provider ([`Auth::start_oidc`]).
     pub async fn reauthenticate_by_code(&self, actor: &Actor, code: &SecretString) -> Result<Timestamp, CoreError> {
         if actor.has_password {
             return Err(Problem::field("password", "Enter your password as well").into());
@@ -247,11 +229,8 @@ impl Auth {
         Ok(self.clock.now().plus_millis(REAUTHENTICATION_MILLIS))
     }
 
-    /// Takes the actor's password and, of whoever has a second factor, a code of it. Answers the row as it was when the password
-    /// was right, and what was shown beside it. What is wrong is an audit row `action`.
-    ///
-    /// # Errors
-    /// `Throttled`, or `Invalid` at `field` or `code`.
+    /// Verifies the actor's password, and a code if the actor has a second factor. Returns the user row as of the
+    /// password check and the kind of code, which is empty if none was needed. A failure is audited as `action`.
     pub(crate) async fn verify_credentials(
         &self,
         actor: &Actor,
@@ -269,7 +248,7 @@ impl Auth {
         Ok((row, self.verify_code((&actor.user, &actor.name), &code, failure_record).await?))
     }
 
-    /// Counts a try.
+    /// Counts an attempt, or returns `Throttled` with the number of seconds to wait.
     pub(crate) fn count_attempt(&self, attempt: Attempt<'_>) -> Result<(), CoreError> {
         self.login.throttle.count(attempt, self.clock.now()).map_err(|seconds| {
             Problem::new(
@@ -281,27 +260,18 @@ impl Auth {
         })
     }
 
-    /// A kept session that has not run out.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns a stored session, unless it has expired.
     pub async fn session(&self, id: &str) -> Result<Option<SessionRow>, CoreError> {
         let row = self.store.session(id).await?;
         Ok(row.filter(|row| row.expires_at > self.clock.now()))
     }
 
-    /// What is kept in the session that lists call `id`, whatever its cookie is by now; none once it ended.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the data of a session by its public ID, which stays the same when the cookie changes. Returns `None` if
+    /// the session has ended.
     pub async fn listed_session(&self, id: &SessionId) -> Result<Option<Vec<u8>>, CoreError> {
         Ok(self.store.session_data_by_public_id(id, self.clock.now()).await?)
     }
 
-    /// Keeps a new session.
-    ///
-    /// # Errors
-    /// The storage failed.
     pub async fn create_session(&self, row: &SessionRow) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.insert_session(row).await?;
@@ -309,10 +279,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Updates a session; one that was deleted meanwhile stays deleted.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Updates a session. A session that was deleted in the meantime is not recreated.
     pub async fn update_session(&self, row: &SessionRow) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.update_session(row).await?;
@@ -320,10 +287,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Goes on with a session under another id, so that the one before is worth nothing; false when it was ended meanwhile.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Moves a session to a new ID and invalidates the old one. Returns false if the session has already ended.
     pub async fn renew_session(&self, old_id: &str, row: &SessionRow) -> Result<bool, CoreError> {
         let mut tx = self.store.begin().await?;
         let renewed = tx.renew_session(old_id, row).await?;
@@ -331,10 +295,6 @@ impl Auth {
         Ok(renewed)
     }
 
-    /// Ends a session.
-    ///
-    /// # Errors
-    /// The storage failed.
     pub async fn delete_session(&self, id: &str) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.delete_session(id).await?;

@@ -19,22 +19,15 @@ use quorate_domain::{
 use quorate_store::{CodePurpose, CodeRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 
-/// How long a code is good.
 pub const CODE_TTL_MILLIS: i64 = 30 * 60 * 1000;
 
 impl Auth {
-    /// Whether nobody can log in yet because there is no person at all.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns whether the console has no users yet, apart from service accounts.
     pub async fn setup_needed(&self) -> Result<bool, CoreError> {
         Ok(has_no_login_user(&self.store.users().await?))
     }
 
-    /// A fresh set-up code, which replaces the one before; none once there is a person.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Issues a setup code, which replaces the previous one. Returns `None` once a user exists.
     pub async fn issue_setup_code(&self) -> Result<Option<OneTimeCode>, CoreError> {
         let mut tx = self.store.begin().await?;
         if !has_no_login_user(&tx.users().await?) {
@@ -46,11 +39,7 @@ impl Auth {
         Ok(Some(code))
     }
 
-    /// Makes the first admin out of the set-up code.
-    ///
-    /// # Errors
-    /// `Invalid` at `code` (wrong, used or too old), `name` or `password`; `Conflict` when somebody else was first; `Throttled` when too
-    /// many come from that network at once.
+    /// Redeems the setup code and creates the first admin.
     pub async fn redeem_setup(
         &self,
         code: &SecretString,
@@ -79,11 +68,8 @@ impl Auth {
         Ok(LoggedIn { user: user.id, auth_epoch: user.auth_epoch })
     }
 
-    /// Lets an invited user, or one whose password was reset, choose a password. The second factor is asked for all the same.
-    ///
-    /// # Errors
-    /// `Invalid` at `code` or `password`, `Forbidden` where a password would open nothing, or `Throttled` when too many come from that
-    /// network at once; the code stays good then.
+    /// Sets the password of an invited user, or of a user whose password was reset. A second factor is still required.
+    /// The code stays valid if the request is rejected for another reason.
     pub async fn redeem_invite(
         &self,
         code: &SecretString,
@@ -118,7 +104,7 @@ impl Auth {
         let auth_epoch = tx.set_user_state(&user.id, UserState::Active).await?;
         AuditDraft::by_name(&user.name, source, "invite.redeem", &user.name).write(&mut tx, now).await?;
         tx.commit().await?;
-        // A code in place of the password is no second factor.
+        // The invitation code replaces only the password, not the second factor.
         let row = UserRow { auth_epoch, state: UserState::Active, ..user };
         let outcome = self.login_outcome(&row, LoginMethod::Password).await?;
         if let LoginOutcome::Complete(_) = outcome {
@@ -127,7 +113,7 @@ impl Auth {
         Ok(outcome)
     }
 
-    /// An invite code for `user`, which replaces those before.
+    /// Creates an invitation code for `user`, which replaces any earlier codes.
     pub(crate) async fn new_invite(&self, tx: &mut Tx, user: &UserId) -> Result<OneTimeCode, CoreError> {
         tx.delete_codes_of(user).await?;
         self.new_code(tx, CodePurpose::Invite, Some(user.clone())).await
@@ -154,7 +140,7 @@ impl Auth {
     }
 }
 
-/// A service user cannot be the one who sets the console up.
+/// Service accounts do not count, because they cannot log in to set up the console.
 fn has_no_login_user(users: &[UserRow]) -> bool {
     !users.iter().any(|user| user.kind.can_log_in())
 }

@@ -21,22 +21,21 @@ use quorate_domain::{
 use quorate_store::{TokenRow, UserRow};
 use secrecy::SecretString;
 
-/// What every token starts with, so that scanners of repositories recognise one.
+/// The prefix of every token, so that secret scanners can recognize it.
 pub const PREFIX: &str = "quorate_";
 /// The time of last use is written at most this often.
 const LAST_USED_INTERVAL_MILLIS: u64 = 60_000;
 
-/// Who makes a token, as far as it matters to the token.
+/// The actor that creates a token, and its limits.
 #[derive(Clone, Copy)]
 struct TokenCreator<'a> {
     actor: &'a Actor,
-    /// The strongest role that it may hand on.
+    /// The highest role that the creator may grant.
     max_role: Role,
-    /// Whether it is the command line.
     is_cli: bool,
 }
 
-/// Why a token that was there once is none now.
+/// The reason why a token no longer works.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InactiveReason {
     Expired(Timestamp),
@@ -54,7 +53,7 @@ impl InactiveReason {
         }
     }
 
-    /// The word that is kept of a use.
+    /// Returns the value that is stored when a use of the token is rejected.
     fn as_str(self) -> &'static str {
         match self {
             Self::Expired(_) => "expired",
@@ -63,7 +62,7 @@ impl InactiveReason {
         }
     }
 
-    /// What whoever sends it is told.
+    /// Returns the error for the client that sent the token.
     fn problem(self, token: &TokenRow) -> Problem {
         let title = match self {
             Self::Expired(end) => {
@@ -76,7 +75,7 @@ impl InactiveReason {
     }
 }
 
-/// A token that was sent: whose it is, and why it is dead, if it is.
+/// A token that a client has presented, with its owner.
 struct PresentedToken {
     token: TokenRow,
     owner: UserRow,
@@ -84,8 +83,8 @@ struct PresentedToken {
 }
 
 impl Auth {
-    /// The person who stands behind an actor: behind a program, whoever made its token. None for the console's own machine, and for
-    /// what that made a token for.
+    /// Returns the human user who is responsible for an actor. For a service account, this is the user who created the
+    /// token. Returns `None` for the CLI and for service account tokens that the CLI created.
     pub(crate) async fn responsible_user(&self, actor: &Actor) -> Result<Option<UserId>, CoreError> {
         match &actor.auth_method {
             AuthMethod::Cli => Ok(None),
@@ -98,10 +97,7 @@ impl Auth {
         Ok(self.store.token(token).await?.and_then(|token| token.responsible_user))
     }
 
-    /// The actor's own tokens; an admin sees everybody's.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the actor's tokens, or all tokens for an admin.
     pub async fn tokens(&self, permit: &Permit<act::ManageOwnTokens>) -> Result<Vec<TokenSummary>, CoreError> {
         let actor = permit.actor();
         let sees_all = actor.rights.allows(Action::ManageUsers, &Scope::Global);
@@ -111,10 +107,7 @@ impl Auth {
         Ok(visible.filter_map(|row| summary(row, &users)).collect())
     }
 
-    /// The service users whose tokens the actor may make, by name; none for whoever is no admin.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the service accounts for which the actor may create tokens, by name. Empty unless the actor is an admin.
     pub async fn service_accounts_for_tokens(
         &self,
         permit: &Permit<act::ManageOwnTokens>,
@@ -127,12 +120,9 @@ impl Auth {
         Ok(users.into_iter().map(|user| (user.id, user.name)).collect())
     }
 
-    /// Makes a token: the actor's own, or as an admin one of a service user. The second half of the answer is the token, to be
-    /// shown once. A token goes on where the session ended that it was made in, so making one that may change something, or that
-    /// never ends, asks for the password again.
-    ///
-    /// # Errors
-    /// `Invalid` at `name`, `role`, `clusters.<n>`, `expires` or `owner`; `Reauthenticate`; `Forbidden` for somebody else's.
+    /// Creates a token for the actor or, as an admin, for a service account. Returns its summary and the secret, which
+    /// is shown only once. A token outlives the session that created it, so a token that can make changes or never
+    /// expires requires re-authentication.
     pub async fn create_token(
         &self,
         permit: &Permit<act::ManageOwnTokens>,
@@ -148,16 +138,13 @@ impl Auth {
         {
             self.require_reauthentication(actor, "token.create", &request.name).await?;
         }
-        // A token that makes a token hands on at most what it has itself.
+        // A token cannot create a token with a higher role than its own.
         let creator = TokenCreator { actor, max_role: actor.rights.highest_role(), is_cli: false };
         self.issue_token(creator, owner, request).await
     }
 
-    /// The command line's way: for `owner`, or for the oldest person whose role is enough. Such a token may also manage
-    /// users and tokens, unless it is for some clusters only.
-    ///
-    /// # Errors
-    /// `NotFound` when there is no such user; `Invalid` as [`Auth::create_token`].
+    /// Creates a token from the CLI, for `owner` or for the oldest user with a sufficient role. Such a token may also
+    /// manage users and tokens, unless it is limited to specific clusters.
     pub async fn create_token_for(
         &self,
         owner: Option<&str>,
@@ -182,10 +169,8 @@ impl Auth {
             .await
     }
 
-    /// Ends a token: one's own, or as an admin anybody's.
-    ///
-    /// # Errors
-    /// `NotFound`, also for somebody else's.
+    /// Revokes one of the actor's tokens or, as an admin, any token. Returns `NotFound` for a token that the actor may
+    /// not see.
     pub async fn revoke_token(&self, permit: &Permit<act::ManageOwnTokens>, token: &TokenId) -> Result<(), CoreError> {
         let missing = || CoreError::not_found("token", token);
         let name = self.tokens(permit).await?.into_iter().find(|row| &row.id == token).ok_or_else(missing)?.name;
@@ -197,10 +182,8 @@ impl Auth {
         Ok(())
     }
 
-    /// The actor behind a bearer token, or what to answer instead. The use is noted; of a token that is dead, once.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the actor for a bearer token, or the error for the client. Updates the time of last use. Only the first
+    /// use of an inactive token is audited.
     pub async fn actor_for_token(&self, token: &str, source: &str) -> Result<Result<Actor, Problem>, CoreError> {
         let unknown = || Problem::new(ProblemKind::Unauthenticated, "Invalid API token");
         let Some(presented) = self.look_up_token(token).await? else { return Ok(Err(unknown())) };
@@ -217,10 +200,8 @@ impl Auth {
         Ok(Ok(self.token_actor(presented, source).await?))
     }
 
-    /// What ended what was opened with a token as `then`: none while the token stands for the same. It is no use of the token.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Checks a token that has an open connection, which was authorized as `original`. Returns the reason to close the
+    /// connection, or `None` if the token's rights are unchanged. This does not count as a use of the token.
     pub async fn token_changed(&self, token: &str, original: &Actor) -> Result<Option<String>, CoreError> {
         let Some(presented) = self.look_up_token(token).await? else {
             return Ok(Some("The token no longer exists".to_owned()));
@@ -262,7 +243,7 @@ impl Auth {
         })
     }
 
-    /// Whom a token will belong to that `actor` makes for `wanted`.
+    /// Resolves and validates the owner of a new token. The default is the actor.
     async fn resolve_token_owner(&self, actor: &Actor, requested: Option<&UserId>) -> Result<UserRow, CoreError> {
         let other = requested.filter(|user| **user != actor.user);
         if other.is_some() && !actor.rights.allows(Action::ManageUsers, &Scope::Global) {
@@ -341,7 +322,7 @@ impl Auth {
         Ok((summary, SecretString::from(token)))
     }
 
-    /// The names of the clusters that a token will be for; its owner, who has `rights`, has to see them.
+    /// Validates the clusters of a new token and returns their names. They must be visible with the owner's `rights`.
     async fn token_cluster_names(&self, clusters: &[ClusterId], rights: &Rights) -> Result<Vec<String>, CoreError> {
         if clusters.len() > MAX_CLUSTERS_PER_TOKEN {
             let reason = format!(
@@ -363,7 +344,7 @@ impl Auth {
         if errors.is_empty() { Ok(names) } else { Err(Problem::invalid(errors).into()) }
     }
 
-    /// Best effort: a full disk must not lock scripts out that only read.
+    /// Updates the time of last use. Errors are only logged, so that a full disk does not block read-only scripts.
     async fn record_token_use(&self, token: &TokenId, source: &str) {
         let write = async {
             let mut tx = self.store.begin().await?;
@@ -375,7 +356,8 @@ impl Auth {
         }
     }
 
-    /// Writes that a dead token was used, the first time after it died: a script that goes on must not fill the trail.
+    /// Audits the first use of a token after it became inactive. Later uses are skipped, so that a script cannot flood
+    /// the audit log.
     async fn record_token_rejection(&self, presented: &PresentedToken, inactive: InactiveReason, source: &str) {
         let PresentedToken { token, owner, .. } = presented;
         if token.last_rejection == inactive.as_str() {
@@ -397,7 +379,8 @@ impl Auth {
     }
 }
 
-/// `operator for ci, only in orders, until 2027-02-27 …, destructive`, as the row of the trail says it.
+/// Describes a new token for the audit log, for example `operator for ci, only in orders, until 2027-02-27 …,
+/// destructive`.
 fn describe_token(token: &TokenRow, owner: &UserRow, clusters: &[String]) -> String {
     let mut text = format!("{} for {}", token.role, owner.name);
     if !clusters.is_empty() {

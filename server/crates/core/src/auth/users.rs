@@ -34,26 +34,22 @@ use secrecy::SecretString;
 use throttle::Attempt;
 use tokio::sync::OnceCell;
 
-/// What logging in needs besides the database.
+/// The in-memory state for logins.
 #[derive(Debug, Default)]
 pub(crate) struct LoginState {
     pub(crate) passwords: passwords::Passwords,
     pub(crate) throttle: throttle::Throttle,
     pub(crate) limiter: login_limiter::LoginLimiter,
-    /// Apart from the others: a provider may say nothing for long, and nobody's password waits for that.
+    /// A separate limiter for single sign-on, so that a slow provider does not delay password logins.
     pub(crate) provider_limiter: login_limiter::LoginLimiter,
-    /// What browsers keep is signed with it.
+    /// The key that signs cookie values.
     pub(crate) cookie_key: OnceCell<SecretString>,
-    /// Answers of a provider that were taken.
     pub(crate) used_oidc_attempts: UsedAttempts,
     pub(crate) enrollment_windows: EnrollmentWindows,
 }
 
 impl Auth {
-    /// All users, by name.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists all users, sorted by name.
     pub async fn users(&self, _permit: &Permit<act::ViewUsers>) -> Result<Vec<UserSummary>, CoreError> {
         let mut clusters = self.store.all_cluster_roles().await?;
         let factors = self.store.users_with_second_factor().await?;
@@ -73,10 +69,8 @@ impl Auth {
         Ok(self.store.users().await?.into_iter().map(summary).collect())
     }
 
-    /// Makes a user who has to redeem the code to choose a password. One who is to be an admin takes the own password again.
-    ///
-    /// # Errors
-    /// `Invalid` name, or a role whose passwords open nothing; `Conflict` when the name is taken; `Reauthenticate`.
+    /// Creates a user and returns the code with which the user sets a password. Inviting an admin requires
+    /// re-authentication.
     pub async fn invite_user(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -102,11 +96,8 @@ impl Auth {
         Ok(code)
     }
 
-    /// Deletes a user, one who never used the invitation too; sessions, codes and tokens go along. What the user did stays in
-    /// the audit trail.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for oneself and for the last active admin.
+    /// Deletes a user or withdraws an invitation, including sessions, codes and tokens. Audit records remain. Users
+    /// cannot delete themselves or the last active admin.
     pub async fn delete_user(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
@@ -121,13 +112,9 @@ impl Auth {
         Ok(())
     }
 
-    /// Takes a user's password away, ends all sessions, and hands out a code to choose another; also renews the code
-    /// of an invitation that ran out. A disabled user stays disabled. Whoever has the code is that user, so the own password is asked
-    /// for again.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for the last admin who can log in, for a service user, and for whoever has none because a provider
-    /// vouches or passwords are for admins only; `Reauthenticate`.
+    /// Clears a user's password, ends all sessions and returns a code for setting a new password. Also renews an
+    /// expired invitation. A disabled user stays disabled. Requires re-authentication, because the code gives access to
+    /// the account.
     pub async fn reset_password(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -163,10 +150,8 @@ impl Auth {
         Ok(code)
     }
 
-    /// Gives a user another role; all sessions end, tokens keep at most the new role. Making an admin takes the own password again.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for the last active admin; `Reauthenticate`.
+    /// Changes a user's role and ends all sessions. Tokens are limited to the new role. Granting admin requires
+    /// re-authentication.
     pub async fn set_role(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -192,11 +177,8 @@ impl Auth {
         self.user_summary(user).await
     }
 
-    /// Disables a user (all sessions and tokens are dead at once) or lets one log in again. An admin comes back only after the own
-    /// password was given again.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for the last active admin; `Reauthenticate`.
+    /// Disables or enables a user. Disabling takes effect immediately for all sessions and tokens. Enabling an admin
+    /// requires re-authentication.
     pub async fn set_disabled(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -227,11 +209,8 @@ impl Auth {
         self.user_summary(user).await
     }
 
-    /// Changes the actor's own password, for whoever gives the one before and, with a second factor, a code. Every session of the
-    /// user ends; the answer says how far this proof goes towards a new one, as that of a login does.
-    ///
-    /// # Errors
-    /// `Invalid` at `current`, `code` or `password`; `Throttled`; `Conflict` when the account was changed meanwhile.
+    /// Changes the actor's password after verifying the current one, and a code if the actor has a second factor. Ends
+    /// all of the user's sessions, and returns the outcome for a new session as a login does.
     pub async fn change_password(
         &self,
         actor: &Actor,
@@ -244,7 +223,7 @@ impl Auth {
             self.verify_credentials(actor, &current, code, "user.change_password", "current").await?;
         let hash = self.login.passwords.hash(&new, None).await?;
         let mut tx = self.store.begin().await?;
-        // Hashing takes a while, in which an admin may have ended all sessions for a reason.
+        // An admin may have revoked the user's sessions while the password was being hashed.
         if tx.user(&actor.user).await?.is_none_or(|latest| latest.auth_epoch != row.auth_epoch) {
             return Err(CoreError::conflict("Your account was just modified; log in again"));
         }
@@ -259,10 +238,7 @@ impl Auth {
         Ok(LoginOutcome::Complete(LoggedIn { user: row.id, auth_epoch }))
     }
 
-    /// The command line's way to make a user who can log in at once.
-    ///
-    /// # Errors
-    /// `Invalid` name or password, `Conflict` when the name is taken.
+    /// Creates an active user from the CLI.
     pub async fn add_user(&self, name: &str, role: Role, password: SecretString) -> Result<UserId, CoreError> {
         check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
         passwords::check_new(name, &password)?;
@@ -270,7 +246,7 @@ impl Auth {
         let row = self.new_user(name, role, UserState::Active, Some(hash));
         let mut tx = self.store.begin().await?;
         tx.insert_user(&row).await?;
-        // Whoever got the code first would be a second admin that nobody asked for.
+        // Invalidate the setup code, which could otherwise be used to create an unintended second admin.
         tx.delete_codes_for_setup().await?;
         let draft = AuditDraft::by(&Actor::cli(), "user.add", name).detail(&format!("as {role}"));
         draft.write(&mut tx, self.clock.now()).await?;
@@ -278,29 +254,20 @@ impl Auth {
         Ok(row.id)
     }
 
-    /// The id of the user of this name, for the command line.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Looks up a user by name, for the CLI.
     pub async fn user_id_by_name(&self, name: &str) -> Result<UserId, CoreError> {
         let row = self.store.user_by_name(name).await?;
         Ok(row.ok_or_else(|| CoreError::not_found("user", name))?.id)
     }
 
-    /// The id of the cluster of this name or id, for the command line.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Looks up a cluster by name or ID, for the CLI.
     pub async fn cluster_id_by_name(&self, name: &str) -> Result<ClusterId, CoreError> {
         let records = self.store.clusters().await?.into_iter();
         let mut records = records.filter(|record| record.id.as_str() == name || record.name.eq_ignore_ascii_case(name));
         Ok(records.next().ok_or_else(|| CoreError::not_found("cluster", name))?.id)
     }
 
-    /// The command line's way to give a user another password; all sessions end.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` password; `Conflict` for a service user.
+    /// Sets a user's password from the CLI and ends all of the user's sessions.
     pub async fn set_password(&self, name: &str, password: SecretString) -> Result<(), CoreError> {
         let row = self.store.user_by_name(name).await?.ok_or_else(|| CoreError::not_found("user", name))?;
         service_accounts::reject_service_account(&row)?;
@@ -317,10 +284,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Proves the actor's password anew; answers the row it was right for. A wrong one is an audit row `action`.
-    ///
-    /// # Errors
-    /// `Throttled`, or `Invalid` at `field`.
+    /// Verifies the actor's password and returns the user row that it matched. A wrong password is audited as `action`.
     pub(crate) async fn verify_password(
         &self,
         actor: &Actor,
@@ -356,10 +320,7 @@ impl Auth {
         }
     }
 
-    /// What a user may, as the rows are now.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Loads a user's current rights.
     pub(crate) async fn rights_of(&self, row: &UserRow) -> Result<Rights, CoreError> {
         let clusters = self.store.cluster_roles(&row.id).await?;
         let key_rules = self.store.key_rules(&row.id).await?;
@@ -375,8 +336,8 @@ impl Auth {
         Ok(UserSummary { clusters, second_factor, provider, tokens, ..summary(row) })
     }
 
-    /// Refuses to take rights from `row` when nobody else could give them back, or when nobody else is an admin in every cluster
-    /// as `row` is. Only admins with a password count: on the day when the provider of single sign-on is down nobody else gets in.
+    /// Fails if `row` is the last admin, or the last admin of all clusters. Only admins with a password count, because
+    /// no other admin can log in while the single sign-on provider is down.
     pub(crate) async fn ensure_not_last_admin(&self, tx: &mut Tx, row: &UserRow) -> Result<(), CoreError> {
         let active_admin =
             |user: &UserRow| user.role == Role::Admin && user.may_log_in() && user.password_hash.is_some();
@@ -397,12 +358,12 @@ impl Auth {
     }
 }
 
-/// Whether an admin with these roles in clusters is less than that somewhere.
+/// Returns whether these cluster roles make an admin less than an admin in any cluster.
 fn restricts_admin(roles: &[RoleAssignment]) -> bool {
     roles.iter().any(|cluster_role| cluster_role.role != ClusterRole::Admin)
 }
 
-/// What the row alone says of a user.
+/// Builds a summary from the user row alone. The other fields have default values.
 fn summary(row: UserRow) -> UserSummary {
     let UserRow { id, name, kind, role, state, created_at, last_login, .. } = row;
     let (clusters, second_factor, provider, tokens) = Default::default();

@@ -26,16 +26,14 @@ use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How many are listed.
 const MAX_LISTED: u32 = 50;
-/// What all rows about it in the audit trail are about.
+/// The object name in all audit records about console backups.
 const AUDIT_OBJECT: &str = "console";
-/// No copy that the command line makes takes as long.
+/// An unfinished CLI backup older than this is considered interrupted.
 const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
-/// What a row says that an ended process left.
+/// The error stored for a backup that was interrupted by a console stop.
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
-/// The run of the schedule that a copy is.
 #[derive(Clone, Copy)]
 struct ScheduledRun {
     due: Timestamp,
@@ -52,10 +50,7 @@ impl Backups {
         );
     }
 
-    /// All there is to say about copies of the console's database.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the schedule, health and recent history of console backups.
     pub async fn console_backups(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<ConsoleBackups, CoreError> {
         let store = &self.store;
         let (schedule, backups) = (store.console_schedule().await?, store.console_backups(MAX_LISTED).await?);
@@ -65,10 +60,7 @@ impl Backups {
         Ok(ConsoleBackups { schedule, health, backups, restored: self.restored().await? })
     }
 
-    /// Says when the console's database is copied by itself; what is due is reckoned anew from now on.
-    ///
-    /// # Errors
-    /// `Invalid` at a field.
+    /// Sets the schedule for console backups. The next run is calculated from the current time.
     pub async fn set_console_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -94,11 +86,9 @@ impl Backups {
         Ok(schedule)
     }
 
-    /// Copies the console's database into a vault (the schedule's if none is named, else the oldest) and waits for the end, which its row
-    /// says. It goes on if nobody waits any more.
-    ///
-    /// # Errors
-    /// `NotFound` for the vault, or the storage failed. A copy that failed is an answer, too.
+    /// Backs up the console's database and waits for the result. The default vault is the schedule's, or else the
+    /// oldest. The backup continues if the caller is cancelled. A failed backup is returned as `Ok`, with its state and
+    /// error in the record.
     pub async fn back_up_console(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -113,10 +103,7 @@ impl Backups {
         self.run_console_backup(vault, permit.actor().label(), draft, None).await
     }
 
-    /// The same for the command line, which knows vaults by name.
-    ///
-    /// # Errors
-    /// `NotFound` for the vault, or the storage failed. A copy that failed is an answer, too.
+    /// Like `back_up_console`, for the CLI, which identifies the vault by name.
     pub async fn back_up_console_by_cli(&self, vault: &str) -> Result<ConsoleBackup, CoreError> {
         let vaults = self.store.vaults().await?;
         let names: Vec<&str> = vaults.iter().map(|row| row.vault.name.as_str()).collect();
@@ -134,10 +121,7 @@ impl Backups {
         self.run_console_backup(self.at_current_location(vault).await?, actor.label(), draft, None).await
     }
 
-    /// Makes a copy of the database beside it, for whoever writes it elsewhere.
-    ///
-    /// # Errors
-    /// There is no room for it, or the database does not hang together.
+    /// Creates a verified copy of the database next to it, for the caller to write elsewhere.
     pub async fn copy_database(&self) -> Result<DatabaseBackup, CoreError> {
         let stamp = BackupStamp { at: self.clock.now(), release: self.config.version.clone() };
         self.store.create_backup(&stamp).await.map_err(|error| match error {
@@ -151,10 +135,7 @@ impl Backups {
         })
     }
 
-    /// Remembers that the command line wrote a copy to `target`.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Records that the CLI wrote a backup to `target`.
     pub async fn record_cli_backup(&self, copy: &DatabaseBackup, target: &str) -> Result<(), CoreError> {
         let (actor, now) = (Actor::cli(), self.clock.now());
         let backup = ConsoleBackup {
@@ -177,7 +158,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Keeps a row, makes the copy in a task of its own, and waits for its end.
+    /// Stores the backup record, runs the backup in a separate task and waits for it.
     async fn run_console_backup(
         &self,
         vault: VaultRow,
@@ -220,7 +201,7 @@ impl Backups {
         match self.upload_console_backup(&mut backup, vault).await {
             Ok(()) => backup.state = SnapshotState::Good,
             Err(error) => {
-                // What the console's own disk says of itself is for whoever runs it.
+                // Store only the public message. Details of local disk errors are for the console's operator.
                 backup.problem = Problem::from(error).title;
                 backup.state = SnapshotState::Failed;
                 backup.sha256.clear();
@@ -240,10 +221,11 @@ impl Backups {
         Ok(backup)
     }
 
-    /// Makes the copy and brings it into the vault.
+    /// Copies the database and uploads it to the vault.
     async fn upload_console_backup(&self, backup: &mut ConsoleBackup, vault: &VaultRow) -> Result<(), CoreError> {
         let storage = self.open_storage(vault).await?;
-        // Below a mount point it would lie on the very machine whose loss it is for, and older ones would be forgotten for it.
+        // If the storage is not mounted, the backup would land on the console's own disk, and retention would then
+        // delete the records of older backups.
         self.require_vault(&vault.vault, &storage).await?;
         let copy = self.copy_database().await?;
         let file = File::open(copy.path()).await.map_err(|e| CoreError::caused("cannot read the console backup", e))?;
@@ -276,7 +258,7 @@ impl Backups {
         }
     }
 
-    /// Deletes the oldest copies in the schedule's vault, as many as it does not keep.
+    /// Deletes the oldest backups in the schedule's vault that exceed the retention count.
     async fn prune_console_backups(&self, vault: &VaultRow) {
         let deletion = async {
             let schedule = self.store.console_schedule().await?;
@@ -300,10 +282,10 @@ impl Backups {
         }
     }
 
-    /// What an ended console was copying did not come to its end: what is left of it goes.
+    /// Marks backups that were interrupted by a console stop as failed, and deletes their files.
     pub(crate) async fn clean_up_console_backups(&self) -> Result<(), CoreError> {
         let (cli, now) = (Actor::cli().label(), self.clock.now());
-        // The command line may be at one just now.
+        // A CLI backup may still be running.
         let is_interrupted =
             |backup: &ConsoleBackup| backup.actor != cli || now.since(backup.at) > MAX_CLI_BACKUP_MILLIS;
         for mut backup in self.store.console_backups_in_progress().await?.into_iter().filter(is_interrupted) {
@@ -314,7 +296,7 @@ impl Backups {
             tx.commit().await?;
             let Some(vault) = backup.vault.clone() else { continue };
             let (service, stop) = (self.clone(), self.stop.clone());
-            // A store may be far away, and a console that starts does not wait for it.
+            // Delete in the background, so that slow remote storage does not delay startup.
             let cleanup = async move {
                 if let Ok(vault) = service.vault_row(&vault).await {
                     service.delete_failed_console_backup(&backup, &vault).await;
@@ -329,12 +311,12 @@ impl Backups {
         let now = self.clock.now();
         let Some(schedule) = self.store.console_schedule().await? else { return Ok(()) };
         let Some(due) = schedule.next_at.filter(|due| *due <= now) else { return Ok(()) };
-        // All runs that were missed are this one: the next is in the future.
+        // One run replaces all missed runs, so the next run is in the future.
         let run = ScheduledRun { due, next: next_run(&schedule.settings, now) };
         let vault = self.vault_row(&schedule.settings.vault).await?;
         let draft = AuditDraft::by_console("console.backup", AUDIT_OBJECT);
         match self.run_console_backup(vault, CONSOLE_ACTOR.to_owned(), draft, Some(run)).await {
-            // Somebody changed the schedule in this very moment.
+            // The schedule was changed concurrently.
             Err(CoreError::Store(StoreError::NotFound { .. })) => Ok(()),
             Err(error) => Err(error),
             Ok(backup) if backup.problem.is_empty() => Ok(()),
@@ -356,7 +338,7 @@ fn describe_schedule(settings: &NewConsoleSchedule, vault: &VaultRow) -> String 
     format!("{cron} in {time_zone}, {state}, to {}, keep the latest {keep}", vault.vault.name)
 }
 
-/// Deletes a copy with what lies beside it; well if nothing is there.
+/// Deletes a backup and its manifest. Missing files are not an error.
 async fn delete_backup_files(storage: &Storage, name: &str) -> Result<(), CoreError> {
     storage.delete(name).await.map_err(vault_problem)?;
     storage.delete(&names::manifest(name)).await.map_err(vault_problem)

@@ -27,27 +27,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How many drills are listed.
 const MAX_LISTED: u32 = 200;
-/// How often it is looked for drills that are due.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// What a drill says that an ended console left.
+/// The errors stored for a drill that was interrupted by a console stop.
 const RESTARTED_MESSAGE: &str = "The console stopped during the drill; the drill was restarted";
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the drill; run the drill again";
 
-/// A drill that is about to begin.
 struct DrillSpec {
     id: DrillId,
     snapshot: Snapshot,
-    /// The host, if it is not the console's own machine.
+    /// The ID and name of the host. `None` runs the drill on the console's machine.
     host: Option<(HostId, String)>,
     actor: String,
 }
 
-/// A snapshot that was gone through.
+/// The result of restoring a snapshot into a temporary etcd and reading all its keys.
 struct RestoredContent {
     content_at: ContentAt,
-    /// From its bytes in the vault to an etcd that answered.
+    /// The time from fetching the snapshot until etcd responded.
     recovery_time: Duration,
 }
 
@@ -59,11 +56,7 @@ impl Backups {
         });
     }
 
-    /// Begins to try out whether a snapshot comes back, here or on a host; the row says what became of it.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for one that is not good or cannot be decrypted; `Invalid` at `host` for one that cannot take it now;
-    /// `Forbidden` for one that the permit does not reach.
+    /// Starts a restore drill on the console's machine or on a host. The result is stored in the drill's record.
     pub async fn start_drill(
         &self,
         permit: &Permit<act::TakeSnapshots>,
@@ -76,7 +69,7 @@ impl Backups {
             None => None,
             Some(host) => {
                 let host = self.drill_host_for(permit, snapshot.cluster.as_ref(), host, "host").await?;
-                // Told now and not when it is its turn: whoever chose is still there.
+                // Check the host now instead of when the drill runs, so that the user sees the error immediately.
                 let checked = self.check_drill_host(&host.0, &id, snapshot.bytes.0).await;
                 checked.map_err(|reason| Problem::field("host", reason))?;
                 Some(host)
@@ -86,10 +79,7 @@ impl Backups {
         self.spawn_drill(DrillSpec { id, snapshot, host, actor: permit.actor().label() }, draft).await
     }
 
-    /// Ends a drill that runs; nothing of it stays but its row, which says nothing about the snapshot.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` when it does not run any more.
+    /// Cancels a running drill. Only its record remains, and it has no effect on the snapshot's status.
     pub async fn cancel_drill(&self, permit: &Permit<act::TakeSnapshots>, id: &DrillId) -> Result<(), CoreError> {
         let missing = || CoreError::not_found("drill", id);
         let drill = self.store.drill(id).await?.ok_or_else(missing)?;
@@ -106,10 +96,7 @@ impl Backups {
         Ok(())
     }
 
-    /// The newest drills, of a cluster or of all, newest first.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists recent drills of one cluster or of all clusters, newest first.
     pub async fn drills(
         &self,
         permit: &Permit<act::ViewSnapshots>,
@@ -118,10 +105,6 @@ impl Backups {
         Ok(self.store.drills(cluster, &permit.actor().rights.visible_clusters(), MAX_LISTED).await?)
     }
 
-    /// One drill.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn get_drill(&self, permit: &Permit<act::ViewSnapshots>, id: &DrillId) -> Result<Drill, CoreError> {
         let missing = || CoreError::not_found("drill", id);
         let drill = self.store.drill(id).await?.ok_or_else(missing)?;
@@ -129,7 +112,7 @@ impl Backups {
         Ok(drill)
     }
 
-    /// Brings a snapshot to life and reads all of it, when it is its turn.
+    /// Waits for the temporary etcd slot, then restores the snapshot and reads all its keys.
     async fn restore_and_read(&self, snapshot: &Snapshot) -> Result<RestoredContent, TempEtcdFailure> {
         let semaphore = self.temp_etcds.slot.clone();
         let _slot = semaphore.acquire_owned().await.map_err(|error| error.to_string())?;
@@ -137,7 +120,7 @@ impl Backups {
         let etcd = self.start_temp_etcd(snapshot, &|_| {}).await?;
         let recovery_time = started.elapsed();
         let read = content(etcd.client(), Some(etcd.revision())).await;
-        // Gone before the next one needs its room.
+        // Remove this etcd before releasing the slot, because the next one needs the disk space.
         if let Err(error) = etcd.stop().await {
             tracing::warn!(error = %error, "cannot remove a temporary etcd");
         }
@@ -232,17 +215,19 @@ impl Backups {
         Ok(())
     }
 
-    /// Tabs read again how backups stand; the snapshot may be gone by now.
+    /// Notifies open pages that the backup status has changed. Errors are ignored, because the snapshot may have been
+    /// deleted.
     async fn publish_drill(&self, drill: &Drill) {
         let _ = self.publish_snapshot(&drill.snapshot).await;
     }
 
-    /// What is wrong with what came back; empty if nothing is.
+    /// Compares the restored content with the recorded content. Returns the difference, or an empty string if they
+    /// match.
     async fn evaluate_drill(&self, snapshot: &Snapshot, restored: &ContentAt) -> Result<String, CoreError> {
-        // What was noted meanwhile counts: a drill may begin before the snapshot was gone through for the first time.
+        // Reload the snapshot: its first content check may have finished after the drill started.
         let Some(row) = self.store.snapshot(&snapshot.id).await? else { return Ok(String::new()) };
         let mismatch = row.content.as_ref().map(|expected| difference(expected, &restored.content)).unwrap_or_default();
-        // What could not be gone through before was by now.
+        // Record the content if no earlier check has succeeded.
         let is_first_success = row.content.is_none() || row.rejected_by_etcd;
         if is_first_success
             && mismatch.is_empty()
@@ -253,8 +238,9 @@ impl Backups {
         Ok(mismatch)
     }
 
-    /// Ends the drills that an ended console left, and begins them anew: it says nothing about a snapshot that the console was ended. Not
-    /// one that was cut off before, which may be what ends consoles; and none of `a_copy` of a database.
+    /// Ends the drills that a console stop interrupted and restarts them, because an interruption says nothing about
+    /// the snapshot. A drill is not restarted twice, since it may be what crashes the console. Nothing is restarted if
+    /// the database was restored from a console backup.
     pub(crate) async fn recover_interrupted_drills(&self, is_restored_database: bool) -> Result<(), CoreError> {
         for mut drill in self.store.drills_running().await? {
             let restart = if is_restored_database { None } else { self.restart_spec(&drill).await? };
@@ -274,7 +260,8 @@ impl Backups {
         Ok(())
     }
 
-    /// A drill that was cut off, once more; none where that cannot be, or where the one before it was cut off, too.
+    /// Returns the specification for restarting an interrupted drill. Returns `None` if its snapshot or host is gone,
+    /// or if the drill was itself a restart.
     async fn restart_spec(&self, drill: &Drill) -> Result<Option<DrillSpec>, CoreError> {
         let drills = self.store.drills(drill.cluster.as_ref(), &ClusterVisibility::default(), MAX_LISTED).await?;
         let previous = drills.iter().find(|other| other.snapshot == drill.snapshot && other.id != drill.id);
@@ -299,20 +286,21 @@ impl Backups {
             if !schedule.settings.enabled || schedule.next_drill_at.is_none_or(|due| now < due) {
                 continue;
             }
-            // It stays due, and begins when the maintenance is over.
+            // The drill stays due and starts when the maintenance window ends.
             if self.clusters.maintenance_of(&schedule.cluster).await?.is_some() {
                 continue;
             }
-            // Without a snapshot it stays due, and becomes overdue, which is an alarm. One that somebody brought is none of the schedule's.
+            // Without a snapshot, the drill stays due and eventually raises an overdue alarm. Uploaded snapshots do not
+            // count.
             let newest = self.store.newest_snapshot(&schedule.cluster, Some(SnapshotState::Good)).await?;
             let Some(snapshot) = newest else { continue };
-            // What nobody can decrypt is not tried out, and the schedule says so.
+            // Skip snapshots that the console cannot decrypt. The schedule shows that its drills are off.
             let skip = schedule.drills_disabled || snapshot.locked;
             let host = match &schedule.settings.drill_host {
                 _ if skip => None,
                 None => None,
-                // The same without the host, which is not let go of while a schedule names it.
-                // Beside an operation there it waits.
+                // The drill stays due while an operation runs on the host. The host cannot be removed while a schedule
+                // refers to it.
                 Some(host) => match self.store.host(host).await?.filter(|host| host.operation.is_none()) {
                     Some(host) => Some((host.id, host.name)),
                     None => continue,
@@ -332,7 +320,7 @@ impl Backups {
     }
 }
 
-/// What is wrong with what came back; empty if it is what there was.
+/// Describes how the restored content differs from the expected content. Returns an empty string if they match.
 fn difference(expected: &ContentSummary, actual: &ContentSummary) -> String {
     if expected == actual {
         return String::new();

@@ -44,31 +44,31 @@ use std::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The most snapshots a page carries.
 const MAX_PAGE_SIZE: u32 = 200;
-/// What a row says between the decision to delete it and its end.
+/// The status message of a snapshot while it is being deleted.
 const BEING_DELETED: &str = "Deletion in progress; if this status persists, delete the snapshot again";
 
-/// What a running console knows of snapshots that are being taken or read.
+/// In-memory state for snapshots that are being taken, read or deleted.
 #[derive(Default)]
 pub(crate) struct SnapshotTracker {
-    /// Who cancels one cancels its token.
+    /// The cancellation tokens of snapshots and uploads in progress.
     running: Mutex<BTreeMap<SnapshotId, CancellationToken>>,
     readers: readers::Readers,
-    /// Failed ones that are being checked again.
+    /// Failed snapshots that are being verified again.
     verifying: Mutex<BTreeSet<SnapshotId>>,
-    /// Vaults that were not looked through yet since the start, or hang since then: nobody writes there before they answer.
+    /// Vaults that accept no writes, because their startup cleanup has not finished or their disk hangs.
     suspended_vaults: Mutex<BTreeSet<VaultId>>,
-    /// Runs of schedules that found nobody to ask: which, and since when they wait.
+    /// Scheduled runs that are waiting for an available member: the due time and the time of the first attempt.
     waiting_runs: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
-    /// Downloads that are in the audit trail: a part that is asked for later belongs to one of them.
+    /// Downloads that were audited, by client and snapshot. Later range requests count as the same download.
     audited_downloads: Mutex<BTreeMap<(String, SnapshotId), Timestamp>>,
-    /// Moves whenever a row is not being taken any more, whoever saw to that: operations wait for it.
+    /// Incremented whenever a snapshot leaves the state `Taking`. Operations wait on it.
     ended: watch::Sender<u64>,
 }
 
 impl SnapshotTracker {
-    /// Wakes who waits for one to end. After its row says so, because they look there.
+    /// Wakes the tasks that wait for a snapshot to end. Call it after the record is updated, because they read the
+    /// record.
     fn notify_ended(&self) {
         self.ended.send_modify(|ended| *ended = ended.wrapping_add(1));
     }
@@ -79,10 +79,7 @@ pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Backups {
-    /// Some snapshots, newest first; for those of one cluster, ask with it in `filter`.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the visible snapshots that match `filter`, newest first.
     pub async fn snapshots(
         &self,
         permit: &Permit<act::ViewSnapshots>,
@@ -93,18 +90,11 @@ impl Backups {
         Ok(self.store.snapshots(&filter, limit.clamp(1, MAX_PAGE_SIZE)).await?)
     }
 
-    /// One snapshot.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn snapshot(&self, permit: &Permit<act::ViewSnapshots>, id: &SnapshotId) -> Result<Snapshot, CoreError> {
         self.snapshot_for(permit, id).await
     }
 
-    /// How the backups of the permit's cluster stand.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the backup health of the permit's cluster.
     pub async fn backup_health(&self, permit: &Permit<act::ViewSnapshots>) -> Result<BackupHealth, CoreError> {
         let cluster = permit.cluster()?;
         if self.store.cluster(cluster).await?.is_none() {
@@ -113,10 +103,7 @@ impl Backups {
         self.health_of(cluster).await
     }
 
-    /// How the backups of all clusters stand.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the backup health of all visible clusters.
     pub async fn backup_healths(
         &self,
         permit: &Permit<act::ViewSnapshots>,
@@ -144,10 +131,7 @@ impl Backups {
         ))
     }
 
-    /// Retention leaves it alone from now on, or not any more.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Sets whether a snapshot is protected from retention and deletion.
     pub async fn protect_snapshot(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -163,12 +147,11 @@ impl Backups {
         self.publish_snapshot(id).await
     }
 
-    /// Deletes a snapshot with everything that lies beside it. With `forget`, the console only forgets it: for one whose vault is gone for
-    /// good; what may lie there stays.
+    /// Deletes a snapshot and its related files. With `record_only`, deletes only the record and leaves any files,
+    /// which is meant for a vault that is permanently lost.
     ///
-    /// # Errors
-    /// `Conflict` while it is protected, taken, read from a store, or needed by an unfinished operation, and when its vault is not
-    /// there; `NotFound`.
+    /// Returns `Conflict` if the snapshot is protected, in progress, being read from S3 or needed by an unfinished
+    /// operation, or if its vault is missing.
     pub async fn delete_snapshot(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -186,8 +169,8 @@ impl Backups {
         self.delete_snapshot_row(&row.id).await
     }
 
-    /// The row says that it is gone before the bytes are: a console that dies in between leaves no good one without bytes. Without a draft
-    /// it goes on with a deletion that broke off, which is in the audit trail.
+    /// Deletes a snapshot's files and record. The record is marked first, so a crash never leaves a good snapshot
+    /// without its file. Without a `draft`, this resumes an interrupted deletion that is already in the audit log.
     pub(crate) async fn delete_snapshot_and_files(
         &self,
         row: &Snapshot,
@@ -195,11 +178,12 @@ impl Backups {
     ) -> Result<(), CoreError> {
         let vault = self.vault_row(&row.vault).await?;
         let storage = self.open_storage(&vault).await?;
-        // Where the vault is not there, nothing would be deleted, and the bytes would come back without a row.
+        // If the vault is not mounted, nothing would be deleted, and the files would later reappear without a record.
         self.require_vault_of(row, &vault.vault, &storage).await?;
-        // A local file that is open is read to its end although it has no name any more.
+        // An open local file stays readable after it is unlinked, so readers need not block the deletion.
         let is_local = matches!(vault.vault.location, VaultLocation::Local { .. });
-        // First said, then looked: whoever reads looks the other way round.
+        // Register the deletion before checking the record. Readers also register first, so one of the two always sees
+        // the other.
         let _guard = self.lock_for_deletion(row, is_local)?;
         self.mark_deleting(row, draft).await?;
         if let Err(error) = budget::delete_own_files(&storage, &row.id, &row.name).await {
@@ -209,7 +193,7 @@ impl Backups {
         self.delete_snapshot_row(&row.id).await
     }
 
-    /// From here on it is not good any more.
+    /// Marks the snapshot as being deleted, so it no longer counts as good.
     async fn mark_deleting(&self, row: &Snapshot, draft: Option<AuditDraft>) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         if let Some(operation) = tx.unfinished_operation_referencing(row.id.as_str()).await? {
@@ -251,12 +235,14 @@ impl Backups {
         Ok(())
     }
 
-    /// Where snapshots lie, decrypted, on their way to a host; whoever puts one there removes it.
+    /// The directory for decrypted snapshots that are being transferred to a host. The code that creates a file must
+    /// remove it.
     pub(crate) fn scratch_dir(&self) -> PathBuf {
         self.config.data_dir.join("scratch")
     }
 
-    /// Removes what an operation that has ended left there: one that was handed over never came to its own removal.
+    /// Removes the scratch files of a finished operation. An operation that was finished manually never ran its own
+    /// cleanup step.
     pub(crate) async fn clear_scratch_of(&self, operation: &OperationId) -> io::Result<()> {
         let mut entries = match tokio::fs::read_dir(self.scratch_dir()).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -275,7 +261,7 @@ impl Backups {
         self.store.snapshot(id).await?.ok_or_else(|| CoreError::not_found("snapshot", id))
     }
 
-    /// A snapshot that the permit reaches.
+    /// Loads a snapshot. Returns `NotFound` if the permit does not cover it.
     pub(crate) async fn snapshot_for<A: Act>(
         &self,
         permit: &Permit<A>,
@@ -286,7 +272,7 @@ impl Backups {
         Ok(row)
     }
 
-    /// Shows tabs a snapshot as its row is now.
+    /// Publishes the current record of a snapshot to open pages, and returns it.
     pub(crate) async fn publish_snapshot(&self, id: &SnapshotId) -> Result<Snapshot, CoreError> {
         let snapshot = self.snapshot_row(id).await?;
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });
@@ -294,7 +280,7 @@ impl Backups {
     }
 }
 
-/// A change of a row that is not there (any more) is nothing to stop at.
+/// Treats an update of a missing row as success.
 fn ignore_not_found(result: Result<(), StoreError>) -> Result<(), CoreError> {
     match result {
         Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),

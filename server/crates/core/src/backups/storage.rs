@@ -21,44 +21,32 @@ use quorate_domain::{
 use quorate_store::{StoreError, Tx, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 use secrecy::{ExposeSecret, SecretString};
 
-/// The name of the vault that every console begins with.
+/// The name of the vault that a new console creates.
 const DEFAULT_VAULT_NAME: &str = "local";
-/// Its directory, relative to the data directory.
+/// The directory of the default vault, relative to the data directory.
 const DEFAULT_DIRECTORY: &str = "vault";
 
-/// Secrets that come with a vault. What is none stays as it is; an empty one is forgotten.
+/// The secrets for a vault. `None` keeps the stored value, and an empty string deletes it.
 #[derive(Clone, Default)]
 pub struct NewVaultSecrets {
-    /// The secret half of its access key.
     pub secret_access_key: Option<SecretString>,
     /// The session token of a temporary access key. A new secret access key without one deletes the stored token.
     pub session_token: Option<SecretString>,
-    /// An age identity that decrypts its snapshots.
+    /// The age identity that decrypts the vault's snapshots.
     pub identity: Option<SecretString>,
 }
 
 impl Backups {
     /// All vaults, oldest first.
-    ///
-    /// # Errors
-    /// The storage failed.
     pub async fn vaults(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Vault>, CoreError> {
         Ok(self.store.vaults().await?.into_iter().map(|row| row.vault).collect())
     }
 
-    /// One vault.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn vault(&self, _permit: &Permit<act::ViewSnapshots>, id: &VaultId) -> Result<Vault, CoreError> {
         Ok(self.vault_row(id).await?.vault)
     }
 
-    /// Makes a vault, after its place was tried.
-    ///
-    /// # Errors
-    /// `Invalid` at a field, also for a place that another vault has; `Conflict` for a taken name; `Unreachable` when the place cannot
-    /// be used.
+    /// Tests the location and creates a vault. The location must not overlap another vault.
     pub async fn create_vault(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -81,10 +69,8 @@ impl Backups {
         Ok(self.vault_row(&row.vault.id).await?.vault)
     }
 
-    /// Changes a vault, after its place was tried with what is new.
-    ///
-    /// # Errors
-    /// As [`Backups::create_vault`]; `Conflict` when snapshots would be looked for in another place than where they are.
+    /// Tests the new settings and updates a vault. The location cannot change while the vault contains snapshots or
+    /// console backups.
     pub async fn edit_vault(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -141,18 +127,15 @@ impl Backups {
         Ok(self.vault_row(id).await?.vault)
     }
 
-    /// Whoever made or moved a vault said where it is, and it works there.
+    /// Writes the marker file to a location that a user has just configured and that passed its test.
     async fn mark_new_vault(&self, vault: &Vault, storage: &Storage) {
         if let Err(error) = self.mark_vault(vault, storage).await {
-            // Found and marked at its first use.
+            // The marker is written at the first use instead.
             tracing::warn!(vault = vault.name, error = chain(&error), "cannot write the marker file to backup storage");
         }
     }
 
-    /// Forgets a vault and its secrets. What lies in it stays there.
-    ///
-    /// # Errors
-    /// `Conflict` while it has snapshots or schedules; `NotFound`.
+    /// Deletes a vault's record and secrets, but not its files. Returns `Conflict` while it has snapshots or schedules.
     pub async fn delete_vault(&self, permit: &Permit<act::ManageSnapshots>, id: &VaultId) -> Result<(), CoreError> {
         let row = self.vault_row(id).await?;
         let mut tx = self.store.begin().await?;
@@ -164,10 +147,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Tries a vault out: writes, reads and deletes a probe. What is wrong stands in its `problem` from then on.
-    ///
-    /// # Errors
-    /// `NotFound`; the storage failed.
+    /// Tests a vault by writing, reading and deleting a probe file. A failure is stored in its `problem`.
     pub async fn test_vault(&self, _permit: &Permit<act::ManageSnapshots>, id: &VaultId) -> Result<Vault, CoreError> {
         let row = self.vault_row(id).await?;
         let result = match self.open_storage(&row).await {
@@ -183,14 +163,14 @@ impl Backups {
         Ok(self.vault_row(id).await?.vault)
     }
 
-    /// Notes how a vault was found to be.
+    /// Stores a vault's current problem. An empty string clears it.
     pub(crate) async fn set_vault_problem(&self, id: &VaultId, problem: &str) -> Result<(), StoreError> {
         let mut tx = self.store.begin().await?;
         tx.set_vault_problem(id, problem).await?;
         tx.commit().await
     }
 
-    /// A console without any vault gets one on its own disk.
+    /// Creates a local vault if the console has none.
     pub(crate) async fn ensure_default_vault(&self) -> Result<(), CoreError> {
         if !self.store.vaults().await?.is_empty() {
             return Ok(());
@@ -200,7 +180,7 @@ impl Backups {
         let new = NewVault { name: DEFAULT_VAULT_NAME.into(), location, budget: None, recipient: None };
         let mut vault = match self.new_vault_record(new) {
             Ok(vault) => vault,
-            // A data directory with a path that no vault can have: a person makes one elsewhere.
+            // The data directory's path is not valid for a vault, so a user must create one elsewhere.
             Err(error) => {
                 tracing::warn!(error = chain(&error), "cannot create the default backup storage");
                 return Ok(());
@@ -221,7 +201,7 @@ impl Backups {
         Ok(())
     }
 
-    /// The vault that is used where nobody names one: the oldest.
+    /// Returns the oldest vault, which is used if none is specified.
     pub(crate) async fn default_vault(&self) -> Result<VaultRow, CoreError> {
         self.store
             .vaults()
@@ -231,8 +211,8 @@ impl Backups {
             .ok_or_else(|| Problem::field("vault", "No backup storage is configured: add backup storage first").into())
     }
 
-    /// Where an operation saves what there is before it changes it: the oldest vault with which nothing is wrong. One that is gone stays the
-    /// oldest for as long as the console knows its snapshots.
+    /// Returns the vault for an operation's safety snapshot: the oldest one without a problem, or else the oldest. A
+    /// lost vault remains the oldest as long as its snapshot records exist.
     pub(crate) async fn healthy_vault(&self) -> Result<VaultRow, CoreError> {
         let healthy = self.store.vaults().await?.into_iter().find(|row| row.vault.problem.is_empty());
         if let Some(row) = healthy { Ok(row) } else { self.default_vault().await }
@@ -242,7 +222,7 @@ impl Backups {
         self.store.vault(id).await?.ok_or_else(|| CoreError::not_found("backup storage", id))
     }
 
-    /// A vault with its secrets unsealed, as long as the handle lives.
+    /// Opens a vault. The returned handle holds its decrypted secrets.
     pub(crate) async fn open_storage(&self, row: &VaultRow) -> Result<Storage, CoreError> {
         self.open_storage_with(&row.vault, &self.vault_secrets(row).await?)
     }
@@ -293,7 +273,7 @@ impl Backups {
         })
     }
 
-    /// Ids for secrets that are new; none for those that are forgotten.
+    /// Assigns IDs to new secrets, and clears the IDs of deleted secrets.
     fn with_secret_ids(&self, row: VaultRow, secrets: &NewVaultSecrets) -> VaultRow {
         let id = |old: Option<SecretId>, new: &Option<SecretString>| match new {
             None => old,
@@ -318,7 +298,7 @@ impl Backups {
     }
 }
 
-/// What a vault is opened with: what is new before what is kept.
+/// Merges new and stored secrets. New values take precedence.
 fn merge_secrets(new: &NewVaultSecrets, stored: &VaultSecrets) -> VaultSecrets {
     let merge = |new: &Option<SecretString>, stored: &Option<SecretString>| match new {
         None => stored.clone(),
@@ -331,7 +311,7 @@ fn merge_secrets(new: &NewVaultSecrets, stored: &VaultSecrets) -> VaultSecrets {
     }
 }
 
-/// Whether files of one are found in the other; how a store is reached may change.
+/// Returns whether both locations contain the same files. The S3 endpoint and credentials may differ.
 fn same_location(old: &VaultLocation, new: &VaultLocation) -> bool {
     match (old, new) {
         (VaultLocation::Local { directory: old }, VaultLocation::Local { directory: new }) => old == new,
@@ -352,7 +332,7 @@ pub(crate) fn describe_location(place: &VaultLocation) -> String {
     }
 }
 
-/// What a person is told when a vault did not do.
+/// Converts a vault error to an error for the user.
 pub(crate) fn vault_problem(error: VaultError) -> CoreError {
     let message = error.to_string();
     if let Some(field) = error.field() {

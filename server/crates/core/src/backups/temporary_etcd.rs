@@ -27,29 +27,28 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// How often a stop looks for what is left.
+/// The maximum number of cleanup passes at shutdown.
 const MAX_CLEANUP_PASSES: usize = 5;
-/// How long a stop waits for tasks that were told to end.
+/// How long shutdown waits for cancelled tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a running console knows of throw-away etcds.
+/// In-memory state for temporary etcd instances.
 pub(crate) struct TemporaryEtcdState {
-    /// Whose turn it is to go through a whole snapshot.
+    /// Allows one drill or content check at a time.
     pub(crate) slot: Arc<Semaphore>,
-    /// Snapshots that wait for their turn to be gone through for the first time.
+    /// Snapshots whose content check is queued or running.
     pub(crate) queued_checks: Mutex<BTreeSet<SnapshotId>>,
-    /// Those with which that did not work, how often, and when it is tried again.
+    /// Failed content checks: the number of attempts and the time of the next retry.
     pub(crate) retries: Mutex<BTreeMap<SnapshotId, (u32, Instant)>>,
-    /// Drills that run or wait for their turn.
+    /// Drills that are queued or running.
     pub(crate) drills: Mutex<BTreeMap<DrillId, DrillCancellation>>,
-    /// Whoever brings one to life.
+    /// The tasks that start a temporary etcd.
     pub(crate) tasks: TaskTracker,
 }
 
-/// The way to end a drill.
 pub(crate) struct DrillCancellation {
     pub(crate) token: CancellationToken,
-    /// Who took it; empty until somebody did.
+    /// The actor who cancelled the drill. Empty until then.
     pub(crate) cancelled_by: String,
 }
 
@@ -62,14 +61,14 @@ impl Default for TemporaryEtcdState {
     }
 }
 
-/// Why a snapshot did not come to life.
+/// The reason why a snapshot could not be restored into a temporary etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TempEtcdFailure {
-    /// In words.
     pub(crate) reason: String,
-    /// etcd itself would not take it: it is no way back. Everything else says nothing about it.
+    /// Whether etcd rejected the snapshot, which makes it unusable for a restore. Other failures say nothing about the
+    /// snapshot.
     pub(crate) rejected_by_etcd: bool,
-    /// It has users, and lets none in that the console knows.
+    /// Whether the snapshot has authentication enabled and accepts none of the console's credentials.
     pub(crate) login_failed: bool,
 }
 
@@ -86,12 +85,12 @@ impl From<TempEtcdError> for TempEtcdFailure {
     }
 }
 
-/// How far bringing to life is.
+/// The progress of starting a temporary etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TempEtcdStage {
-    /// The bytes come into this file.
+    /// The snapshot is being fetched into this file.
     Fetching(PathBuf),
-    /// etcd restores them.
+    /// etcd is restoring the snapshot.
     Restoring,
 }
 
@@ -108,14 +107,15 @@ impl Backups {
         self.config.data_dir.join("throwaway")
     }
 
-    /// Ends and removes all that is alive: what is in a snapshot lies there in clear. The console stops; who brought one to life was
-    /// told.
+    /// Stops all temporary etcd instances at shutdown and removes their files, which contain unencrypted snapshot data.
+    /// Their tasks must already be cancelled.
     pub(crate) async fn stop_temp_etcds(&self) {
         self.temp_etcds.tasks.close();
         if timeout(SHUTDOWN_TIMEOUT, self.temp_etcds.tasks.wait()).await.is_err() {
             tracing::warn!("a temporary etcd is still starting; its files will be removed at the next start");
         }
-        // What was on its way removes itself at the same time: of two, one finds nothing any more.
+        // An instance that was still starting removes its own files concurrently, so a pass can fail. Repeat until
+        // nothing remains.
         for _ in 0..MAX_CLEANUP_PASSES {
             match clean_up_leftovers(&self.temp_etcd_dir()).await {
                 Ok(0) => return,
@@ -125,7 +125,7 @@ impl Backups {
         }
     }
 
-    /// Ends and removes what a killed console left.
+    /// Stops and removes the instances that a killed console left behind.
     pub(crate) async fn clean_up_temp_etcds(&self) {
         match clean_up_leftovers(&self.temp_etcd_dir()).await {
             Ok(0) => {}
@@ -136,10 +136,7 @@ impl Backups {
         }
     }
 
-    /// A snapshot that can be read, of those that the permit reaches.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for one that is not good, or that the console cannot decrypt.
+    /// Loads a snapshot that the permit covers. Returns `Conflict` if it is not good or cannot be decrypted.
     pub(crate) async fn good_snapshot_for<A: Act>(
         &self,
         permit: &Permit<A>,
@@ -148,10 +145,8 @@ impl Backups {
         require_readable(self.snapshot_for(permit, id).await?)
     }
 
-    /// An etcd that has what is in a good snapshot; `on` hears how far it is. Dropping the future leaves nothing.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Restores a good snapshot into a temporary etcd, and reports each stage to `on_stage`. Dropping the future
+    /// removes all files.
     pub(crate) async fn start_temp_etcd(
         &self,
         snapshot: &Snapshot,
@@ -168,7 +163,8 @@ impl Backups {
         Ok(TempEtcd::restore(scratch_dir, &binaries, has_etcd_checksum, &access).await?)
     }
 
-    /// The programs of the release that wrote the snapshot; where nobody knows which that was, the newest that can be had.
+    /// Returns the binaries of the release that wrote the snapshot, or of the newest available release if the version
+    /// is unknown.
     async fn binaries_for(&self, version: Option<Version>) -> Result<Binaries, String> {
         let config = &self.config;
         let (base, cache, install_dir) =
@@ -192,13 +188,13 @@ impl Backups {
         available.or(releases_to_try.first().copied()).unwrap_or(Version::OLDEST_MANAGED)
     }
 
-    /// Which access the snapshot's cluster has, while the console knows one.
+    /// Returns the ID of the credentials of the snapshot's cluster, if the console has any.
     pub(crate) async fn snapshot_credentials_id(&self, snapshot: &Snapshot) -> Result<Option<SecretId>, CoreError> {
         let Some(cluster) = &snapshot.cluster else { return Ok(None) };
         Ok(self.store.cluster(cluster).await?.and_then(|record| record.access))
     }
 
-    /// What the snapshot's cluster wants from its clients, while that is known.
+    /// Returns the credentials of the snapshot's cluster, or empty credentials if none are known.
     pub(crate) async fn snapshot_credentials(&self, snapshot: &Snapshot) -> Result<Access, String> {
         match self.snapshot_credentials_id(snapshot).await.map_err(|error| chain(&error))? {
             Some(access) => self.clusters.load_credentials(&access).await,
@@ -207,15 +203,15 @@ impl Backups {
     }
 }
 
-/// Refuses a snapshot that cannot be read.
 fn require_readable(snapshot: Snapshot) -> Result<Snapshot, CoreError> {
     let Some(reason) = snapshot.unreadable_reason() else { return Ok(snapshot) };
     let title = format!("Cannot restore snapshot {}", snapshot.name);
     Err(Problem::new(ProblemKind::Conflict, title).with_detail(reason).into())
 }
 
-/// The releases that can open a snapshot of `version`, best first. An uploaded snapshot records only its line (`3.6.0`).
-/// etcd 3.5 also opens snapshots of 3.4, and is the most likely origin of a snapshot without a version.
+/// Returns the releases that can open a snapshot of `version`, best first. An uploaded snapshot records only its major
+/// and minor version (`3.6.0`). etcd 3.5 also opens snapshots of 3.4, and is the most likely origin of a snapshot
+/// without a version.
 fn candidates(version: Option<Version>) -> Vec<Version> {
     match version {
         Some(version) if version.patch > 0 || (version.is_installable() && !version.is_known()) => vec![version],

@@ -12,10 +12,7 @@ use quorate_etcd::{Access, RawCredentials};
 use quorate_store::CLUSTER_ACCESS;
 
 impl Clusters {
-    /// Seals an access to a cluster that is about to be adopted, and returns its id for the plan.
-    ///
-    /// # Errors
-    /// `Invalid` at `ca`, `certificate`, `key`, `user` or `password`: it does not fit together.
+    /// Encrypts and stores the credentials of a cluster that is about to be adopted. Returns their ID for the plan.
     pub async fn store_credentials(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -36,7 +33,7 @@ impl Clusters {
         Ok(id)
     }
 
-    /// A kept access, unsealed.
+    /// Loads and decrypts stored credentials.
     pub(crate) async fn load_credentials(&self, id: &SecretId) -> Result<Access, String> {
         let text = self.store.secret(id, CLUSTER_ACCESS).await.map_err(|error| crate::error::chain(&error))?;
         let text =

@@ -15,10 +15,7 @@ use quorate_domain::{
 use std::{collections::BTreeMap, sync::Arc};
 
 impl Clusters {
-    /// The clusters that a filter lets through, as last seen.
-    ///
-    /// # Errors
-    /// The console is not running, or the storage failed.
+    /// Returns the latest views of the clusters that match a filter.
     pub async fn filtered_fleet(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -31,10 +28,7 @@ impl Clusters {
         Ok(views)
     }
 
-    /// The clusters that match a filter, by name, and the number of all clusters that the permit's holder sees.
-    ///
-    /// # Errors
-    /// The console is not running, or the storage failed.
+    /// Returns the clusters that match a filter, sorted by name, and the total number of visible clusters.
     pub async fn matching(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -55,18 +49,11 @@ impl Clusters {
         Ok((views, total))
     }
 
-    /// The names of all hosts.
-    ///
-    /// # Errors
-    /// The storage failed.
     pub async fn host_names(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<(HostId, String)>, CoreError> {
         Ok(self.store.host_names().await?)
     }
 
-    /// Replaces the labels of the permit's cluster, and answers them as they are kept.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `labels`.
+    /// Replaces the labels of the permit's cluster, and returns them in normalized form.
     pub async fn set_labels(
         &self,
         permit: &Permit<act::ConfigureClusters>,
@@ -88,18 +75,12 @@ impl Clusters {
         Ok(labels)
     }
 
-    /// The filters of the permit's holder, by name.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the actor's saved filters, sorted by name.
     pub async fn saved_filters(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<SavedFilter>, CoreError> {
         Ok(self.store.saved_filters(&permit.actor().user).await?)
     }
 
-    /// Keeps a filter for the permit's holder, in place of one of its name; answers all of them.
-    ///
-    /// # Errors
-    /// `Invalid` at `name` or `query`; `Conflict` when there are too many.
+    /// Saves a filter for the actor, replacing any with the same name. Returns all of the actor's filters.
     pub async fn save_filter(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -120,10 +101,7 @@ impl Clusters {
         Ok(filters)
     }
 
-    /// Drops a filter of the permit's holder; answers those that are left.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Deletes one of the actor's filters and returns the remaining ones.
     pub async fn delete_filter(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -138,10 +116,8 @@ impl Clusters {
         Ok(remaining)
     }
 
-    /// The last hour of the permit's cluster, in steps of so many seconds: rounded to tens, from ten to half an hour.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the last hour of metrics for the permit's cluster. `step_seconds` is rounded to a multiple of ten,
+    /// between ten seconds and 30 minutes.
     pub async fn trend(&self, permit: &Permit<act::ViewClusters>, step_seconds: u32) -> Result<Trend, CoreError> {
         let id = self.cluster(permit).await?.id;
         let trend = self.live()?.trend(&id, step_seconds);
@@ -166,7 +142,7 @@ impl Clusters {
         }
     }
 
-    /// Shows what is noted about a cluster that begins to be watched.
+    /// Loads and publishes the labels and maintenance window of a newly polled cluster in the background.
     pub(crate) fn publish_notes_soon(&self, id: &ClusterId) {
         let (service, id) = (self.clone(), id.clone());
         tokio::spawn(async move {

@@ -19,23 +19,20 @@ use quorate_remote::{JournalEntry, JournalStart};
 use std::time::Duration;
 use tokio::{sync::mpsc, time::sleep};
 
-/// What a follower shows of the time before it came.
+/// The number of earlier lines that are sent when following starts.
 const INITIAL_LINES: u32 = 200;
-/// The most lines of one member that one request gets.
+/// The maximum number of lines per member in one request.
 const MAX_LINES: u32 = 5000;
-/// How often the next lines are asked for.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How soon a host that could not be read is asked again.
+/// The delay before retrying a host that could not be read.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Readings that wait for a slow tab.
+/// The number of batches that are buffered for a slow browser tab.
 const BUFFERED_BATCHES: usize = 4;
 
 impl Clusters {
-    /// The last `lines` (at most 5000) of each member of the permit's cluster, or of `member` alone; with `after`, a cursor of
-    /// an earlier answer for that member, what came since then instead. A host that cannot be read says why in its part.
-    ///
-    /// # Errors
-    /// `NotFound` for the cluster, `Invalid` for a member it does not have or a cursor without a member.
+    /// Returns the last `lines` journal lines (at most 5000) of each member, or only of `member`. With `after`, a
+    /// cursor from an earlier response for that member, returns the newer lines instead. Read errors are reported per
+    /// member.
     pub async fn journals(
         &self,
         permit: &Permit<act::CheckHosts>,
@@ -59,10 +56,7 @@ impl Clusters {
         Ok(join_all(selected.iter().map(|member| self.journal(member, &from))).await)
     }
 
-    /// Follows the journals of the permit's cluster on a tab's stream, in place of those it followed before.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Follows the journals of the permit's cluster on a tab's stream, replacing any that it followed before.
     pub async fn follow_journals(
         &self,
         permit: &Permit<act::CheckHosts>,

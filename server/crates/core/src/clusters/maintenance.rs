@@ -14,7 +14,6 @@ use quorate_domain::{
 };
 use std::time::Duration;
 
-/// How often it is looked for one whose time is over.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 fn describe_window(maintenance: &Maintenance) -> String {
@@ -29,10 +28,8 @@ impl Clusters {
         });
     }
 
-    /// Puts the permit's cluster under maintenance of the permit's holder, in place of one of theirs.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `from`, `until` or `reason`; `Conflict` while somebody else has it under maintenance.
+    /// Sets a maintenance window for the actor on the permit's cluster, replacing the actor's own. Returns `Conflict`
+    /// while another user has a window.
     pub async fn set_maintenance(
         &self,
         permit: &Permit<act::ConfigureClusters>,
@@ -58,10 +55,7 @@ impl Clusters {
         Ok(maintenance)
     }
 
-    /// Ends the maintenance of the permit's cluster, whoever set it.
-    ///
-    /// # Errors
-    /// `NotFound` for the cluster, or when there is none.
+    /// Ends the maintenance window of the permit's cluster, even if another user set it.
     pub async fn end_maintenance(&self, permit: &Permit<act::ConfigureClusters>) -> Result<(), CoreError> {
         let id = permit.cluster()?;
         let record = self.record_of(id).await?;
@@ -93,16 +87,14 @@ impl Clusters {
         Ok(true)
     }
 
-    /// The maintenance of a cluster that goes on now.
+    /// Returns the cluster's maintenance window if it is active now.
     pub(crate) async fn maintenance_of(&self, id: &ClusterId) -> Result<Option<Maintenance>, CoreError> {
         let now = self.clock.now();
         Ok(self.store.notes_of(id).await?.maintenance.filter(|m| m.phase(now) == MaintenancePhase::Active))
     }
 
-    /// Whether `user` may start an operation on a cluster, or let one go on that rests, as far as maintenance goes.
-    ///
-    /// # Errors
-    /// `Conflict` while it is under maintenance of another user.
+    /// Returns `Conflict` if another user's maintenance window prevents `user` from starting or resuming an operation
+    /// on the cluster.
     pub(crate) async fn check_maintenance(&self, id: &ClusterId, name: &str, user: &UserId) -> Result<(), CoreError> {
         match self.maintenance_of(id).await? {
             Some(other) if other.user != *user => Err(maintenance_conflict(name, &other).into()),
@@ -123,7 +115,7 @@ impl Clusters {
     }
 }
 
-/// Why somebody else has to wait.
+/// The error for an action that another user's maintenance window blocks.
 fn maintenance_conflict(name: &str, window: &Maintenance) -> Problem {
     let title = format!(
         "{} has a maintenance window on {name} until {}: {}",

@@ -9,10 +9,9 @@ use quorate_domain::{
 use quorate_remote::Command;
 use std::time::Duration;
 
-/// How often the units of all members are asked for.
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 const UNIT_DEADLINE: Duration = Duration::from_secs(5);
-/// Limits the SSH commands and database queries that one run has under way.
+/// Limits the number of concurrent SSH commands and database queries in one run.
 const MAX_CONCURRENT_CLUSTERS: usize = 64;
 
 impl Clusters {
@@ -36,7 +35,7 @@ impl Clusters {
         }
     }
 
-    /// The state of etcd's unit on a host; none when the host does not answer (its member's row says so already).
+    /// Returns the state of a unit, or `None` if the host is unreachable. The member's status already reports that.
     async fn unit_state(&self, host: &HostId, unit: &str) -> Option<UnitState> {
         let connection = self.hosts.connected(host).await.ok()?;
         let show = Command::new(["systemctl", "show", unit, "--property=ActiveState,UnitFileState"]);
@@ -45,7 +44,7 @@ impl Clusters {
     }
 }
 
-/// The hosts of a cluster's members with the unit of each; those that are not known, or have none, have no state.
+/// Returns the host and systemd unit of each member that has both.
 pub(crate) fn units(cluster: &ClusterRecord) -> Vec<(HostId, String)> {
     let unit = |m: &ClusterMemberRecord| Some((m.host.clone()?, m.layout.unit.clone()));
     cluster.members.iter().filter_map(unit).filter(|(_, unit)| !unit.is_empty()).collect()

@@ -6,8 +6,8 @@ use quorate_etcd::RawCredentials;
 use quorate_store::CLUSTER_ACCESS;
 
 impl Clusters {
-    /// Changes or creates the credentials `id` of `cluster`, and reconnects its poller. Other clusters that were adopted
-    /// with the same credentials keep an unchanged copy.
+    /// Changes or creates the credentials `id` of `cluster`, and reconnects its poller. Other clusters that were
+    /// adopted with the same credentials keep an unchanged copy.
     pub(crate) async fn update_access(
         &self,
         cluster: &ClusterId,

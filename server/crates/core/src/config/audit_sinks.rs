@@ -8,25 +8,21 @@ use sha2::{Digest, Sha256};
 use std::{fmt, str::FromStr};
 use url::{Host, Url};
 
-/// How lines reach a syslog server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyslogTransport {
-    /// One datagram a row (RFC 5426). Nobody hears of lost ones.
+    /// One datagram per record (RFC 5426). Lost datagrams are not detected.
     Udp,
-    /// Rows with their length before them (RFC 6587) over TCP.
+    /// Length-prefixed records over TCP (RFC 6587).
     Tcp,
-    /// The same through TLS (RFC 5425).
+    /// Length-prefixed records over TLS (RFC 5425).
     Tls,
 }
 
 /// A syslog server: `tcp://10.0.0.5:601`, `udp://…:514`, `tls://…:6514`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyslogServer {
-    /// How.
     pub transport: SyslogTransport,
-    /// Name or address.
     pub host: String,
-    /// Port.
     pub port: u16,
 }
 
@@ -71,17 +67,16 @@ impl fmt::Display for SyslogServer {
     }
 }
 
-/// A URL that batches of rows are posted to: https, or http to this machine itself.
+/// The URL to which audit records are posted. It must use HTTPS, or HTTP to a loopback address.
 #[derive(Clone, PartialEq, Eq)]
 pub struct WebhookUrl(Url);
 
 impl WebhookUrl {
-    /// The URL.
     pub(crate) fn url(&self) -> &Url {
         &self.0
     }
 
-    /// What may be shown of it.
+    /// The part of the URL that is safe to display.
     pub fn origin(&self) -> String {
         self.0.origin().ascii_serialization()
     }
@@ -91,7 +86,7 @@ impl FromStr for WebhookUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // What was written is not repeated: a path can be a secret.
+        // Do not include the URL in the error, because its path may be secret.
         let invalid = || {
             "The webhook must be an https:// URL without credentials (http:// is allowed only for localhost)".to_owned()
         };
@@ -134,23 +129,19 @@ macro_rules! as_text {
 as_text!(SyslogServer, SyslogServer::to_string);
 as_text!(WebhookUrl, |url: &WebhookUrl| url.0.to_string());
 
-/// A place, with what it takes to send there.
+/// A destination for audit records, with its credentials.
 #[derive(Clone)]
 pub enum AuditSink {
-    /// A syslog server.
     Syslog {
-        /// Which.
         server: SyslogServer,
-        /// The only authorities (PEM) that may vouch for it, instead of the system's.
+        /// CA certificates (PEM) to trust instead of the system's.
         ca_pem: Option<String>,
     },
-    /// A URL that takes batches.
     Webhook {
-        /// Which.
         url: WebhookUrl,
-        /// What batches are signed with.
+        /// The key for signing requests.
         secret: SecretString,
-        /// The only authorities (PEM) that may vouch for it, instead of the system's.
+        /// CA certificates (PEM) to trust instead of the system's.
         ca_pem: Option<String>,
     },
 }
@@ -162,7 +153,7 @@ impl fmt::Debug for AuditSink {
 }
 
 impl AuditSink {
-    /// Where it is, as it may be shown.
+    /// Returns the destination in a form that is safe to display.
     pub fn target(&self) -> String {
         match self {
             Self::Syslog { server, .. } => server.to_string(),
@@ -170,7 +161,7 @@ impl AuditSink {
         }
     }
 
-    /// The name of its cursor: another place begins with the first row.
+    /// Returns the key of the sink's cursor. A changed destination gets a new key and so starts from the first record.
     pub(crate) fn id(&self) -> String {
         let destination = match self {
             Self::Syslog { server, .. } => server.to_string(),
@@ -180,7 +171,7 @@ impl AuditSink {
     }
 }
 
-/// Why rows did not arrive, in words that may be shown.
+/// Creates a delivery error. `title` is shown to users.
 pub(crate) fn delivery_problem(title: impl Into<String>) -> Problem {
     Problem::new(quorate_domain::ProblemKind::Unreachable, title)
 }

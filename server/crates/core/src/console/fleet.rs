@@ -7,14 +7,11 @@ use crate::{
 };
 use quorate_domain::{ClusterId, snapshots::BackupHealth};
 
-/// Reading the status of more clusters for every page would be too slow.
+/// With more clusters than this, the cached status is used, because querying it for every page would be too slow.
 const QUERY_LIMIT: usize = 100;
 
 impl Console {
-    /// The backup status of the clusters that the permit's holder sees. In a large fleet it can be a few seconds old.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the backup status of the visible clusters. In a large fleet, it can be a few seconds old.
     pub async fn fleet_backups(
         &self,
         permit: &Permit<act::ViewSnapshots>,

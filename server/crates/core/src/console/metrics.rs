@@ -19,24 +19,21 @@ use quorate_domain::{
 use std::collections::BTreeMap;
 use text::MetricsWriter;
 
-/// How old a latency may be to be told as now: two rounds of asking, and some.
+/// The maximum age of a reported latency: a little more than two polling rounds.
 const MAX_LATENCY_AGE_MILLIS: i64 = 90_000;
 
-/// Everything that is told of one cluster.
+/// The data from which one cluster's metrics are rendered.
 struct ClusterMetricsInput<'a> {
     view: &'a ClusterView,
     backups: Option<&'a BackupHealth>,
     operations: usize,
-    /// Microseconds of commits, and of messages to peers.
+    /// The disk commit latency and the peer round-trip time, in microseconds.
     latencies: (Option<u32>, Option<u32>),
 }
 
 impl Console {
-    /// What is known of all clusters that the permit's holder sees, as text for Prometheus. Without a permit it is all there are: for
-    /// this machine itself, which the endpoint serves without an actor.
-    ///
-    /// # Errors
-    /// The console is not running.
+    /// Renders the metrics of the visible clusters in the Prometheus text format. Without a permit, all clusters are
+    /// included; the endpoint allows this for requests from the console's own machine.
     pub fn render_metrics(&self, permit: Option<&Permit<act::ViewClusters>>) -> Result<String, CoreError> {
         let live = self.live()?;
         let (mut views, healths) = (live.views(), self.monitoring.backup_status());

@@ -21,33 +21,30 @@ use quorate_domain::{
 };
 use quorate_store::{OperationRow, Tx};
 
-/// What a snapshot's row says that was being taken when the copy was made: it may have become good since, so its bytes stay.
+/// The error for a snapshot that was in progress when the console backup was taken. It may have completed since, so its
+/// files are kept.
 const UNKNOWN_SNAPSHOT_MESSAGE: &str = "The console was restored from a console backup taken while this snapshot was in progress, so the result is \
  unknown. Check the backup storage before you delete the snapshot";
 
-/// What a request for approval says that was open when the copy was made: it may have been decided since.
+/// The reason for voiding approval requests that were open in the backup. They may have been decided since.
 const VOID_REASON: &str = "the console was restored from a console backup";
 
-/// What was restored, and what of it waits for a person.
+/// Describes a restored console backup and the work that a user must review.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AfterRestore {
-    /// When the copy was made.
+    /// When the backup was taken.
     pub backup_time: Timestamp,
-    /// The release that made it; empty if the copy does not say.
+    /// The console release that took the backup. Empty if unknown.
     pub release: String,
-    /// Operations that were unfinished then, with their titles; each rests now.
+    /// The operations that were unfinished in the backup, with their titles. All are now paused.
     pub operations: Vec<(OperationId, String)>,
-    /// How much was to be done on hosts.
+    /// The number of pending host tasks.
     pub host_tasks: usize,
 }
 
 impl Console {
-    /// Brings a database that is a copy into a state that nothing acts on by itself: what was unfinished rests and says why, what
-    /// was to be done on hosts waits for a person, what was due is reckoned anew, and nobody is logged in. None for a database that is
-    /// no copy.
-    ///
-    /// # Errors
-    /// The storage failed; nothing was changed then.
+    /// Makes a restored database safe to run: pauses unfinished operations, holds host tasks for review, recalculates
+    /// schedules and ends all sessions. Returns `None` if the database was not restored from a backup.
     pub async fn prepare_restored_database(&self) -> Result<Option<AfterRestore>, CoreError> {
         let store = &self.store;
         let Some(stamp) = store.backup_stamp().await? else { return Ok(None) };
@@ -60,7 +57,7 @@ impl Console {
         for row in store.unfinished_operations().await? {
             match self.pause_restored_operation(&mut tx, &row, stamp.at).await {
                 Ok(()) => operations.push((row.id, row.title)),
-                // The engine does not work on what it cannot read.
+                // The engine also skips an operation whose log it cannot read.
                 Err(error) => {
                     tracing::error!(operation = %row.id, error = chain(&error), "cannot read the operation log")
                 }
@@ -80,7 +77,7 @@ impl Console {
         }
         tx.delete_all_sessions().await?;
         tx.delete_all_codes().await?;
-        // Some may have been used since the copy was made.
+        // Some recovery codes may have been used since the backup was taken.
         tx.delete_all_recovery_codes().await?;
         let after = AfterRestore { backup_time: stamp.at, release: stamp.release, operations, host_tasks: tasks.len() };
         let restored = ConsoleRestore { at: now, backup_of: stamp.at };

@@ -1,5 +1,5 @@
-//! Adding hosts. Invariant: all lines of a request become hosts or none does, and each that is wrong is named by its place; what follows
-//! (their keys, a look at them) nobody waits for.
+//! Registers hosts. A request adds all of its hosts or none, and each error names its line. Host keys are fetched and
+//! the hosts are inspected in the background.
 
 use super::{check_password, conflict_to_field_error, describe_route, known_hosts};
 use crate::{
@@ -22,15 +22,11 @@ use quorate_store::NewHostEvent;
 use secrecy::SecretString;
 use std::collections::HashSet;
 
-/// How many hosts one request may add.
 const MAX_HOSTS_PER_REQUEST: usize = 100;
 
 impl Hosts {
-    /// Registers hosts; all or none. `sudo_password` is kept for those that ask for one. Their keys are fetched in the
-    /// background, and held against pasted known_hosts `lines` where there are some.
-    ///
-    /// # Errors
-    /// `Invalid` at `hosts.<n>.target` or `.name`, for each line that is wrong, doubled or registered already; at `known_hosts`.
+    /// Registers hosts, all or none. `sudo_password` is stored for the hosts that need one. Host keys are fetched in
+    /// the background and compared with the pasted known_hosts `lines`, if any.
     pub async fn add_hosts(
         &self,
         permit: &Permit<act::ManageHosts>,

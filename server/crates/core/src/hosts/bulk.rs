@@ -1,5 +1,5 @@
-//! Many hosts at once: found by a filter, labelled together. Invariant: a filter sees of a host what its reader sees; labels are changed
-//! on all hosts that were meant, or on none.
+//! Filters and labels many hosts at once. A filter matches only what the actor may see. Labels change on all selected
+//! hosts or on none.
 
 use super::history;
 use crate::{
@@ -17,10 +17,7 @@ use quorate_domain::{
 };
 
 impl Hosts {
-    /// The hosts that a filter lets through, by name.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the hosts that match a filter, by name.
     pub async fn filtered_hosts(
         &self,
         permit: &Permit<act::ViewHosts>,
@@ -30,11 +27,7 @@ impl Hosts {
         Ok(selection.select(self.hosts(permit).await?))
     }
 
-    /// All hosts, or those of `only` that are registered, as lists show them: by name, and without the texts of files that their facts
-    /// have.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists all hosts, or the registered hosts in `only`, by name. File contents are removed from their facts.
     pub async fn listed_hosts(
         &self,
         permit: &Permit<act::ViewHosts>,
@@ -48,10 +41,7 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// The hosts that are meant, as `actor` sees them.
-    ///
-    /// # Errors
-    /// `NotFound` for a host that is not registered; `Invalid` at `filter` where none is left.
+    /// Resolves a selection to hosts, redacted for `actor`. Fails if a host is not registered or nothing matches.
     pub(super) async fn selected_hosts(
         &self,
         actor: &Actor,
@@ -69,10 +59,7 @@ impl Hosts {
         Ok(selected)
     }
 
-    /// Replaces the labels of a host, and answers them as they are kept.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `labels`.
+    /// Replaces the labels of a host, and returns them in normalized form.
     pub async fn set_host_labels(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -85,11 +72,8 @@ impl Hosts {
         Ok(labels)
     }
 
-    /// Gives the hosts that are meant the labels of `set`, and takes those with the keys of `drop` from them. Answers how many hosts
-    /// have others than before.
-    ///
-    /// # Errors
-    /// `NotFound` for a host that is not registered; `Invalid` at `set`, `drop` or `filter`.
+    /// Adds the labels in `set` to the selected hosts, and removes the labels whose keys are in `drop`. Returns the
+    /// number of changed hosts.
     pub async fn label_hosts(
         &self,
         permit: &Permit<act::ManageHosts>,

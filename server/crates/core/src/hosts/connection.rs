@@ -1,5 +1,5 @@
-//! How a host is reached: its address, its pinned keys, its secrets unsealed, and the same of every host on the way.
-//! Invariant: a host whose key is not trusted, or has changed, is never handed out, nor is one that lies behind it.
+//! Builds the SSH target for a host and its jump hosts: address, pinned keys and decrypted secrets. No target is
+//! returned if the key of the host or of any jump host is untrusted or has changed.
 
 use crate::{error::chain, hosts::Hosts};
 use quorate_domain::{
@@ -15,7 +15,7 @@ fn error_message(error: impl std::error::Error) -> String {
     chain(&error)
 }
 
-/// Why nothing is sent to a host; none when it is trusted.
+/// Returns why connections to a host are blocked, or `None` if it is trusted.
 pub(super) fn untrusted_reason(row: &HostSummary) -> Option<&'static str> {
     match &row.trust {
         Trust::Trusted { .. } => None,
@@ -27,7 +27,7 @@ pub(super) fn untrusted_reason(row: &HostSummary) -> Option<&'static str> {
 }
 
 impl Hosts {
-    /// How to reach a host, if it and every host on the way to it may be reached.
+    /// Returns the SSH target for a host, if the host and all its jump hosts are trusted.
     pub(crate) async fn target(&self, id: &HostId) -> Result<Target, String> {
         let row = self.store.host(id).await.map_err(error_message)?;
         let row = row.ok_or_else(|| format!("the host {id} is no longer registered"))?;
@@ -35,7 +35,7 @@ impl Hosts {
         Ok(Target { pinned, ..self.unpinned_target(row).await? })
     }
 
-    /// What a host has to show.
+    /// Returns the known_hosts entries that the host must match.
     async fn pinned_keys(&self, row: &HostSummary) -> Result<Vec<String>, String> {
         if let Some(reason) = untrusted_reason(row) {
             return Err(reason.into());
@@ -51,7 +51,8 @@ impl Hosts {
         }
     }
 
-    /// What a host has to show that `ca` vouches for: its certificate, and of no key that pasted lines revoke.
+    /// Returns the known_hosts entries for a host that is trusted through `ca`: the CA, and the keys that pasted lines
+    /// revoke.
     pub(super) async fn pinned_keys_for_ca(&self, host: &HostId, ca: &HostCaRow) -> Result<Vec<String>, String> {
         let pasted = self.store.pasted_keys(host).await.map_err(error_message)?;
         let mut pinned = vec![authority(&ca.key.line)];
@@ -59,10 +60,11 @@ impl Hosts {
         Ok(pinned)
     }
 
-    /// How to reach a host whose own keys nobody trusts yet: enough to ask for them.
+    /// Returns a target without pinned keys, which is sufficient to scan an untrusted host. Its jump hosts must be
+    /// trusted.
     pub(crate) async fn unpinned_target(&self, row: HostSummary) -> Result<Target, String> {
         let (mut hosts, mut next) = (Vec::new(), row.jump.clone());
-        // As far as a way can lead, a circle too.
+        // The length limit also ends a cycle of jump hosts.
         while let Some(id) = next
             && hosts.len() <= jump::MAX_JUMP_HOSTS
         {
@@ -71,7 +73,7 @@ impl Hosts {
             hosts.push(jump_host);
         }
         let mut via = None;
-        // From the one that the console dials.
+        // Start with the jump host that the console connects to directly.
         for jump_host in jump::jump_chain(&hosts, &row).into_iter().rev() {
             let pinned = self.pinned_keys(jump_host).await;
             let pinned = pinned.map_err(|reason| format!("jump host {}: {reason}", jump_host.name))?;
@@ -81,7 +83,7 @@ impl Hosts {
         Ok(Target { via, ..self.bare_target(&row).await? })
     }
 
-    /// A host by itself: no keys, no way.
+    /// Returns a target without pinned keys or jump hosts.
     async fn bare_target(&self, row: &HostSummary) -> Result<Target, String> {
         let sudo_password = match row.elevation {
             Elevation::SudoPassword => self.store.host_password(&row.id).await.map_err(error_message)?,
@@ -101,7 +103,7 @@ impl Hosts {
         })
     }
 
-    /// The connection to a host, if it may be reached; a host key that has changed is noted.
+    /// Returns a connection to a trusted host. A changed host key triggers an inspection.
     pub(crate) async fn connected(&self, id: &HostId) -> Result<Arc<Host>, String> {
         let target = self.target(id).await?;
         self.pool().map_err(error_message)?.host(&target).await.map_err(|error| {

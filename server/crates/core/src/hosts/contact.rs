@@ -1,5 +1,5 @@
-//! Contact with a host outside operations: logging in to it, its facts. Invariant: nothing is sent to a host that is not trusted;
-//! whoever meets another key than the pinned one has that judged (`trust`).
+//! Connects to hosts outside operations, to install the console's key and to gather facts. Nothing is sent to an
+//! untrusted host. A host key that differs from the pinned key is evaluated by `trust`.
 
 use super::{connection::untrusted_reason, history, trust_verdict::PresentedKeys};
 use crate::{
@@ -24,11 +24,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PINGED_HOSTS: usize = 16;
 
 impl Hosts {
-    /// Logs in to a trusted host with a password, once, and puts the console's public key into the login's authorized_keys.
-    /// The password is not kept.
-    ///
-    /// # Errors
-    /// `Invalid` at `password` when it is not the login's; `Conflict` when the host's key is not trusted; `Unreachable`.
+    /// Logs in to a trusted host once with a password, and adds the console's public key to the user's authorized_keys.
+    /// The password is not stored.
     pub async fn install_console_key(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -56,7 +53,7 @@ impl Hosts {
         Ok(result)
     }
 
-    /// Looks at a host in the background: it was just trusted, or somebody met another key than the pinned one there.
+    /// Inspects a host in the background, for example after it was trusted or presented an unexpected host key.
     pub(crate) fn inspect_in_background(&self, id: &HostId) {
         let (service, host) = (self.clone(), id.clone());
         if !self.is_running() || !self.tasks.enqueue(id) {
@@ -67,17 +64,15 @@ impl Hosts {
                 return;
             }
             let _slot = service.tasks.acquire_slot().await;
-            // What goes wrong is in the host's row; only a console that is going away has more to say.
+            // Host failures are stored in the host's record. Other errors occur only during shutdown.
             if let Err(error) = service.inspect_and_store(&host).await {
                 tracing::info!(%host, error = crate::error::chain(&error), "host check failed");
             }
         });
     }
 
-    /// Gathers a host's facts anew, and measures its data disk unless etcd runs there.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Unreachable` with the reason (which the host's row keeps too).
+    /// Refreshes a host's facts, and measures its data disk unless etcd runs there. A failure is also stored in the
+    /// host's record.
     pub async fn check_host(&self, permit: &Permit<act::CheckHosts>, id: &HostId) -> Result<HostSummary, CoreError> {
         let row = self.host_summary(id).await?;
         self.audit.record(AuditDraft::by(permit.actor(), "host.check", &row.name)).await?;
@@ -85,7 +80,7 @@ impl Hosts {
         self.redact_host(permit.actor(), host).await
     }
 
-    /// Those of `ids` that answer over SSH now. A host's row has only the result of its last check.
+    /// Returns the hosts in `ids` that respond over SSH now. A host's record has only the result of its last check.
     pub async fn reachable(&self, _permit: &Permit<act::CheckHosts>, ids: &[HostId]) -> Vec<HostId> {
         let results =
             join_all(ids.iter().take(MAX_PINGED_HOSTS).map(|id| timeout(PING_TIMEOUT, self.responds(id)))).await;
@@ -104,7 +99,8 @@ impl Hosts {
         tasks.dequeue(id);
         let mut row = self.host_summary(id).await?;
         if !matches!(row.trust, Trust::Trusted { ca: None, .. }) {
-            // No key of its own is pinned: a certificate may have come or gone, or be of another key.
+            // No host key is pinned, so scan again: the certificate may have been added, removed or issued for another
+            // key.
             let scan = self.scan_keys(id).await?;
             if let Some(reason) = scan.failure.or_else(|| untrusted_reason(&scan.host).map(str::to_owned)) {
                 return Err(Problem::new(ProblemKind::Unreachable, reason).into());
@@ -122,7 +118,7 @@ impl Hosts {
         let mut tx = self.store.begin().await?;
         let before = history::load_host(&mut tx, id).await?;
         if (&before.address, before.port) != (&row.address, row.port) {
-            // What was found is another machine's by now.
+            // The address changed during the inspection, so the result describes another machine.
             return Ok(before);
         }
         let mut newly_trusted = false;
@@ -159,7 +155,7 @@ impl Hosts {
         }
     }
 
-    /// The facts of a host, without disk latency and packages.
+    /// Gathers a host's facts, without disk latency and packages.
     pub(super) async fn gather_facts(&self, host: &Host) -> Result<HostFacts, RemoteError> {
         facts::gather(host, DEFAULT_DATA_DIR, &DEFAULT_PORTS, self.clock.now()).await
     }
@@ -168,8 +164,8 @@ impl Hosts {
         let target = self.target(id).await.map_err(InspectError::new)?;
         let pool = self.pool().map_err(|e| InspectError::new(e.to_string()))?;
         let host = pool.host(&target).await?;
-        // The probe goes on without root; asking for root alone tells why it is not to be had. A host that is only the way
-        // to others needs none.
+        // The probe continues without root, so test root access separately to get the reason for a failure. A jump host
+        // does not need root.
         match host.run(Command::new(["true"]).root()).await {
             Err(error) if error.is_sudo_failure() => {
                 let hosts = self.store.hosts().await.map_err(|error| InspectError::new(error.to_string()))?;
@@ -180,7 +176,7 @@ impl Hosts {
             result => drop(result?),
         }
         let mut facts = self.gather_facts(&host).await?;
-        // A disk that takes no write (full, read-only) is no reason to lose everything else that the host said.
+        // A full or read-only disk must not discard the other facts.
         facts.disk = match disk::measure(&host, DEFAULT_DATA_DIR).await {
             Ok(disk) => disk,
             Err(error) => {
@@ -199,11 +195,10 @@ impl Hosts {
     }
 }
 
-/// Why a host could not be looked at, and the keys it offered instead of the pinned ones.
+/// A failed host inspection. `offered` has the keys that the host presented instead of the pinned keys.
 struct InspectError {
     reason: String,
     offered: Option<Vec<HostKey>>,
-    /// It is a host on the way that offers another key.
     jump_host_key_changed: bool,
 }
 

@@ -1,5 +1,5 @@
-//! What happened to a host. Invariant: events are written in the transaction of the change that they tell of, from what the row says
-//! before and after it; whoever does not see a cluster reads nothing of it here. What is worth telling is `domain::host_history`'s to say.
+//! Host history. Events are derived by `domain::host_history` from the host's record before and after a change, and are
+//! written in the same transaction. Events about hidden clusters are not returned.
 
 use super::describe_route;
 use crate::{
@@ -14,15 +14,10 @@ use quorate_domain::{
 };
 use quorate_store::{NewHostEvent, Tx};
 
-/// The most events one request gets.
 const MAX_EVENTS: u32 = 200;
 
 impl Hosts {
-    /// What happened to a host, and the operations that worked on it: those before `before` (a [`HostEvent::mark`]; the newest without
-    /// it), newest first.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `before`.
+    /// Lists a host's events and operations, newest first. `before` is a cursor from [`HostEvent::mark`].
     pub async fn host_events(
         &self,
         permit: &Permit<act::ViewHosts>,
@@ -38,12 +33,13 @@ impl Hosts {
     }
 }
 
-/// The row of a host as a change finds it.
+/// Loads a host within a transaction.
 pub(super) async fn load_host(tx: &mut Tx, id: &HostId) -> Result<HostSummary, CoreError> {
     tx.host(id).await?.ok_or_else(|| CoreError::not_found("host", id))
 }
 
-/// Tells what a change made of the row that was `before`: called right before the commit. `actor` is empty for what the console noticed.
+/// Records the differences between `before` and the host's current record as events. Call it just before the commit.
+/// `actor` is empty for changes that the console detected.
 pub(crate) async fn record_changes(
     tx: &mut Tx,
     before: &HostSummary,

@@ -19,19 +19,13 @@ use quorate_remote::{host_key, known_hosts::KnownHostsLine};
 use quorate_store::{HostCaRow, Tx};
 
 impl Hosts {
-    /// All authorities by name, with the hosts that are trusted by them.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists all CAs by name, each with the hosts that are trusted through it.
     pub async fn host_cas(&self, _permit: &Permit<act::ManageHosts>) -> Result<Vec<HostCa>, CoreError> {
         let (rows, hosts) = (self.store.host_cas().await?, self.store.hosts().await?);
         Ok(rows.into_iter().map(|row| to_host_ca(row, &hosts)).collect())
     }
 
-    /// Trusts an authority, and asks the hosts that wait for trust whether it signed their keys.
-    ///
-    /// # Errors
-    /// `Invalid` at `name`, `patterns` or `public_key`; `Conflict` at `name`.
+    /// Adds a trusted CA, and scans the untrusted hosts again for certificates from it.
     pub async fn add_host_ca(&self, permit: &Permit<act::ManageHosts>, new: NewHostCa) -> Result<HostCa, CoreError> {
         check_name(&new.name).map_err(|reason| Problem::field("name", reason))?;
         let patterns = normalize_patterns(&new.patterns).map_err(|reason| Problem::field("patterns", reason))?;
@@ -49,7 +43,8 @@ impl Hosts {
         Ok(to_host_ca(row, &[]))
     }
 
-    /// Trusts the authorities of pasted `@cert-authority` lines, but for those that are known; their names.
+    /// Adds the CAs from pasted `@cert-authority` lines, except those that already exist. Returns the names of the
+    /// added CAs.
     pub(crate) async fn trust_authorities(
         &self,
         tx: &mut Tx,
@@ -75,11 +70,8 @@ impl Hosts {
         HostCaRow { id: HostCaId::from_random(self.random()), name, patterns, key, created_at: self.clock.now() }
     }
 
-    /// Trusts an authority no more. With `distrust` the hosts that are trusted by it wait for a person again, unless another authority
-    /// signed their keys, too.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` while an operation works on such a host, or without `distrust` while there is one.
+    /// Removes a CA. If hosts are trusted through it, `distrust` must be set, and a user must trust them again unless
+    /// another CA has also signed their keys. Returns `Conflict` while an operation uses such a host.
     pub async fn remove_host_ca(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -129,12 +121,13 @@ async fn insert_ca(tx: &mut Tx, permit: &Permit<act::ManageHosts>, row: &HostCaR
     AuditDraft::by(permit.actor(), "host_ca.add", &row.name).detail(&detail).write(tx, row.created_at).await
 }
 
-/// Whether both say the same: one authority can have several lines.
+/// Compares the key and the patterns, because one CA can appear in several lines.
 fn is_same_ca(a: &HostCaRow, b: &HostCaRow) -> bool {
     (&a.key.line, &a.patterns) == (&b.key.line, &b.patterns)
 }
 
-/// What an authority of a pasted line is called: by its comment if that can be a name and is free, else by its fingerprint.
+/// Names the CA of a pasted line after its comment if that is a valid, unused name, and otherwise after its
+/// fingerprint.
 fn ca_name_for(line: &KnownHostsLine, existing: &[HostCaRow]) -> String {
     let is_unused = |name: &str| existing.iter().all(|ca| !ca.name.eq_ignore_ascii_case(name));
     if check_name(&line.comment).is_ok() && is_unused(&line.comment) {

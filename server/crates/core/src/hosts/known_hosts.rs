@@ -1,5 +1,5 @@
-//! Pasted known_hosts lines. Invariant: what they say is kept with the hosts that they name, because a host may show its keys much later;
-//! what follows from it is judged in one place (`judge`). Lines that cannot be read are named, and nothing is done then.
+//! Pasted known_hosts lines. Their keys are stored with the matching hosts, because a host may present its keys much
+//! later; `trust_verdict` evaluates them. If any line cannot be parsed, it is reported and nothing is changed.
 
 use super::{
     history,
@@ -24,17 +24,15 @@ use quorate_remote::{
 };
 use quorate_store::{PastedKeys, Tx};
 
-/// Files of a thousand hosts are some hundred KiB.
+/// A file with a thousand hosts is a few hundred KiB.
 const MAX_TEXT_BYTES: usize = 1 << 20;
-/// So many wrong lines are named at the field.
 const MAX_REPORTED_LINES: usize = 5;
 
-/// What lines say.
 #[derive(Default)]
 pub(super) struct ParsedKnownHosts {
-    /// Of each host, in the order in which they were asked about.
+    /// The keys for each host, in the order of the hosts that were passed in.
     pub hosts: Vec<PastedKeys>,
-    /// The authorities that are to be trusted.
+    /// The CAs to trust.
     pub authorities: Vec<KnownHostsLine>,
 }
 
@@ -42,7 +40,7 @@ fn known_hosts_error(message: impl Into<String>) -> CoreError {
     Problem::field("known_hosts", message).into()
 }
 
-/// `Line 3: …` for the first wrong ones.
+/// Reports the first few invalid lines as `Line 3: …`.
 fn invalid_lines_error(lines: Vec<(usize, String)>) -> CoreError {
     let more = lines.len().saturating_sub(MAX_REPORTED_LINES);
     let mut messages: Vec<String> =
@@ -52,10 +50,8 @@ fn invalid_lines_error(lines: Vec<(usize, String)>) -> CoreError {
 }
 
 impl Hosts {
-    /// What `lines` say of `rows`; nothing where nothing was pasted.
-    ///
-    /// # Errors
-    /// `Invalid` at `known_hosts`, for lines that cannot be read or say nothing of these hosts.
+    /// Parses `lines` and matches them to `rows`. Empty input gives an empty result. Fails if a line is invalid or no
+    /// line applies.
     pub(super) async fn parse_known_hosts(
         &self,
         actor: &Actor,
@@ -106,11 +102,8 @@ impl Hosts {
         Ok(ParsedKnownHosts { hosts, authorities })
     }
 
-    /// Holds the hosts that wait for trust against pasted lines. Trusted ones are looked at, too: a key that lines revoke is trusted no
-    /// more. Those that have shown no key yet are judged when they do.
-    ///
-    /// # Errors
-    /// `Invalid` at `known_hosts`, for lines that cannot be read or name no host; nothing is done then.
+    /// Compares hosts with pasted known_hosts lines. This includes trusted hosts, which lose their trust if their key
+    /// is revoked. A host that has not presented a key yet is evaluated when it does.
     pub async fn paste_known_hosts(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -166,7 +159,7 @@ impl Hosts {
         Ok(result)
     }
 
-    /// Asks all hosts that are not trusted for their keys: there is another authority.
+    /// Scans the keys of all untrusted hosts again, after a CA was added.
     pub(crate) async fn rescan_untrusted_hosts(&self) -> Result<(), CoreError> {
         for host in self.store.hosts().await? {
             if !matches!(host.trust, Trust::Trusted { .. }) {
@@ -177,7 +170,7 @@ impl Hosts {
     }
 }
 
-/// Keeps what lines say of a host. What earlier ones revoked stays revoked.
+/// Stores the pasted keys of a host. Keys that were revoked earlier stay revoked.
 pub(super) async fn store_pasted_keys(tx: &mut Tx, row: &HostSummary, new: &PastedKeys) -> Result<(), CoreError> {
     let mut keys = new.clone();
     let before = tx.pasted_keys(&row.id).await?;
@@ -189,7 +182,7 @@ fn has_no_keys(keys: &PastedKeys) -> bool {
     keys.keys.is_empty() && keys.revoked.is_empty()
 }
 
-/// What a host has shown, as far as its row knows.
+/// Returns the keys that the host last presented.
 fn offered(trust: &Trust) -> &[HostKey] {
     match trust {
         Trust::Waiting { offered } | Trust::Changed { offered, .. } => offered,

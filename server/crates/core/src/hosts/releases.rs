@@ -14,15 +14,13 @@ use quorate_domain::{
 use quorate_remote::releases;
 use std::time::Duration;
 
-/// A source that takes longer counts as one that does not hold the version: somebody waits for the proposal.
+/// A slower source counts as not having the version, because a user is waiting for the result.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Hosts {
-    /// The offered versions and which of them the source below `base` holds (the console's own setting if empty).
-    /// Upstream holds all of them; it is not asked. Dropping the future ends the looking.
-    ///
-    /// # Errors
-    /// `Invalid` at the field `download_url`.
+    /// Returns the offered versions, each with whether the source at `base` has it. An empty `base` means the
+    /// configured source. The official source has all versions and is not queried. Dropping the future cancels the
+    /// requests.
     pub async fn offered_versions(
         &self,
         _permit: &Permit<act::RunDangerous>,

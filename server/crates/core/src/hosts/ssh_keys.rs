@@ -20,38 +20,27 @@ use quorate_store::{SshKeyKind, SshKeyRow};
 use secrecy::{ExposeSecret, SecretString};
 use std::path::Path;
 
-/// A private key that somebody brings. No `Debug`.
+/// A private key to import. It has no `Debug`, so that the key cannot be logged.
 pub struct NewSshKey {
-    /// What it is called here.
     pub name: String,
-    /// The file's text.
+    /// The contents of the key file.
     pub private_key: SecretString,
-    /// What protects it.
     pub passphrase: Option<SecretString>,
 }
 
 impl Hosts {
-    /// All keys by name, with what agents offer now.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists all SSH keys by name, including the keys that each agent currently offers.
     pub async fn ssh_keys(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<SshKey>, CoreError> {
         let (rows, hosts) = (self.store.ssh_keys().await?, self.store.hosts().await?);
         Ok(futures::future::join_all(rows.into_iter().map(|row| to_ssh_key(row, &hosts))).await)
     }
 
-    /// The names of all keys, by which one is chosen for a host.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the IDs and names of all SSH keys, for choosing a host's key.
     pub async fn ssh_key_names(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<(SshKeyId, String)>, CoreError> {
         Ok(self.store.ssh_keys().await?.into_iter().map(|row| (row.id, row.name)).collect())
     }
 
-    /// Opens a private key, seals it, and tells its public half.
-    ///
-    /// # Errors
-    /// `Invalid` at `name`, `private_key` or `passphrase`.
+    /// Validates a private key, stores it encrypted and returns its public key.
     pub async fn import_ssh_key(&self, permit: &Permit<act::ManageHosts>, new: NewSshKey) -> Result<SshKey, CoreError> {
         check_name(&new.name).map_err(|reason| Problem::field("name", reason))?;
         let passphrase = new.passphrase.as_ref().filter(|passphrase| !passphrase.expose_secret().is_empty());
@@ -74,10 +63,7 @@ impl Hosts {
         self.store_ssh_key(permit, new.name, SshKeyKind::Imported(public_key), Some(&pem), &detail).await
     }
 
-    /// Notes an agent, which has to answer.
-    ///
-    /// # Errors
-    /// `Invalid` at `name` or `socket`.
+    /// Registers an SSH agent, which must be reachable.
     pub async fn add_ssh_agent(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -109,10 +95,7 @@ impl Hosts {
         Ok(to_ssh_key(row, &[]).await)
     }
 
-    /// Forgets a key; the hosts' authorized_keys are not touched.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` while hosts are entered with it, with their names.
+    /// Deletes a key without changing authorized_keys on any host. Returns `Conflict` while hosts use the key.
     pub async fn delete_ssh_key(&self, permit: &Permit<act::ManageHosts>, id: &SshKeyId) -> Result<(), CoreError> {
         let row = self.store.ssh_key(id).await?.ok_or_else(|| CoreError::not_found("SSH key", id))?;
         if row.own_until.is_some() {
@@ -128,7 +111,7 @@ impl Hosts {
         self.offer_own_keys().await
     }
 
-    /// What a host's login is entered with.
+    /// Returns the SSH credentials for a host.
     pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, String> {
         let Some(id) = &host.key else { return Ok(Login::Console) };
         let to_message = |error| crate::error::chain(&error);
@@ -147,7 +130,7 @@ impl Hosts {
         }
     }
 
-    /// Refuses an id that is no key's.
+    /// Fails with an error at `field` if the key does not exist.
     pub(crate) async fn ensure_ssh_key_exists(&self, field: &str, id: Option<&SshKeyId>) -> Result<(), CoreError> {
         match id {
             Some(id) if self.store.ssh_key(id).await?.is_none() => {

@@ -1,6 +1,9 @@
-//! Looking at many hosts. Invariant: whatever the console asks hosts in the background, keys included, it asks of `AT_ONCE` at the same
-//! moment at most, so that a hundred new ones neither flood the network nor a host that is the way to them; whoever looks at one host
-//! waits for none of it. One such look goes on at a time, and takes in what is wanted meanwhile. It ends with the console.
+//! Checks many hosts in one sweep. All background requests to hosts, including key scans, share the limit
+//! `MAX_CONCURRENT_HOSTS`, so that many new hosts do not flood the network or a jump host. Checking a single host does
+//! not wait for that limit.
+//!
+//! Only one sweep runs at a time, and further requests add their hosts to it. A sweep does not survive a console
+//! restart.
 
 use super::tasks::HostTasks;
 use crate::{
@@ -17,21 +20,20 @@ use quorate_domain::{
 };
 use std::collections::VecDeque;
 
-/// How many hosts are asked at once.
 pub(super) const MAX_CONCURRENT_HOSTS: usize = 16;
 
-/// The look at many hosts, as far as it is.
+/// The state of the current or last sweep.
 #[derive(Default)]
 pub(super) struct Sweep {
     progress: BulkCheckProgress,
-    /// Its number: what ends of an earlier one counts no more.
+    /// Identifies the sweep, so that late results from an earlier sweep are ignored.
     run: u64,
     waiting: VecDeque<HostId>,
     in_flight: Vec<HostId>,
 }
 
 impl Sweep {
-    /// Takes hosts in, but for those that wait or are being asked; begins anew when none goes on.
+    /// Adds the hosts that are not already waiting or in flight. Starts a new sweep if none is running.
     fn add(&mut self, hosts: impl Iterator<Item = HostId>) -> BulkCheckProgress {
         if !self.progress.running {
             self.progress = BulkCheckProgress { running: true, ..BulkCheckProgress::default() };
@@ -47,7 +49,7 @@ impl Sweep {
         self.progress
     }
 
-    /// The next host to ask, unless enough are being asked.
+    /// Returns the next host to check, unless the concurrency limit is reached.
     fn next(&mut self) -> Option<(u64, HostId)> {
         if self.in_flight.len() >= MAX_CONCURRENT_HOSTS {
             return None;
@@ -57,7 +59,7 @@ impl Sweep {
         Some((self.run, host))
     }
 
-    /// A host was looked at; how far it is then, if it still goes on.
+    /// Records a finished check and returns the progress, or `None` if that sweep has ended.
     fn finish_host(&mut self, run: u64, host: &HostId, failed: bool) -> Option<BulkCheckProgress> {
         if run != self.run || !self.progress.running {
             return None;
@@ -69,7 +71,7 @@ impl Sweep {
         Some(self.progress)
     }
 
-    /// Begins with no other host; none when nothing goes on.
+    /// Drops the waiting hosts. Returns `None` if no sweep is running.
     fn cancel(&mut self) -> Option<BulkCheckProgress> {
         if !self.progress.running {
             return None;
@@ -81,11 +83,8 @@ impl Sweep {
 }
 
 impl Hosts {
-    /// Begins to look at the hosts that are meant, or has the look that goes on take them in. Answers how far it is; the rest is told
-    /// as it comes.
-    ///
-    /// # Errors
-    /// `NotFound` for a host that is not registered; `Invalid` at `filter` where no host is meant.
+    /// Starts a sweep of the selected hosts, or adds them to the running sweep. Returns the current progress; updates
+    /// are published.
     pub async fn check_many_hosts(
         &self,
         permit: &Permit<act::CheckHosts>,
@@ -103,19 +102,12 @@ impl Hosts {
         Ok(sweep)
     }
 
-    /// How far the look at many hosts is, or what the last one came to.
-    ///
-    /// # Errors
-    /// The console is not running.
+    /// Returns the progress of the current sweep, or the result of the last one.
     pub fn host_sweep(&self, _permit: &Permit<act::ViewHosts>) -> Result<BulkCheckProgress, CoreError> {
         Ok(self.tasks.sweep().progress)
     }
 
-    /// Ends the look at many hosts: no other host is asked. Those that are being asked are looked at to their end, which their rows
-    /// tell. Nothing happens where none goes on.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Cancels the running sweep, if any. Checks that are in flight finish and update their hosts.
     pub async fn cancel_host_sweep(&self, permit: &Permit<act::CheckHosts>) -> Result<BulkCheckProgress, CoreError> {
         let tasks = &self.tasks;
         let Some(sweep) = tasks.sweep().cancel() else { return Ok(tasks.sweep().progress) };
@@ -125,7 +117,7 @@ impl Hosts {
         Ok(sweep)
     }
 
-    /// Asks as many of the hosts that wait as may be asked at once.
+    /// Starts checks for waiting hosts, up to the concurrency limit.
     fn start_next_checks(&self) {
         if !self.is_running() {
             return;
@@ -153,10 +145,10 @@ impl Hosts {
         }
     }
 
-    /// Looks at a host when its turn comes.
+    /// Waits for a background slot and inspects the host.
     async fn inspect_with_slot(&self, id: &HostId) -> Result<(), CoreError> {
         let _slot = self.tasks.acquire_slot().await;
-        // One that was forgotten meanwhile is nobody's trouble.
+        // A host that was removed in the meantime is not a failure.
         if self.store.host(id).await?.is_none() {
             return Ok(());
         }
@@ -165,7 +157,7 @@ impl Hosts {
 }
 
 impl HostTasks {
-    /// A separate call, so that the lock is free while the host is asked.
+    /// A separate method, so that the lock is released before the host is checked.
     fn next_in_sweep(&self) -> Option<(u64, HostId)> {
         self.sweep().next()
     }

@@ -1,5 +1,5 @@
-//! What goes on with hosts outside operations. Invariant: a host is looked at by one at a time; what nobody waits for takes turns, and
-//! waits once for each host, however many find that it should be looked at.
+//! Coordinates work on hosts outside operations. Each host has one inspection at a time. Background work shares a
+//! concurrency limit, and repeated requests to inspect a host are merged.
 
 use super::sweep::{MAX_CONCURRENT_HOSTS, Sweep};
 use quorate_domain::HostId;
@@ -9,11 +9,10 @@ use std::{
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The looks at hosts of one console.
 pub(crate) struct HostTasks {
     host_locks: Mutex<HashMap<HostId, Arc<tokio::sync::Mutex<()>>>>,
     slots: Semaphore,
-    /// Hosts that wait for their turn to be looked at again.
+    /// Hosts that are queued for a background inspection.
     queued: Mutex<HashSet<HostId>>,
     sweep: Mutex<Sweep>,
 }
@@ -30,29 +29,28 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl HostTasks {
-    /// Held by whoever looks at `host`.
+    /// Returns the lock that serializes inspections of `host`.
     pub(super) fn host_lock(&self, host: &HostId) -> Arc<tokio::sync::Mutex<()>> {
         lock(&self.host_locks).entry(host.clone()).or_default().clone()
     }
 
-    /// Waits until something may be asked in the background; the turn is over when the answer is dropped.
+    /// Waits for a background slot, which is released when the result is dropped.
     pub(super) async fn acquire_slot(&self) -> Option<SemaphorePermit<'_>> {
-        // It is never closed.
+        // The semaphore is never closed.
         self.slots.acquire().await.ok()
     }
 
-    /// Notes that `host` is to be looked at; false when a look waits already that will see what this one would. Each of a hundred hosts
-    /// behind another says so when that one is not what it was.
+    /// Queues an inspection of `host`. Returns false if one is already queued. This matters for a jump host with a
+    /// changed key, which every host behind it reports.
     pub(super) fn enqueue(&self, host: &HostId) -> bool {
         lock(&self.queued).insert(host.clone())
     }
 
-    /// A look begins: what is asked for from now on is another.
+    /// Marks the start of an inspection, so that a later request queues a new one.
     pub(super) fn dequeue(&self, host: &HostId) {
         lock(&self.queued).remove(host);
     }
 
-    /// The look at many hosts.
     pub(super) fn sweep(&self) -> MutexGuard<'_, Sweep> {
         lock(&self.sweep)
     }

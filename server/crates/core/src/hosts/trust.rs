@@ -1,6 +1,7 @@
-//! What a host is trusted by: a person who compared its keys, pasted known_hosts lines, or an authority that signed one. Invariant:
-//! what a host showed is judged by its row as the writing transaction finds it, so that a trust given meanwhile stays and nothing
-//! is kept of another machine. It never opens a connection: ssh holds each one against what is pinned (`reach`).
+//! Host trust, which comes from a user who verified the keys, from pasted known_hosts lines or from a CA. Presented
+//! keys are evaluated against the host's record inside the writing transaction, so a concurrent trust decision is kept
+//! and keys from a previous address are discarded. This module never logs in; ssh checks each connection against the
+//! pinned keys (see `connection`).
 
 use super::{
     history,
@@ -21,14 +22,14 @@ use quorate_remote::{KnownHosts, RemoteError, Target};
 use quorate_store::{PastedKeys, Tx};
 use std::{fmt::Write, time::Duration};
 
-/// Fetching host keys takes one TCP connection a key type.
+/// A key scan needs one TCP connection per key type.
 const SCAN_DEADLINE: Duration = Duration::from_secs(8);
 
-/// What asking a host for its keys came to.
+/// The result of scanning a host's keys.
 pub(super) struct KeyScan {
     pub host: HostSummary,
     pub newly_trusted: bool,
-    /// Why it was not reached, or cannot be entered although it is trusted.
+    /// Set if the host was unreachable, or is trusted but cannot be used.
     pub failure: Option<String>,
 }
 
@@ -46,7 +47,7 @@ impl Hosts {
         });
     }
 
-    /// Asks the hosts for their keys that an ended console had just been told of.
+    /// Scans the keys of hosts that were added just before the console last stopped.
     pub(crate) async fn scan_new_hosts(&self) -> Result<(), CoreError> {
         for host in self.store.hosts().await? {
             if matches!((&host.trust, &host.contact), (Trust::Waiting { .. }, Contact::Never)) {
@@ -56,10 +57,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Asks a host for its public keys again, without logging in.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Unreachable` with the reason.
+    /// Scans a host's public keys again, without logging in.
     pub async fn fetch_host_keys(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -74,7 +72,7 @@ impl Hosts {
         }
     }
 
-    /// Asks a host for its keys, and looks at it if it is trusted by them.
+    /// Scans a host's keys, and inspects the host if it has just become trusted.
     async fn scan_keys_and_inspect(&self, id: &HostId) -> Result<KeyScan, CoreError> {
         let scan = self.scan_keys(id).await?;
         if scan.newly_trusted {
@@ -83,7 +81,7 @@ impl Hosts {
         Ok(scan)
     }
 
-    /// Asks a host for its keys and judges them.
+    /// Scans a host's keys and updates its trust.
     pub(super) async fn scan_keys(&self, id: &HostId) -> Result<KeyScan, CoreError> {
         let row = self.host_summary(id).await?;
         let presented = self.presented_keys(&row).await;
@@ -92,7 +90,7 @@ impl Hosts {
         let before = history::load_host(&mut tx, id).await?;
         let route = |host: &HostSummary| (host.address.clone(), host.port, host.jump.clone());
         if route(&before) != route(&row) {
-            // Whoever gave it another place has it asked there.
+            // The address or jump host changed during the scan. That change starts its own scan.
             return Ok(KeyScan { host: before, newly_trusted: false, failure: None });
         }
         let (mut newly_trusted, mut failure) = (false, None);
@@ -120,7 +118,7 @@ impl Hosts {
         Ok(KeyScan { host: self.publish_host(id).await?, newly_trusted, failure })
     }
 
-    /// Writes what follows from what a host showed; `row` is its row as `tx` sees it.
+    /// Evaluates the presented keys and stores the resulting trust. `row` must have been read in `tx`.
     pub(super) async fn update_trust(
         &self,
         tx: &mut Tx,
@@ -157,7 +155,7 @@ impl Hosts {
         Ok(verdict)
     }
 
-    /// The keys that a host offers and what its certificate is worth, asked for the way that leads there.
+    /// Fetches a host's keys and verifies its certificate, through its jump hosts.
     async fn presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, String> {
         let pool = self.pool().map_err(|error| error.to_string())?;
         let target = self.unpinned_target(row.clone()).await?;
@@ -168,7 +166,7 @@ impl Hosts {
         Ok(PresentedKeys { keys, certificate: self.certificate_status(row).await })
     }
 
-    /// What a host's certificate is worth: ssh tries each authority that may vouch for its address.
+    /// Verifies a host's certificate by letting ssh try each CA that is trusted for its address.
     pub(super) async fn certificate_status(&self, row: &HostSummary) -> CertificateStatus {
         self.try_authorities(row).await.unwrap_or_else(|reason| {
             tracing::info!(host = %row.id, why = reason, "cannot fetch the host certificate");
@@ -187,7 +185,7 @@ impl Hosts {
             let _ = writeln!(lines, "@cert-authority {} {}", ca.patterns, ca.key.line);
         }
         let known = KnownHosts::parse(&lines).map_err(|_| "cannot parse a certificate authority")?;
-        // Its port says nothing of whom an authority may vouch for, unless a pattern names it.
+        // A pattern without a port applies to every port, so match port 22 as well as the host's own port.
         let mut matching = known.matching(&row.address, 22).await.map_err(|error| to_message(&error))?;
         if row.port != 22 {
             matching.extend(known.matching(&row.address, row.port).await.map_err(|error| to_message(&error))?);
@@ -206,10 +204,8 @@ impl Hosts {
         Ok(rejection.map_or(CertificateStatus::Missing, CertificateStatus::Invalid))
     }
 
-    /// Pins the offered keys with these fingerprints; what was pinned before is replaced.
-    ///
-    /// # Errors
-    /// `Invalid` when the host has offered no keys, a fingerprint is not among the offered keys, or pasted lines revoke a key.
+    /// Pins the offered keys that have these fingerprints, replacing the previously pinned keys. Revoked keys are
+    /// rejected.
     pub async fn trust_host(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -251,14 +247,14 @@ impl Hosts {
         self.redact_host(permit.actor(), self.publish_host(id).await?).await
     }
 
-    /// Lets go of connections that were held against another pin, and asks for the keys of the hosts that are reached through `id` and
-    /// could not be asked before.
+    /// Closes connections that were verified against the old pinned keys, and scans the hosts behind `id` that could
+    /// not be scanned before.
     pub(super) async fn on_trust_changed(&self, id: &HostId) -> Result<(), CoreError> {
         self.pool()?.remove(id).await;
         self.scan_hosts_behind(id).await
     }
 
-    /// Lets go of a host whose trust was taken away, and asks it for its keys: something else may speak for it.
+    /// Closes the connection to a host whose trust was revoked, and scans it again in case another source trusts it.
     pub(crate) async fn on_trust_revoked(&self, id: HostId) -> Result<(), CoreError> {
         self.pool()?.remove(&id).await;
         self.publish_host(&id).await?;
@@ -266,7 +262,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Asks for the keys of the hosts that are reached through `id` and could not be asked before.
+    /// Scans the hosts that use `id` as their jump host and have not presented any keys yet.
     pub(super) async fn scan_hosts_behind(&self, id: &HostId) -> Result<(), CoreError> {
         for host in self.store.hosts().await? {
             let is_unscanned = matches!(&host.trust, Trust::Waiting { offered } if offered.is_empty());

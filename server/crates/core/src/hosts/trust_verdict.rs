@@ -1,5 +1,6 @@
-//! What follows for a host's trust from what it shows. Invariant: pure; nothing here lets anybody in: a certificate is tried by ssh at
-//! each connection, and a key that no pin, line or authority speaks for waits for a person.
+//! Pure rules that derive a host's trust from the keys and certificate that it presents. They grant no access by
+//! themselves: ssh verifies a certificate on every connection. A key that matches no pinned key, pasted line or CA must
+//! be trusted by a user.
 
 use quorate_domain::{
     HostCaId,
@@ -7,52 +8,51 @@ use quorate_domain::{
 };
 use quorate_store::PastedKeys;
 
-/// What a host shows to whoever comes.
+/// The keys and certificate that a host presents.
 pub(super) struct PresentedKeys {
     pub keys: Vec<HostKey>,
     pub certificate: CertificateStatus,
 }
 
-/// What its certificate is worth.
+/// The result of verifying a host's certificate.
 pub(super) enum CertificateStatus {
-    /// There is none of an authority that may vouch for its address.
+    /// The host has no certificate from a CA that is trusted for its address.
     Missing,
-    /// It holds; the authority and its name.
+    /// Signed by the CA with this ID and name.
     Valid(HostCaId, String),
-    /// It does not hold, and why.
+    /// Rejected for this reason.
     Invalid(String),
-    /// It could not be asked for.
+    /// The certificate could not be fetched.
     Unknown,
 }
 
-/// What follows from what a host shows.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TrustVerdict {
     pub trust: Trust,
-    /// What it is trusted by since.
+    /// Set if the host has just become trusted through this source.
     pub new_source: Option<TrustSource>,
-    /// Why it is not trusted although something should speak for it.
+    /// Explains why a pasted line or a certificate did not match as expected.
     pub warning: Option<String>,
 }
 
-/// What speaks for a host beside a person.
+/// A source of trust other than a user's confirmation.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TrustSource {
-    /// Pasted lines.
+    /// Pasted known_hosts lines.
     KnownHosts,
-    /// The certificate of the authority of this name.
+    /// A certificate from the CA with this name.
     Authority(String),
 }
 
 impl TrustVerdict {
-    /// Whether it is trusted, and was not before, or not by that.
+    /// Returns whether the host has just become trusted, or is now trusted through a different source.
     pub fn newly_trusted(&self) -> bool {
         self.new_source.is_some()
     }
 }
 
-/// What follows for a host's trust. Pinned keys come first, then certificates, then lines; a host that still offers a pinned key stays
-/// trusted, and what lines revoke counts nowhere.
+/// Evaluates a host's trust. Pinned keys take precedence, then certificates, then pasted lines. A host that still
+/// offers a pinned key stays trusted. Keys that pasted lines revoke are never accepted.
 pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &PresentedKeys) -> TrustVerdict {
     let unrevoked = |keys: &[HostKey]| -> Vec<HostKey> {
         keys.iter().filter(|key| !pasted.revoked.contains(key)).cloned().collect()
@@ -76,7 +76,7 @@ pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &P
                 warning: None,
             };
         }
-        // It works again by itself once the certificate is renewed: ssh asks for it each time.
+        // Keep the trust: ssh verifies the certificate on each connection, so the host works again once it is renewed.
         CertificateStatus::Invalid(reason) if authority.is_some() => {
             return TrustVerdict { warning: Some(reason.clone()), ..plain_verdict(current.clone()) };
         }
@@ -91,13 +91,13 @@ pub(super) fn evaluate_trust(current: &Trust, pasted: &PastedKeys, presented: &P
         };
     }
     let warning = warning(pasted, presented, authority.is_some());
-    // One that is revoked is shown, too, where there is no other; nobody can trust it.
+    // If all offered keys are revoked, show them anyway. They cannot be trusted.
     let offered = if offered.is_empty() { presented.keys.clone() } else { offered };
     let trust = if pinned.is_empty() { Trust::Waiting { offered } } else { Trust::Changed { pinned, offered } };
     TrustVerdict { warning, ..plain_verdict(trust) }
 }
 
-/// What speaks against a host that nothing speaks for. Lists show the first sentence.
+/// Returns the warning for an untrusted host, if there is one. Host lists show only its first sentence.
 fn warning(pasted: &PastedKeys, presented: &PresentedKeys, was_certified: bool) -> Option<String> {
     if let Some(key) = presented.keys.iter().find(|key| pasted.revoked.contains(key)) {
         return Some(format!(

@@ -1,6 +1,7 @@
-//! Pages of keys, and searching them. Invariant: an answer comes from the index where there is one and from etcd otherwise, and
-//! says which; it names only keys that the asker may see, and looks in no masked value; a search takes a slice of time or
-//! bytes a call, so that it can be shown as it goes and given up. The index itself is `quorate_keys::Keeper`'s.
+//! Lists and searches keys. Results come from the index if it is available, otherwise from etcd, and name their source.
+//!
+//! Results contain only keys that the caller may see, and masked values are never searched. Each search call is limited
+//! in time or bytes, so the client can show progress and cancel.
 
 use super::{client::KeyClient, run_blocking};
 use crate::{
@@ -20,17 +21,15 @@ use quorate_keys::{IndexMaintainer, IndexSource, Matcher, VisibleKeys, pager};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// How long etcd may take for a page or a slice of a search.
+/// The timeout of etcd requests for a page or for one search call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an index is searched for one call.
+/// How long one call searches the index.
 const SEARCH_TIME_SLICE: Duration = Duration::from_millis(150);
-/// Bytes of values that one call reads.
 const MAX_BYTES_PER_CALL: usize = 16 << 20;
-/// How long a page that only the index can give waits for it.
+/// How long a descending listing, which requires the index, waits for the index to be built.
 const INDEX_BUILD_WAIT: Duration = Duration::from_secs(1);
-/// How long an answer to a change waits until the index shows it.
+/// How long the response to a write waits for the index to include that write.
 const INDEX_CATCH_UP_WAIT: Duration = Duration::from_millis(500);
-/// How often it is looked for indexes that nobody looks at.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Keys {
@@ -42,17 +41,14 @@ impl Keys {
         });
     }
 
-    /// A page of keys and folders of the permit's cluster.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `descending` where only the index can go on; `Unreachable` when etcd is asked and does not
-    /// answer.
+    /// Returns a page of keys and folders. Fails with `Invalid` at `descending` if a later page in descending order is
+    /// requested and the index is unavailable.
     pub async fn keys_page(&self, permit: &Permit<act::ViewKeys>, query: &KeyQuery) -> Result<KeyPage, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
         let maintainer = self.key_index_of(cluster)?;
         if query.descending {
-            // A small cluster's is there in a moment; a page in the other order would only be thrown away.
+            // A small cluster is indexed quickly, and the client would discard a page in ascending order.
             maintainer.wait_until_built(INDEX_BUILD_WAIT).await;
         }
         let restriction_note = if visible.is_all() {
@@ -76,7 +72,7 @@ impl Keys {
         let page = self
             .read_with_failover(cluster, async |client| pager::page(&client, query, &visible, REQUEST_TIMEOUT).await)
             .await?;
-        // From here on there may be an index, which would go on in the other order.
+        // No cursor is returned, because the index might serve the next page, and would continue in descending order.
         let next = page.next.filter(|_| !query.descending);
         let order_note = match query.descending {
             true => "Only the first keys are listed, in ascending order, because the key index is unavailable.",
@@ -93,7 +89,8 @@ impl Keys {
         })
     }
 
-    /// Lets the index of a cluster, if there is one, come to `revision`, so that whoever wrote sees it in the next page.
+    /// Waits briefly for the cluster's index, if any, to reach `revision`, so that a writer sees the write in the next
+    /// listing.
     pub(crate) async fn await_index(&self, cluster: &ClusterId, revision: JsonU64) {
         let maintainer = self.caches.indexes.peek(cluster);
         if let Some(maintainer) = maintainer {
@@ -101,18 +98,13 @@ impl Keys {
         }
     }
 
-    /// How far the index of the permit's cluster is. Counts as looking: it begins one, or keeps it.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the state of the cluster's index. Starts the index if necessary and resets its idle timer.
     pub async fn key_index(&self, permit: &Permit<act::ViewKeys>) -> Result<IndexState, CoreError> {
         Ok(self.key_index_of(permit.cluster()?)?.state())
     }
 
-    /// Looks for keys of the permit's cluster: in the index, for 150 ms at most; without one in etcd's list of keys.
-    ///
-    /// # Errors
-    /// `Invalid` at `pattern`, or at `in_values`, which takes another permit; as [`Keys::keys_page`].
+    /// Searches key names in the index, for at most 150 ms per call, or in etcd if there is no index. A search with
+    /// `in_values` needs a different permit and is rejected.
     pub async fn search_keys(
         &self,
         permit: &Permit<act::ViewKeys>,
@@ -147,10 +139,7 @@ impl Keys {
         Ok(page)
     }
 
-    /// Looks in keys and values of the permit's cluster; reads at most 16 MiB a call. Masked values are left out.
-    ///
-    /// # Errors
-    /// `Invalid` at `pattern`; `Unreachable`.
+    /// Searches keys and values, reading at most 16 MiB per call. Masked values are skipped.
     pub async fn search_values(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -187,10 +176,8 @@ impl Keys {
         Ok(page)
     }
 
-    /// Finds how large the values below `prefix` are, 16 MiB of them a call, and notes it in the index. `hits` is empty.
-    ///
-    /// # Errors
-    /// As [`Keys::keys_page`].
+    /// Measures the values under `prefix`, at most 16 MiB per call, and stores their sizes in the index. The result has
+    /// no `hits`.
     pub async fn scan_key_sizes(
         &self,
         permit: &Permit<act::ViewKeys>,
@@ -221,9 +208,9 @@ impl Keys {
         Ok(SearchPage { hits: Vec::new(), next, scanned: scanned_keys, bytes_read, total, note })
     }
 
-    /// The index of a cluster, begun where there is none. Counts as looking.
+    /// Returns the cluster's index maintainer, starting it if necessary, and resets its idle timer.
     pub(super) fn key_index_of(&self, cluster: &ClusterId) -> Result<Arc<IndexMaintainer>, CoreError> {
-        // Nothing is listed of what is not open yet.
+        // A snapshot that is still opening cannot be indexed.
         self.opened
             .client(cluster)
             .map_or_else(|| self.clusters.view_of(cluster).map(drop), |client| client.map(drop))?;
@@ -237,7 +224,7 @@ impl Keys {
     }
 }
 
-/// Whom an index asks.
+/// Supplies the index of one cluster with member clients and revision history.
 struct ClusterIndexSource {
     service: Keys,
     cluster: ClusterId,
@@ -269,7 +256,7 @@ fn matcher(search: &KeySearch) -> Result<Arc<Matcher>, CoreError> {
     Ok(Arc::new(matcher))
 }
 
-/// Why there is no index, to follow "because".
+/// Explains why the index is unavailable, as a clause that can follow "because".
 fn unavailable_reason(index: &IndexState) -> String {
     match index.phase {
         IndexPhase::Building => {

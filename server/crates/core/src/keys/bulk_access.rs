@@ -1,6 +1,7 @@
-//! Who may plan and start operations on many keys, and what the audit trail says of them. Invariant: asked before a plan looks at anything,
-//! with the same rules as for one key, and for every key that could be touched. What such an operation does is a kind of
-//! `quorate_operations`; who sees which keys one is about is `operations::veil`'s.
+//! Authorizes and audits bulk key operations, which `quorate_operations` implements.
+//!
+//! Authorization runs before planning reads anything. It applies the same rules as for a single key, to every key that
+//! the operation could touch.
 
 use super::rules::may_access_key;
 use crate::{
@@ -18,16 +19,16 @@ use quorate_domain::{
 use quorate_operations::Plan;
 use serde_json::Value;
 
-/// Where keys lie that an operation works on.
+/// A prefix in a cluster that a bulk operation reads or writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyLocation {
     pub(crate) cluster: ClusterId,
-    /// What they start with; empty for all.
+    /// Empty for all keys.
     pub(crate) prefix: Key,
 }
 
-/// What an operation on many keys writes, and behind that what it reads elsewhere. None for other kinds; nothing where the parameters
-/// cannot be read.
+/// Returns the location that a bulk key operation writes, followed by the location that it reads, if any. Returns
+/// `None` for other operation kinds, and an empty list if the parameters are invalid.
 pub(crate) fn key_locations(kind: &str, params: &Value) -> Option<Vec<KeyLocation>> {
     let location = |cluster, prefix| KeyLocation { cluster, prefix };
     let kind = OperationKind::parse(kind).filter(|kind| kind.traits().changes_keys)?;
@@ -42,11 +43,8 @@ pub(crate) fn key_locations(kind: &str, params: &Value) -> Option<Vec<KeyLocatio
 }
 
 impl Keys {
-    /// The audit row about the keys that `plan` changes, once it is the operation `id`; none where it changes none. `start` is the row of
-    /// its start, which names no keys.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Builds the audit record that names the keys that operation `id` changes, or `None` if it changes no keys.
+    /// `start` is the record of the operation's start, which names no keys.
     pub(crate) async fn bulk_audit_draft(
         &self,
         plan: &Plan,
@@ -72,11 +70,8 @@ impl Keys {
         Ok(Some(start.same_actor(action, &object).detail(&detail)))
     }
 
-    /// Refuses whoever may not do with keys what an operation of this kind would do. A new kind that changes keys
-    /// is refused until it is listed here.
-    ///
-    /// # Errors
-    /// `Forbidden`, with an audit row; `Invalid` at `file` for one that is not kept.
+    /// Checks that `actor` has the key permissions that the operation needs, and audits a denial. A new operation kind
+    /// that changes keys is rejected until it is listed here.
     pub(crate) async fn check_keys(&self, actor: &Actor, params: &OperationParams) -> Result<(), CoreError> {
         let prefix_scope = |cluster: &ClusterId, prefix: &Key| Scope::Keys(cluster.clone(), prefix.0.clone());
         match params {
@@ -102,13 +97,13 @@ impl Keys {
         Ok(())
     }
 
-    /// Refuses to copy masked values to where they are not masked: whoever reads them there would leave no row.
+    /// Rejects copying masked values to an unmasked prefix, where reading them would not be audited.
     async fn check_masks(&self, params: &CopyKeysParams) -> Result<(), CoreError> {
         let (from, to) = (self.key_settings_of(&params.from).await?, self.key_settings_of(&params.cluster).await?);
         let exposed = from.unmasked_by_copy(&params.prefix, params.destination_prefix(), &to);
         let ranges: Vec<_> =
             exposed.into_iter().map(|key| (key.0.clone(), key.prefix_end().map(|end| end.0))).collect();
-        // At the revision that is copied: what was deleted since is still there.
+        // Count at the revision that is copied, which still has keys that were deleted later.
         if self.count_keys(&params.from, &ranges, params.revision.unwrap_or_default().0).await? > 0 {
             let message = "The source has masked values that would not be masked at the destination: choose a masked \
              destination prefix";
@@ -117,10 +112,8 @@ impl Keys {
         Ok(())
     }
 
-    /// The clusters of which the permit's holder may write some keys: ids and names. Which keys is asked when there is a plan.
-    ///
-    /// # Errors
-    /// The console is not running.
+    /// Returns the ID and name of each cluster in which the user may write at least some keys. The specific keys are
+    /// checked during planning.
     pub async fn writable_clusters(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -131,7 +124,7 @@ impl Keys {
         Ok(writable.map(|view| (view.id, view.name)).collect())
     }
 
-    /// Refuses a file with a key that `actor` may not write.
+    /// Rejects a file that contains a key that `actor` may not write.
     pub(super) async fn check_file_writable(
         &self,
         actor: &Actor,
@@ -161,8 +154,8 @@ impl Keys {
     }
 }
 
-/// The part of an import's common key prefix that the audit log may keep: the leading folders of an absolute path, as far
-/// as they are plain names. The rest comes from the file and, if the file was misread, can be a secret.
+/// The part of an import's common key prefix that the audit log may keep: the leading folders of an absolute path, as
+/// far as they are plain names. The rest comes from the file and, if the file was misread, can be a secret.
 fn audited_folder(prefix: &Key) -> Key {
     let plain = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
     let last_slash = prefix.0[..plain].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));

@@ -1,6 +1,7 @@
-//! Which member is asked for keys, and what a person is told when it did not do. Invariant: a member is asked by its own
-//! client; one that was silent is not asked again before another one was tried; what was dialled is kept, because a way
-//! through SSH costs a second.
+//! Chooses the member that serves key requests, and converts etcd errors to user-facing problems.
+//!
+//! Each member has its own client. An unreachable member is retried only after another member has been tried.
+//! Connections are cached, because opening an SSH tunnel takes about a second.
 
 use super::edit::read::KeyReadError;
 use crate::{
@@ -24,14 +25,14 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// How long a member has to prove that it is there, before it is chosen.
+/// How long a member has to respond to the status request that precedes its selection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an election is given before another member is asked.
+/// How long to wait for a leader election before trying another member.
 pub(super) const ELECTION_WAIT: Duration = Duration::from_millis(600);
-/// How many members are tried for one choice.
+/// How many members are tried.
 const MAX_ATTEMPTS: usize = 3;
 
-/// The client of one member, as it is used for keys. Clones are the same.
+/// The client of one member for key requests. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct KeyClient {
     client: MemberClient,
@@ -39,17 +40,16 @@ pub(crate) struct KeyClient {
 }
 
 impl KeyClient {
-    /// Of a member that is not one of a cluster's.
     pub(crate) fn new(client: MemberClient) -> Self {
         Self { client, unreachable: Arc::default() }
     }
 
-    /// The member.
     pub(crate) fn member(&self) -> &MemberClient {
         &self.client
     }
 
-    /// Says that it did not answer: another member is chosen next, and this one is dialled anew.
+    /// Marks the member as unreachable. The next request chooses another member, and this member is reconnected before
+    /// reuse.
     pub(crate) fn mark_unreachable(&self) {
         self.unreachable.store(true, Ordering::Relaxed);
     }
@@ -59,13 +59,13 @@ impl KeyClient {
     }
 }
 
-/// What was dialled, and which member each cluster's keys come from.
+/// The cached connections and the selected member of each cluster.
 #[derive(Default)]
 pub(super) struct KeyClientCache(Mutex<BTreeMap<ClusterId, ClusterConnections>>);
 
 #[derive(Default)]
 struct ClusterConnections {
-    /// With the URL that was dialled.
+    /// Each client, with the URL that it is connected to.
     connected: BTreeMap<MemberId, (String, KeyClient)>,
     selected: Option<MemberId>,
 }
@@ -75,7 +75,8 @@ impl KeyClientCache {
         self.lock().remove(cluster);
     }
 
-    /// The one to go on with, and the one not to begin with.
+    /// Returns the selected member's client if it is still usable. Otherwise returns the ID of that member, which
+    /// should be tried last.
     fn selection(&self, view: &ClusterView) -> (Option<KeyClient>, Option<MemberId>) {
         let connections = self.lock();
         let Some((connections, id)) =
@@ -115,7 +116,7 @@ impl ClusterConnections {
     }
 }
 
-/// Whom to try, best first: voters that answer, those that do not lead before the one that does, and `avoid` last.
+/// Returns the voters in order of preference: healthy before unhealthy, followers before the leader, and `avoid` last.
 fn candidates(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
     let mut voters: Vec<&MemberView> = view.members.iter().filter(|m| m.role == MemberRole::Voter).collect();
     voters.sort_by_key(|m| (Some(m.id) == avoid, !m.is_healthy(), m.poll_failed(), Some(m.id) == view.leader));
@@ -123,7 +124,7 @@ fn candidates(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
 }
 
 impl Keys {
-    /// What keys come from is called: a cluster, or an opened snapshot.
+    /// Returns the display name of a cluster or opened snapshot.
     pub(super) async fn key_source_name(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         match self.opened.source(cluster) {
             Some((name, _)) => Ok(name),
@@ -131,10 +132,8 @@ impl Keys {
         }
     }
 
-    /// The member that the keys of `cluster` come from; another one after it was [`KeyClient::silent`].
-    ///
-    /// # Errors
-    /// `NotFound`; `Unreachable` when no voter answers.
+    /// Returns the client of the member that serves key requests for `cluster`. Chooses another member after
+    /// [`KeyClient::mark_unreachable`]. Fails with `Unreachable` if no voter responds.
     pub(crate) async fn key_client(&self, cluster: &ClusterId) -> Result<KeyClient, CoreError> {
         if let Some(client) = self.opened.client(cluster) {
             return client;
@@ -154,7 +153,7 @@ impl Keys {
                         client.mark_unreachable();
                         error.to_string()
                     }
-                    // Whoever refuses is there; what it is asked next says more.
+                    // A member that returns an error is reachable. The next request reports the real problem.
                     _ => {
                         clients.select(cluster, member.id);
                         return Ok(client);
@@ -169,7 +168,7 @@ impl Keys {
             .into())
     }
 
-    /// The client of one member, dialled once.
+    /// Returns the cached client of a member, or connects to the member.
     pub(super) async fn member_key_client(
         &self,
         record: &ClusterRecord,
@@ -182,7 +181,7 @@ impl Keys {
         let (name, host, client_urls) = (member.name.clone(), member.host.clone(), member.client_urls.clone());
         let url = client_urls.first().cloned().ok_or("the member has not started yet and has no client URL")?;
         let (service, owned_record) = (self.clone(), record.clone());
-        // Whoever asks may give up: the way is opened all the same, and is there the next time.
+        // Spawned, so that the tunnel is opened and available next time even if the caller cancels.
         let connect_task = tokio::spawn(async move {
             service.clusters.endpoint(&owned_record, &MemberAddress { name, host, client_urls }).await
         });
@@ -193,7 +192,7 @@ impl Keys {
         Ok(client)
     }
 
-    /// Asks for something that changes nothing, and another member when one is silent or follows no leader.
+    /// Runs a read-only request. Retries on another member if the member is unreachable or has no leader.
     pub(super) async fn read_with_failover<T>(
         &self,
         cluster: &ClusterId,
@@ -202,7 +201,7 @@ impl Keys {
         Ok(self.try_read_with_failover(cluster, request).await?)
     }
 
-    /// The same, for whoever wants to know what etcd said.
+    /// Like [`Self::read_with_failover`], but preserves the etcd error.
     pub(super) async fn try_read_with_failover<T>(
         &self,
         cluster: &ClusterId,
@@ -231,7 +230,7 @@ impl Keys {
     }
 }
 
-/// What a person is told when a member did not do what was asked about keys.
+/// Converts the error of a key request to a user-facing problem.
 pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     use ProblemKind::{Conflict, Forbidden, Invalid, Unreachable};
     let message = error.to_string();

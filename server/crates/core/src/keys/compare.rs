@@ -1,6 +1,8 @@
-//! Two clusters, or two revisions, side by side. Invariant: both sides are read at one revision each from the first answer to the
-//! last; what is not visible on one side is not told of the other, because its absence would mean nothing; values are
-//! compared here and leave the console in no form.
+//! Compares the keys of two clusters or two revisions.
+//!
+//! Each side is read at one revision across all pages. A key that the caller cannot see on one side is not reported for
+//! the other, because its absence would be meaningless. Values are compared on the server and are not part of the
+//! listing.
 
 use super::{
     edit::{permitted_key, read::meta_of},
@@ -23,16 +25,13 @@ use quorate_keys::{RangeReader, VisibleKeys, diff};
 use std::{cmp::Ordering, collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
-/// How long etcd may take for one page.
+/// The timeout for reading one page from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// The most differences of one answer.
 const MAX_DIFFERENCES_PER_CALL: usize = 500;
-/// Bytes that one answer reads, of both sides.
+/// Counts the bytes of both sides together.
 const MAX_BYTES_PER_CALL: usize = 16 << 20;
-/// How long one answer reads.
 const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
 
-/// One side of a comparison.
 struct ComparisonSide<'a> {
     service: &'a Keys,
     cluster: &'a ClusterId,
@@ -44,7 +43,7 @@ struct ComparisonSide<'a> {
 }
 
 impl ComparisonSide<'_> {
-    /// Makes sure that the next pair is there, if there is one.
+    /// Reads pages until a pair is buffered or the range is exhausted.
     async fn fill(&mut self) -> Result<(), CoreError> {
         while self.pairs.is_empty() && !self.reader.is_done() {
             let reader = &self.reader;
@@ -59,22 +58,20 @@ impl ComparisonSide<'_> {
         Ok(())
     }
 
-    /// What the next key has after the prefix.
+    /// Returns the next key without its prefix.
     fn next_suffix(&self) -> Option<&[u8]> {
         self.pairs.front().and_then(|pair| pair.key.get(self.prefix.0.len()..))
     }
 
-    /// Whether the key with this rest could be seen here.
+    /// Whether the caller may see the key with this suffix on this side.
     fn is_visible(&self, suffix: &[u8]) -> bool {
         self.visible.contains(&[self.prefix.as_bytes(), suffix].concat())
     }
 }
 
 impl Keys {
-    /// Compares what lies below the permits' prefixes, a slice of it a call.
-    ///
-    /// # Errors
-    /// `Conflict` for a compacted revision; `Unreachable`.
+    /// Compares the keys under the permits' prefixes, one page per call. Fails with `Conflict` for a compacted
+    /// revision.
     pub async fn compare_keys(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -124,10 +121,9 @@ impl Keys {
         Ok(ComparePage { differences, same: JsonU64(identical), next, revision, other_revision })
     }
 
-    /// How the values of a key differ on both sides; where it is not there, it counts as empty.
+    /// Returns the diff of one key's values on both sides. A key that is missing on one side counts as empty.
     ///
-    /// # Errors
-    /// `NotFound` when neither side has it; `Conflict` for a compacted revision; `Forbidden` when it is masked on one of them.
+    /// Fails with `NotFound` if neither side has the key, and with `Forbidden` if it is masked on either side.
     pub async fn compare_values(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -171,7 +167,8 @@ impl Keys {
     }
 }
 
-/// The key that comes first on either side, and whether it is here (`Less`), there (`Greater`) or on both.
+/// Returns the smaller key, and whether it is on this side only (`Less`), on the other side only (`Greater`) or on
+/// both.
 fn smaller_key(left: Option<&[u8]>, right: Option<&[u8]>) -> Option<(Vec<u8>, Ordering)> {
     match (left, right) {
         (None, None) => None,

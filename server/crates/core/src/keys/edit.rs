@@ -1,6 +1,7 @@
-//! Changes of one key: write, delete, rename, copy, make what it was. Invariant: a change is about the key of its permit and
-//! the revision that its author saw; what is not as seen is shown and nothing is sent. How a change is logged, kept and
-//! sent lives in `edit::send`, how it is taken back in `undo`.
+//! Changes to a single key: put, delete, rename, copy and restore.
+//!
+//! A change applies to the permit's key at the mod revision that the user last saw. If the key has changed since, its
+//! current state is returned and nothing is sent. `edit::send` audits and sends changes, and `undo` reverts them.
 
 pub(super) mod read;
 pub(super) mod send;
@@ -24,21 +25,17 @@ use quorate_keys::forms;
 use read::to_etcd_revision;
 use send::Edit;
 
-/// What allows to take a key to another name.
+/// The permit for the source key of a copy or rename.
 #[derive(Clone, Debug)]
 pub enum MovePermit {
-    /// The old name stays.
     Copy(Permit<act::ReadValues>),
-    /// The old name goes.
     Rename(Permit<act::DeleteKeys>),
 }
 
 impl Keys {
-    /// Writes the permit's key, if it is still as its author saw it. Cancelling leaves the change to go on by itself.
+    /// Writes the permit's key if it still has the expected mod revision. The write continues if the caller cancels.
     ///
-    /// # Errors
-    /// `Invalid` at `key`, `value`, `lease` or `lease_id`; `Unreachable` when etcd refuses, or when it is not known what
-    /// became of the change (the text says which).
+    /// `Unreachable` means that etcd rejected the write or that the outcome is unknown; the message says which.
     pub async fn put_key(&self, permit: &Permit<act::WriteKeys>, put: &PutKey) -> Result<EditResult, CoreError> {
         let (cluster, key) = permitted_key(permit, &put.key)?;
         check_key_length(key, "key")?;
@@ -54,10 +51,10 @@ impl Keys {
         self.send_edit(edit).await
     }
 
-    /// Makes the permit's key what it was at a revision. Its lease stays; a key that is made anew gets none.
+    /// Restores the permit's key to its value at a revision. An existing key keeps its lease, and a recreated key has
+    /// none.
     ///
-    /// # Errors
-    /// `Invalid` at `revision` when the key was not there then; as [`Self::put_key`], and when the revision is compacted.
+    /// Fails with `Invalid` at `revision` if the key did not exist at that revision.
     pub async fn restore_key(
         &self,
         permit: &Permit<act::WriteKeys>,
@@ -84,10 +81,7 @@ impl Keys {
         self.send_edit(edit).await
     }
 
-    /// Takes the permit's key away, if it is still as its author saw it.
-    ///
-    /// # Errors
-    /// As [`Self::put_key`].
+    /// Deletes the permit's key if it still has the expected mod revision.
     pub async fn delete_key(
         &self,
         permit: &Permit<act::DeleteKeys>,
@@ -119,12 +113,10 @@ impl Keys {
         .await
     }
 
-    /// Gives what is at the key of `from` the name of `to`, which must be free, in one transaction; its lease goes along. The
-    /// value can be read at its new name, so a rename takes the right to read it, and a masked one stays masked.
+    /// Copies or renames a key, with its lease, in one transaction. The destination must not exist.
     ///
-    /// # Errors
-    /// `Forbidden` for a rename of a key whose value is not the actor's to read; `Invalid` at `from` or `to`; as
-    /// [`Self::put_key`].
+    /// The value becomes readable under the new name, so a rename also requires permission to read it, and a masked
+    /// value must stay masked.
     pub async fn move_key(
         &self,
         from: &MovePermit,
@@ -162,7 +154,7 @@ impl Keys {
         Ok(result)
     }
 
-    /// Whether the value of `key` may come to be at `name`.
+    /// Checks that moving the value from `key` to `name` does not expose it.
     async fn check_move_keeps_value_protected(
         &self,
         actor: &Actor,
@@ -194,7 +186,7 @@ impl Keys {
         }
     }
 
-    /// What is at `key` now, if its revision is `seen`.
+    /// Reads `key` and checks that it has the expected mod revision. Zero means that the key must not exist.
     pub(super) async fn check_revision(
         &self,
         actor: &Actor,
@@ -210,7 +202,7 @@ impl Keys {
         Ok(RevisionCheck::Conflict(Box::new(conflict)))
     }
 
-    /// The change that writes `value` over `before`.
+    /// Builds the edit that replaces `before` with `value`.
     pub(super) fn put_edit(
         actor: &Actor,
         cluster: &ClusterId,
@@ -235,15 +227,15 @@ impl Keys {
     }
 }
 
-/// Whether a key is as its author saw it.
+/// Whether a key still has the expected mod revision.
 pub(super) enum RevisionCheck {
-    /// It is; what is there.
+    /// Holds the current pair, if the key exists.
     Matches(Option<Pair>),
-    /// The answer that says what is there instead.
+    /// Holds the response that reports the key's current state.
     Conflict(Box<EditResult>),
 }
 
-/// Cluster and key of a permit, which must be the key that was asked for.
+/// Returns the permit's cluster and key, after checking that the permit is for the requested key.
 pub(super) fn permitted_key<'a, A: Act>(
     permit: &'a Permit<A>,
     requested: &'a Key,
@@ -289,7 +281,7 @@ fn check_key_length(key: &Key, field: &str) -> Result<(), CoreError> {
     Ok(())
 }
 
-/// The bytes that are to be written.
+/// Decodes and validates the value to write.
 fn decode_value(put: &PutKey) -> Result<Vec<u8>, CoreError> {
     let value = match put.encoding {
         Encoding::Text => put.value.clone().into_bytes(),
@@ -306,7 +298,7 @@ fn decode_value(put: &PutKey) -> Result<Vec<u8>, CoreError> {
     Ok(value)
 }
 
-/// Where base64 is none. The library's own words would show bytes of the value.
+/// Describes a base64 error by position only. The library's message would reveal bytes of the value.
 fn describe_base64_error(error: &base64::DecodeError) -> String {
     match error {
         base64::DecodeError::InvalidByte(offset, _) => format!("invalid character at offset {offset}"),

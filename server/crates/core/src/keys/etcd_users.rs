@@ -19,18 +19,15 @@ use secrecy::{ExposeSecret, SecretString};
 
 /// A change to one user or role.
 pub enum EtcdChange {
-    /// Creates or changes a user; what is absent stays as it is.
+    /// Creates or changes a user. A field that is `None` is left unchanged.
     PutUser {
-        /// The new password.
         password: Option<SecretString>,
-        /// All of its roles.
+        /// The user's complete list of roles.
         roles: Option<Vec<String>>,
     },
-    /// Deletes a user.
     DeleteUser,
     /// Creates or changes a role, which then has exactly these permissions.
     PutRole(Vec<EtcdPermission>),
-    /// Deletes a role.
     DeleteRole,
 }
 
@@ -116,8 +113,8 @@ impl Keys {
     /// Changes the user or role `name` of the permit's cluster.
     ///
     /// # Errors
-    /// As [`Self::etcd_auth`]; `Reauthenticate`; `Invalid` at `name`, `password`, `roles` or `permissions`; `Conflict` if the console
-    /// or etcd depends on what would be removed.
+    /// As [`Self::etcd_auth`]; `Reauthenticate`; `Invalid` at `name`, `password`, `roles` or `permissions`; `Conflict`
+    /// if the console or etcd depends on what would be removed.
     pub async fn change_etcd_auth(
         &self,
         permit: &Permit<act::RunDangerous>,

@@ -1,5 +1,7 @@
-//! Keys as files. Invariant: a file shows one revision, the one that its answer names; values of masked keys are in it only when
-//! that was asked for; an audit row stands before the first byte leaves. What files look like is `quorate_keys::files`'.
+//! Exports keys as files, in the formats of `quorate_keys::files`.
+//!
+//! An export is read at a single revision, which the response reports. Masked keys are included only on request. The
+//! audit record is committed before the first byte is sent.
 
 use super::{browse::ranges_outside, client::key_problem};
 use crate::{
@@ -18,43 +20,37 @@ use std::{io, time::Duration};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// How long etcd may take for one page of an export, or a count.
+/// The timeout for reading one page or one count from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Parts that are made before somebody takes them; each is about a page of etcd's.
+/// How many parts are buffered ahead of the consumer. Each part is about one page from etcd.
 const BUFFERED_PARTS: usize = 2;
 
-/// What is exported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportQuery {
-    /// Keys that start so.
     pub prefix: Key,
-    /// Only the key that is called so, and none that starts so.
+    /// Export only the key that equals `prefix`.
     pub exact: bool,
-    /// As they were at this revision; now, if none.
+    /// `None` means the current revision.
     pub revision: Option<JsonU64>,
-    /// How the file is written.
     pub format: FileFormat,
-    /// With the values of masked keys; leaves its mark in the audit row.
+    /// Include masked keys. This is recorded in the audit log.
     pub reveal: bool,
 }
 
-/// A file on its way out.
+/// An export that is being streamed.
 pub struct Export {
-    /// The revision that it shows.
     pub revision: JsonU64,
-    /// Keys in it.
+    /// The number of exported keys.
     pub keys: JsonU64,
-    /// Keys that are not in it because their values are masked.
+    /// The number of keys that were omitted because their values are masked.
     pub omitted: JsonU64,
-    /// Its parts in order. After an error the file is not whole.
+    /// The file's content, in order. After an error, the file is incomplete.
     pub parts: ReceiverStream<io::Result<Vec<u8>>>,
 }
 
 impl Keys {
-    /// Begins to write the keys below the permit's prefix into a file; the rest is written as it is taken.
-    ///
-    /// # Errors
-    /// `Conflict` for a compacted revision; `Unreachable`.
+    /// Starts exporting the keys under the permit's prefix. Further pages are read as the stream is consumed. Fails
+    /// with `Conflict` for a compacted revision.
     pub async fn export_keys(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -89,7 +85,7 @@ impl Keys {
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             if let Err(error) = service.write_parts(&source_cluster, format, header, (reader, first_page), &parts).await
             {
-                // Whoever takes the file may be gone; nobody else needs to know.
+                // Sending fails only if the consumer has disconnected, which needs no handling.
                 let _ = parts.send(Err(error)).await;
             }
         }));
@@ -127,7 +123,7 @@ impl Keys {
         }
     }
 
-    /// How many keys there are in ranges at a revision.
+    /// Counts the keys in `ranges` at `revision`.
     pub(super) async fn count_keys(
         &self,
         cluster: &ClusterId,
@@ -166,7 +162,7 @@ fn into_io_error(ExportError::Io(error): ExportError) -> io::Error {
     error
 }
 
-/// The cluster of a permit, which must be for all keys below the prefix that was asked for.
+/// Returns the permit's cluster, after checking that the permit is for the requested prefix.
 pub(super) fn permitted_cluster<'a>(
     permit: &'a Permit<act::ReadValues>,
     requested: &Key,

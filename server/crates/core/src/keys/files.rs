@@ -1,6 +1,8 @@
-//! Files of keys that are brought, or made of keys that are about to go. Invariant: what is kept was read to its end and is sealed; a
-//! broken line refuses the whole file, by its number, and each record of a file that was brought knows its line. What files look like is
-//! `quorate_keys::files`', what becomes of those that are kept `kept`'s, what an import of one would do `preview`'s.
+//! Stores key files: uploads, and backups of keys that are about to be deleted.
+//!
+//! A stored file is complete and encrypted. One invalid line rejects the whole upload, and the error gives its line
+//! number. Each uploaded record keeps its line number. `stored_files` lists, downloads and deletes the files, and
+//! `preview` shows what an import would change.
 
 use crate::{
     actor::Actor,
@@ -31,13 +33,13 @@ use std::{
 };
 use tokio::{sync::mpsc, time::timeout};
 
-/// How long the next bytes of a file may be on their way.
+/// How long to wait for the next chunk of an upload.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long etcd may take to say what is under a batch of keys.
+/// The timeout for reading one batch of keys from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a file is kept, uploaded or of an operation.
+/// How long a key file is retained, whether it was uploaded or saved by an operation.
 pub(crate) const KEY_FILE_RETENTION_MILLIS: i64 = 7 * 24 * 60 * 60 * 1000;
-/// After this a file that was begun and never ended is dropped.
+/// How long an unfinished file is retained.
 const UNFINISHED_RETENTION_MILLIS: i64 = 60 * 60 * 1000;
 const CHANNEL_CAPACITY: usize = 4;
 const MAX_NAME_CHARS: usize = 120;
@@ -45,9 +47,8 @@ const MAX_NAME_CHARS: usize = 120;
 impl Keys {
     /// Parses an upload and stores its records for the permit's cluster.
     ///
-    /// # Errors
-    /// `Invalid` at `file` with the line that is broken; `Conflict` when all that is kept for the cluster would be too much;
-    /// `NotFound`; the storage failed.
+    /// Fails with `Invalid` at `file` for an invalid line, and with `Conflict` if the cluster's files would exceed
+    /// their size limit.
     pub async fn store_key_file<B: AsRef<[u8]>, E: std::fmt::Display>(
         &self,
         permit: &Permit<act::WriteKeys>,
@@ -80,7 +81,7 @@ impl Keys {
         self.finish_key_file(file, parts, summary, draft).await
     }
 
-    /// A file that is about to be written.
+    /// Creates the metadata of a file that has not been written yet.
     pub(super) fn new_key_file(&self, actor: &Actor, cluster: &ClusterId, name: String, reason: String) -> KeyFile {
         let now = self.clock.now();
         KeyFile {
@@ -97,11 +98,11 @@ impl Keys {
         }
     }
 
-    /// Keeps in `file` what is under some keys that are about to go: the way back, for whoever may write all of them. `row` says in the audit
-    /// trail what takes them away, and stands once all of it is kept. What is written to them from then on is not in it.
+    /// Saves the current values of `keys` in `file`, so that a user who may write them can restore them after they are
+    /// deleted. Later writes are not included.
     ///
-    /// # Errors
-    /// `Conflict` when there is no room for it; the cluster does not answer; the storage failed. Then nothing is kept.
+    /// `draft` is the audit record of the deletion, and is committed once the file is complete. On failure, nothing is
+    /// stored; `Conflict` means that the size limit would be exceeded.
     pub(super) async fn back_up_values(
         &self,
         file: KeyFile,
@@ -118,7 +119,7 @@ impl Keys {
         }
     }
 
-    /// Sends on as parts of a file what is under some keys now.
+    /// Reads the current values of `keys` and sends them to `parts`.
     async fn read_values(
         &self,
         cluster: &ClusterId,
@@ -137,11 +138,11 @@ impl Keys {
                 if let Some(part) = part
                     && parts.send(part).await.is_err()
                 {
-                    // Whoever keeps them failed, and says why.
+                    // The receiver failed and reports its own error.
                     return Ok(FileSummary::default());
                 }
             }
-            // There is no room for so much, which is said at the end.
+            // The size limit is exceeded. `finish_key_file` reports the error.
             if writer.bytes() > self.config.key_files_bytes {
                 break;
             }
@@ -152,16 +153,16 @@ impl Keys {
         Ok(FileSummary { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix(), parsed: None })
     }
 
-    /// Begins a file. Without an end it goes after an hour.
+    /// Creates the file's row. The row expires after an hour unless the file is finished.
     async fn start_key_file(&self, file: &KeyFile) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
-        // What cannot be kept need not be sent.
+        // Fail before the upload if there is no free space at all.
         self.free_key_file_space(&mut tx, &file.cluster, "", 0).await?;
         tx.start_key_file(file).await?;
         Ok(tx.commit().await?)
     }
 
-    /// From now on a file is there, and its row in the audit trail.
+    /// Marks the file as complete and writes its audit record, in one transaction.
     async fn finish_key_file(
         &self,
         mut file: KeyFile,
@@ -186,7 +187,7 @@ impl Keys {
         Ok(KeyFile { parsed, ..file })
     }
 
-    /// Nothing stays of a file that cannot be kept.
+    /// Deletes a file that could not be stored, and returns `error`.
     pub(super) async fn discard_key_file(&self, id: &KeyFileId, error: CoreError) -> Result<KeyFile, CoreError> {
         let mut tx = self.store.begin().await?;
         tx.delete_key_file(id).await?;
@@ -206,7 +207,8 @@ impl Keys {
     }
 }
 
-/// Hands a body on as it comes, and its end only when it is one.
+/// Forwards the chunks of a request body. If the upload fails, sends an error, so that the reader does not treat it as
+/// end of file.
 async fn forward_body<B: AsRef<[u8]>, E: std::fmt::Display>(
     mut body: impl Stream<Item = Result<B, E>> + Unpin,
     sender: mpsc::Sender<io::Result<Vec<u8>>>,
@@ -220,7 +222,7 @@ async fn forward_body<B: AsRef<[u8]>, E: std::fmt::Display>(
                 if bytes > MAX_FILE_BYTES {
                     break Problem::field("file", format!("The file is larger than {} MiB", MAX_FILE_BYTES >> 20));
                 }
-                // The reader is gone once it found what is wrong with the file.
+                // The reader stops at the first parse error, and reports that error itself.
                 if sender.send(Ok(chunk.as_ref().to_vec())).await.is_err() {
                     return Ok(());
                 }
@@ -234,18 +236,17 @@ async fn forward_body<B: AsRef<[u8]>, E: std::fmt::Display>(
     Err(problem.into())
 }
 
-/// What was taken of a file.
 #[derive(Default)]
 struct FileSummary {
     bytes: u64,
     keys: u64,
-    /// What all keys start with.
+    /// The longest common prefix of all keys.
     prefix: Key,
     parsed: Option<ParseReport>,
 }
 
-/// Parses an upload with at most `key_limit` keys and sends its records on in parts. Errors never quote a key, because in
-/// a misread file a key can be a secret.
+/// Parses an upload with at most `key_limit` keys and sends its records on in parts. Errors never quote a key, because
+/// in a misread file a key can be a secret.
 fn parse_upload(
     input: impl Read,
     name: &str,
@@ -287,7 +288,7 @@ fn fingerprint(key: &Key) -> [u8; 12] {
     truncated
 }
 
-/// A body as a blocking reader sees it.
+/// Adapts a channel of body chunks to a blocking `Read`.
 struct BodyReader {
     chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
     current: io::Cursor<Vec<u8>>,
@@ -318,7 +319,7 @@ impl Read for BodyReader {
 mod tests {
     use super::*;
 
-    /// How many keys are taken of a file where there is room for two.
+    /// Parses `file` with a limit of two keys and returns the number of keys.
     fn parsed_key_count(file: &str) -> Result<u64, Problem> {
         let (to_store, _parts) = mpsc::channel(1);
         parse_upload(file.as_bytes(), "", ImportOptions::default(), 2, &to_store).map(|summary| summary.keys)

@@ -1,6 +1,8 @@
-//! A tab that watches keys. Invariant: what is told is in order and whole up to its `revision`, or it says what is missing; a
-//! slow tab is told more slowly and nobody's memory grows; it ends with the tab, and with the right to read. Values of
-//! masked keys are not told. How a watch is taken up again is here, the watch itself is `etcd`'s.
+//! Streams key changes to a browser tab, and resumes the etcd watch after a failure.
+//!
+//! Messages are in order and complete up to their `revision`, or they report what is missing. A slow tab receives
+//! messages more slowly, and memory use stays bounded. The stream ends when the tab closes or loses read permission.
+//! Masked values are never sent.
 
 use super::{
     edit::read::{KeyReadError, REQUEST_TIMEOUT},
@@ -25,25 +27,19 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-/// How often a tab is told at most.
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_millis(200);
-/// The most changes of a message.
 const MAX_CHANGES_PER_MESSAGE: usize = 200;
-/// How much of a value is told, in bytes.
 const PREVIEW_BYTES: usize = 512;
-/// How soon a watch that broke is taken up again.
+/// The delay before a failed watch is resumed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often it is asked whether the tab may still read, and what.
+/// How often the tab's permissions are checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Messages that wait for a slow tab.
+/// How many messages are queued for a slow tab.
 const QUEUED_MESSAGES: usize = 4;
 
 impl Keys {
-    /// Tells the tab of `stream` what happens below the permit's prefix from now on, in place of what it read along with
-    /// before. A cluster that does not answer is told in the news and asked again.
-    ///
-    /// # Errors
-    /// `NotFound`; the permit is for no keys.
+    /// Streams future changes under the permit's prefix to `stream`, replacing its previous key watch. If the cluster
+    /// is unreachable, the stream reports that and the watch is retried.
     pub async fn follow_keys(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -79,11 +75,10 @@ struct KeyWatcher {
     batch: PendingMessage,
 }
 
-/// Why a follower stops.
 enum StopReason {
-    /// The tab is gone, or may not read any more.
+    /// The tab was closed or has lost read permission.
     Closed,
-    /// The watch broke.
+    /// The watch failed and will be retried.
     Failed(String),
 }
 
@@ -105,7 +100,7 @@ impl KeyWatcher {
         }
     }
 
-    /// Begins the watch where the last one ended and tells what it says, until it breaks.
+    /// Resumes the watch at the cursor and forwards its events until it fails.
     async fn forward_events(&mut self) -> StopReason {
         let mut access = match self.check_access().await {
             Ok(access) => access,
@@ -147,7 +142,7 @@ impl KeyWatcher {
         let watch_failed = |error: CoreError| StopReason::Failed(Problem::from(error).title);
         let from = self.batch.prefix.0.clone();
         if self.cursor.next_revision == 0 {
-            // Only with a first revision known is there none that a break could hide.
+            // Fix the start revision first, so that a reconnect cannot skip events.
             let single_key = Range::single(if from.is_empty() { vec![0] } else { from.clone() });
             let current = self.service.read_range(&self.cluster, &Range { keys_only: true, ..single_key }).await;
             let current = current.map_err(|error| watch_failed(error.into()))?.revision;
@@ -190,7 +185,7 @@ impl KeyWatcher {
         }
     }
 
-    /// Asks again what the tab may read.
+    /// Checks again which keys the tab may read.
     async fn check_access(&self) -> Result<WatchAccess, StopReason> {
         let actor = self.permit.actor();
         if self.service.auth.permit::<act::ReadValues>(actor, self.permit.scope().clone()).await.is_err() {
@@ -211,32 +206,32 @@ impl KeyWatcher {
     }
 }
 
-/// What a tab may see of the keys.
+/// The keys and values that a tab may see.
 struct WatchAccess {
     visible: VisibleKeys,
     settings: KeySettings,
     valid_until: Instant,
 }
 
-/// How far a watch has come.
+/// The position of a watch, used to resume it without duplicates or gaps.
 #[derive(Default)]
 struct WatchCursor {
-    /// Where it is taken up again; 0 before it has begun.
+    /// The revision to resume at, or 0 before the watch has started.
     next_revision: i64,
-    /// How many changes of that revision were heard of already: answers come in parts, and always in the same order. One
-    /// deletion of a range can be a million of them.
+    /// How many events of that revision were already received. etcd splits a revision across responses, always in the
+    /// same order. A single range delete can produce a million events.
     received: usize,
-    /// How many of those the watch that goes on there has told again.
+    /// How many events of that revision the current watch has sent, including repeats.
     replayed: usize,
 }
 
 impl WatchCursor {
-    /// A new watch begins there.
+    /// Records that a new watch has started at the cursor.
     fn mark_resumed(&mut self) {
         self.replayed = 0;
     }
 
-    /// The changes that were not heard of before.
+    /// Advances the cursor and returns the events that were not received before.
     fn advance(&mut self, response: WatchBatch) -> Vec<WatchedEvent> {
         let mut new_events = Vec::with_capacity(response.events.len());
         let (is_progress_notification, up_to) = (response.events.is_empty(), response.revision);
@@ -260,13 +255,13 @@ impl WatchCursor {
         new_events
     }
 
-    /// The revision up to which all is told.
+    /// Returns the last revision that was received.
     fn last_revision(&self) -> i64 {
         if self.received == 0 { self.next_revision - 1 } else { self.next_revision }
     }
 }
 
-/// What is told next.
+/// The content of the next message.
 struct PendingMessage {
     prefix: Key,
     changes: Vec<KeyChange>,
@@ -274,9 +269,9 @@ struct PendingMessage {
     missed: String,
     problem: String,
     revision: i64,
-    /// Something besides changes is to be told.
+    /// Whether there is a status update to send, apart from `changes`.
     status_changed: bool,
-    /// Not before this.
+    /// The earliest time to send the message.
     due: Instant,
 }
 
@@ -316,7 +311,7 @@ impl PendingMessage {
         self.problem = message;
     }
 
-    /// The message; none when there is nothing to tell.
+    /// Takes the message and resets the buffer. Returns `None` if there is nothing to send.
     fn take(&mut self) -> Option<KeyWatchEvents> {
         if !self.has_content() {
             return None;
@@ -363,7 +358,7 @@ mod tests {
         let mut cursor = WatchCursor { next_revision: 5, ..WatchCursor::default() };
         assert_eq!(cursor.advance(response(&[("a", 5), ("b", 6)])).len(), 2);
         assert_eq!((cursor.next_revision, cursor.last_revision()), (6, 6));
-        // The rest of a revision comes in another part, and all of it again when a watch is taken up there.
+        // The rest of a revision arrives in a later response. A resumed watch repeats the whole revision.
         assert_eq!(cursor.advance(response(&[("b2", 6)])), [event("b2", 6)]);
         cursor.mark_resumed();
         let new_events = cursor.advance(response(&[("b", 6), ("b2", 6), ("c", 6), ("a", 7)]));

@@ -1,6 +1,8 @@
-//! The history of a key, back to what etcd has compacted away. Invariant: a page has no gap: where something is not known any
-//! more, or not yet, the page ends and says which. The changes since a key was made are read one by one, as etcd keeps them; what was
-//! before it was made, or after it went, only a watch can tell, and that is given a few seconds, or a minute if somebody asks for it.
+//! The history of a key, back to the last compaction.
+//!
+//! A page has no gaps: it ends where changes were compacted or could not be read in time, and reports which. Changes
+//! since the key's creation are read revision by revision. Earlier changes, and those of a deleted key, require a
+//! watch, which may take a few seconds, or a minute on request.
 
 use super::edit::{
     permitted_key,
@@ -22,17 +24,15 @@ use quorate_keys::forms;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, interval, timeout_at};
 
-/// The most changes of a page.
 const MAX_PAGE_SIZE: u32 = 200;
-/// How much of a value is shown, in bytes.
 const PREVIEW_BYTES: usize = 2048;
-/// How long etcd may look for what was before, if somebody is patient: it goes through all changes since the compaction. A request may take
-/// 90 s in all.
+/// The watch timeout for a `patient` query. etcd scans all changes since the last compaction. The whole request may
+/// take 90 s.
 const LONG_WATCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often etcd is asked how far it has told; it answers only once it has told all, but for old releases.
+/// How often watch progress is requested. Except in old releases, etcd responds only after it has sent all events.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is shown of a key as it was once; whole values of a long history would be much memory.
+/// One version of a key. Holds only a preview of the value, to limit the memory use of a long history.
 #[derive(Clone)]
 struct KeyVersion {
     meta: KeyMeta,
@@ -40,25 +40,23 @@ struct KeyVersion {
 }
 
 impl KeyVersion {
-    /// At most `preview` bytes of the value, and none of a masked one.
+    /// Keeps at most `preview` bytes of the value, or none if it is masked.
     fn new(pair: &Pair, masked: bool, preview: usize) -> Self {
         let text = if masked { String::new() } else { forms::preview(&pair.value, preview) };
         Self { meta: meta_of(pair), text }
     }
 }
 
-/// One change as it was found.
 struct HistoryEntry {
     revision: i64,
     deleted: bool,
-    /// After the change; of a deletion only the revision.
+    /// The version after the change. For a deletion, only its revision is set.
     after: KeyVersion,
-    /// What was there before, where the change itself says so.
+    /// The previous version, if the watch event included it.
     before: Option<KeyVersion>,
 }
 
 impl HistoryEntry {
-    /// What the key was from a revision on.
     fn from_pair(pair: &Pair, masked: bool) -> Self {
         Self::from_version(pair.mod_revision, KeyVersion::new(pair, masked, PREVIEW_BYTES))
     }
@@ -75,10 +73,7 @@ impl HistoryEntry {
 }
 
 impl Keys {
-    /// A part of the history of the permit's key, newest first. Values of masked keys are shown only when asked for, which is noted.
-    ///
-    /// # Errors
-    /// The cluster does not answer, or does not let the console read the key.
+    /// Returns a page of the key's history, newest first. Masked values are included only on request, which is audited.
     pub async fn key_history(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -100,7 +95,7 @@ impl Keys {
             entries.push(HistoryEntry::from_pair(&pair, masked));
         }
         let mut incomplete_before = None;
-        // One more than the page has says what the last one replaced, and whether there is more.
+        // One extra entry provides the previous value of the last entry, and shows whether there is another page.
         while entries.len() <= limit && bound > compacted.max(1) {
             let is_creation = entries.last().is_some_and(|last| !last.deleted && last.after.meta.version == JsonU64(1));
             let older = match is_creation {
@@ -123,7 +118,7 @@ impl Keys {
                     }
                     break;
                 }
-                // Compacted while it was being read.
+                // The revision was compacted during the read.
                 Err(error) if error.is_compacted() => break,
                 Err(error) => return Err(error.into()),
             }
@@ -133,7 +128,7 @@ impl Keys {
         Ok(HistoryPage { changes, next, timed_out_before: incomplete_before, compacted: to_api_revision(compacted) })
     }
 
-    /// The revision that etcd was compacted at; 0 for never.
+    /// Returns the revision of the last compaction, or 0 if there was none.
     async fn compact_revision(&self, cluster: &ClusterId, key: &Key) -> Result<i64, CoreError> {
         let first = Range { revision: 1, keys_only: true, ..Range::single(key.0.clone()) };
         match self.read_range(cluster, &first).await {
@@ -155,8 +150,8 @@ impl Keys {
         }
     }
 
-    /// The newest `room` changes after the first and before the second revision, newest first; none when etcd does not tell `within` that
-    /// time, or compacts meanwhile.
+    /// Returns up to `limit` of the newest changes between `compacted` and `bound` (both exclusive), newest first.
+    /// Returns `None` if the watch times out or etcd compacts in the meantime.
     async fn watch_earlier_changes(
         &self,
         cluster: &ClusterId,
@@ -167,7 +162,7 @@ impl Keys {
     ) -> Result<Option<Vec<HistoryEntry>>, CoreError> {
         let start = compacted + 1;
         if start >= bound {
-            // Nothing lies in between, and of a watch that begins with what is yet to come etcd never says that all was told.
+            // The range is empty, and etcd never reports progress for a watch that starts at a future revision.
             return Ok(Some(Vec::new()));
         }
         let client = self.key_client(cluster).await?;
@@ -192,8 +187,8 @@ impl Keys {
                     }
                     entries.push_back(HistoryEntry::from_event(&event, masked));
                 }
-                // etcd tells in order: whatever is as late as the bound, or says that all was told, is the end. An old one says so before
-                // it has told anything.
+                // Events arrive in order, so a response or progress notification that reaches the bound ends the watch.
+                // Old releases send a progress notification before any event.
                 let too_soon = only_progress && !in_order && entries.is_empty();
                 if response.revision >= bound - 1 && !too_soon {
                     return Ok(());
@@ -211,21 +206,22 @@ impl Keys {
     }
 }
 
-/// Whether a member says that it has told all only once it has; one that does not tell its release is taken for a new one.
+/// Whether the member sends progress notifications only after all earlier events. An unknown version is treated as
+/// recent.
 async fn reports_progress_in_order(client: &MemberClient) -> bool {
     let status = client.status(REQUEST_TIMEOUT).await.ok();
     let version = status.and_then(|reply| reply.status.version.parse::<Version>().ok());
     version.is_none_or(Version::orders_watch_progress)
 }
 
-/// What a watch told, newest first; with what was there at the compaction already, if there is room.
+/// Returns the watched entries newest first. If `limit` allows, appends the version that existed at the compaction.
 fn newest_first(entries: VecDeque<HistoryEntry>, limit: usize) -> Vec<HistoryEntry> {
     let base = entries.front().filter(|_| entries.len() < limit).and_then(|first| first.before.clone());
     let base = base.map(|version| HistoryEntry::from_version(to_etcd_revision(version.meta.mod_revision), version));
     entries.into_iter().rev().chain(base).collect()
 }
 
-/// The first `most` as they are shown; what was before one is what the next one left.
+/// Converts the first `limit` entries to the API type. The previous value of an entry comes from the next older entry.
 fn to_key_changes(key: &Key, entries: &[HistoryEntry], limit: usize) -> Vec<KeyChange> {
     let older = entries.iter().skip(1).map(Some).chain([None]);
     let changes = entries.iter().zip(older).take(limit).map(|(entry, older)| {
@@ -241,7 +237,7 @@ fn to_key_changes(key: &Key, entries: &[HistoryEntry], limit: usize) -> Vec<KeyC
     changes.collect()
 }
 
-/// A change as it is shown; of each value at most `preview` bytes, and none of a masked key.
+/// Builds the API type for a change. Includes at most `preview` bytes of each value, or none if the key is masked.
 pub(super) fn key_change(pair: &Pair, deleted: bool, before: Option<&Pair>, masked: bool, preview: usize) -> KeyChange {
     let version = |pair: &Pair| KeyVersion::new(pair, masked, preview);
     change_from_versions(Key(pair.key.clone()), deleted, version(pair), before.map(version))

@@ -1,6 +1,8 @@
-//! Leases: which there are, what hangs on them, and their beginning and end. Invariant: what is not known of a lease is not told
-//! as if it were; keys that somebody may not see are counted and not named; a lease is ended only by whoever may delete every key
-//! that goes with it, and not before what is under them is kept. The audit row says how many went and where they are.
+//! Lists, grants, renews and revokes leases.
+//!
+//! Unknown key counts are reported as unknown. Keys that the user may not see are counted but not named. Revoking
+//! requires permission to delete every attached key, and saves their values first. The audit record gives the number of
+//! keys and the file that holds them.
 
 use super::{edit::read::REQUEST_TIMEOUT, rules::may_access_key};
 use crate::{
@@ -20,24 +22,19 @@ use quorate_domain::{
 use quorate_etcd::{EtcdError, LeaseReply, MemberClient};
 use quorate_keys::VisibleKeys;
 
-/// Leases of a page where nothing is said, and at most.
 const DEFAULT_PAGE_SIZE: u32 = 100;
 const MAX_PAGE_SIZE: u32 = 500;
-/// How many are asked at once.
 const CONCURRENT_REQUESTS: usize = 16;
-/// Keys of each lease in the list.
+/// How many keys are returned per lease in the list.
 const MAX_KEYS_IN_LIST: usize = 20;
-/// Keys of a lease that is looked at by itself.
+/// How many keys are returned for a single lease.
 const MAX_KEYS_IN_DETAIL: usize = 1000;
 /// etcd's limit (`lease.MaxLeaseTTL`), in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
 
 impl Keys {
-    /// A page of the leases of the permit's cluster, by id, behind `after`: each with its time and 20 of its keys. `limit` is 500 at
-    /// most, and 100 if zero.
-    ///
-    /// # Errors
-    /// The cluster does not answer.
+    /// Lists the leases after `after`, ordered by ID, each with its TTL and up to 20 keys. `limit` is capped at 500,
+    /// and 0 means 100.
     pub async fn leases(
         &self,
         permit: &Permit<act::ViewKeys>,
@@ -50,10 +47,7 @@ impl Keys {
         self.read_with_failover(cluster, async |client| read_lease_page(&client, &visible, after, limit).await).await
     }
 
-    /// One lease of the permit's cluster with up to 1000 of its keys.
-    ///
-    /// # Errors
-    /// `NotFound` when it has ended or never was.
+    /// Returns a lease with up to 1000 of its keys. Fails with `NotFound` if the lease has expired or does not exist.
     pub async fn lease(&self, permit: &Permit<act::ViewKeys>, id: LeaseId) -> Result<Lease, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
@@ -61,10 +55,7 @@ impl Keys {
         Ok(lease_view(reply, &visible, MAX_KEYS_IN_DETAIL))
     }
 
-    /// Makes a lease in the permit's cluster.
-    ///
-    /// # Errors
-    /// `Invalid` at `ttl`; the cluster does not answer, and then there may be a lease that nobody uses and that ends by itself.
+    /// Grants a lease. If the response is lost, an unused lease may remain until it expires.
     pub async fn grant_lease(&self, permit: &Permit<act::WriteKeys>, grant: &GrantLease) -> Result<Lease, CoreError> {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         if !(1..=TTL_MAX).contains(&grant.ttl) {
@@ -85,10 +76,7 @@ impl Keys {
         }
     }
 
-    /// Lets a lease of the permit's cluster begin anew once.
-    ///
-    /// # Errors
-    /// `NotFound` when it has ended; `Forbidden` when the actor may not write one of its keys.
+    /// Renews a lease once. Requires permission to write all attached keys.
     pub async fn keep_lease_alive(&self, permit: &Permit<act::WriteKeys>, id: LeaseId) -> Result<Lease, CoreError> {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         let visible = self.listable_keys(actor, cluster).await?;
@@ -117,16 +105,15 @@ impl Keys {
         Ok(lease_view(reply, &visible, MAX_KEYS_IN_LIST))
     }
 
-    /// Ends a lease of the permit's cluster; its keys go with it. What is under them is kept in a file before: an import of it makes them
-    /// again, without a lease.
+    /// Revokes a lease, which deletes its keys. Their values are first saved in a key file; importing it recreates them
+    /// without a lease.
     ///
-    /// # Errors
-    /// `NotFound` when it has ended; `Forbidden` when the actor may not delete one of its keys; `Conflict` when there is no room to
-    /// keep them, or others hang on it by then; `Unreachable`, and whether it has ended is said.
+    /// Requires permission to delete all attached keys. Fails with `Conflict` if there is no space for the file or the
+    /// attached keys change in the meantime. An `Unreachable` error says whether the lease was revoked.
     pub async fn revoke_lease(&self, permit: &Permit<act::DeleteKeys>, id: LeaseId) -> Result<(), CoreError> {
         let (cluster, actor) = (permit.cluster()?, permit.actor());
         let mut lease = self.read_lease(cluster, id).await?.ok_or_else(|| lease_not_found(id))?;
-        // etcd tells them in no order.
+        // etcd returns the keys in no particular order.
         lease.keys.sort_unstable();
         let object = self.audit.cluster_object(cluster).await?;
         let draft = || AuditDraft::by(actor, "lease.revoke", &object);
@@ -136,7 +123,7 @@ impl Keys {
         }
         let client = self.key_client(cluster).await?;
         let (backup, detail) = self.back_up_attached_keys(actor, cluster, &lease, draft()).await?;
-        // Keeping them takes its time, and whoever uses the lease may have hung more on it.
+        // A client may have attached more keys while the values were being saved.
         if self.read_lease(cluster, id).await?.is_some_and(|current| attached_keys_changed(&lease, current)) {
             let title =
                 format!("The keys attached to lease {id} have changed: review them, then revoke the lease again");
@@ -147,7 +134,8 @@ impl Keys {
         if error.is_unresponsive() {
             client.mark_unreachable();
         }
-        // What became of an end whose answer was lost can be read; a lease that is gone is what was wanted.
+        // If the response was lost, read the lease to learn the outcome. A lease that no longer exists counts as
+        // success.
         if error.is_lease_not_found() || (error.may_have_happened() && self.read_lease(cluster, id).await?.is_none()) {
             return Ok(());
         }
@@ -156,7 +144,7 @@ impl Keys {
         self.abort_revoke(backup.filter(|_| !may_be_revoked), problem).await
     }
 
-    /// No key went, so there is nothing to bring back.
+    /// Deletes the backup, which is unnecessary because no key was deleted, and returns `error`.
     async fn abort_revoke(&self, backup: Option<KeyFile>, error: CoreError) -> Result<(), CoreError> {
         match backup {
             Some(file) => self.discard_key_file(&file.id, error).await.map(drop),
@@ -164,8 +152,8 @@ impl Keys {
         }
     }
 
-    /// Keeps what is under the keys of a lease that is about to end, if it has any, and writes the audit row of that end. The file, and what
-    /// the row says.
+    /// Saves the values of the attached keys, if any, and writes the audit record of the revocation. Returns the file
+    /// and the record's detail.
     async fn back_up_attached_keys(
         &self,
         actor: &Actor,
@@ -191,13 +179,13 @@ impl Keys {
         Ok((Some(file), detail))
     }
 
-    /// Notes that etcd refused, and what a person is told of it.
+    /// Audits a failed request and returns the user-facing error.
     async fn record_failure(&self, draft: AuditDraft, error: EtcdError) -> Result<CoreError, CoreError> {
         self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
         Ok(key_problem(error))
     }
 
-    /// A lease with its keys; none when it has ended. Another member is asked when one is silent.
+    /// Reads a lease with its keys. Returns `None` if it has expired or was revoked.
     async fn read_lease(&self, cluster: &ClusterId, id: LeaseId) -> Result<Option<LeaseReply>, CoreError> {
         let id = id.0.cast_signed();
         let reply =
@@ -206,13 +194,13 @@ impl Keys {
     }
 }
 
-/// Whether other keys hang on a lease `now` than when it was seen, in the order of their names.
+/// Whether the attached keys differ. The keys of `previous` must be sorted.
 fn attached_keys_changed(previous: &LeaseReply, mut current: LeaseReply) -> bool {
     current.keys.sort_unstable();
     current.keys != previous.keys
 }
 
-/// Why `actor` may not do `action` with all keys of a lease; none if it may.
+/// Returns the reason if `actor` may not perform `action` on every attached key.
 fn denial_reason(actor: &Actor, action: Action, cluster: &ClusterId, lease: &LeaseReply) -> Option<String> {
     let forbidden = lease.keys.iter().filter(|key| !may_access_key(actor, action, cluster, key)).count();
     let verb = if action == Action::DeleteKeys { "delete" } else { "write" };
@@ -224,7 +212,7 @@ fn denial_reason(actor: &Actor, action: Action, cluster: &ClusterId, lease: &Lea
     })
 }
 
-/// etcd gives the ids of all leases at once, in no order, and nothing else of them: each is asked for by itself.
+/// etcd lists only the IDs of all leases, in no particular order, so each lease needs its own request.
 async fn read_lease_page(
     client: &MemberClient,
     visible: &VisibleKeys,
@@ -243,11 +231,11 @@ async fn read_lease_page(
     Ok(LeasePage { leases: leases.into_iter().flatten().collect(), next, total })
 }
 
-/// What there is to say of a lease; none when it has ended since the ids were read.
+/// Reads one entry of the lease list. Returns `None` if the lease has ended since the IDs were listed.
 async fn read_list_entry(client: MemberClient, id: LeaseId, visible: VisibleKeys) -> Result<Option<Lease>, EtcdError> {
     let etcd_id = id.0.cast_signed();
     let (reply, with_keys) = match client.lease(etcd_id, true, REQUEST_TIMEOUT).await {
-        // One of its keys is not the console's user's: etcd tells how long it lasts, and nothing of any key.
+        // If the console's etcd user cannot access one of the keys, etcd returns only the TTL.
         Err(error) if error.is_denied() => (client.lease(etcd_id, false, REQUEST_TIMEOUT).await?, false),
         reply => (reply?, true),
     };
@@ -262,7 +250,7 @@ fn lease_not_found(id: LeaseId) -> CoreError {
 
 fn lease_view(reply: LeaseReply, visible: &VisibleKeys, max_keys: usize) -> Lease {
     let key_count = Some(reply.keys.len() as u64);
-    // etcd tells them in no order, another one each time.
+    // etcd returns the keys in a different order each time.
     let mut keys: Vec<Key> = reply.keys.into_iter().filter(|key| visible.contains(key)).map(Key).collect();
     if keys.len() > max_keys {
         keys.select_nth_unstable(max_keys);

@@ -1,6 +1,7 @@
-//! One key on every member: the guide's check of replication. Invariant: each member is asked by itself and answers from its own
-//! store; who is merely behind is asked again, at the revision of the one that was furthest, before it is said that they do
-//! not agree.
+//! Checks replication by reading one key from every member.
+//!
+//! Each member is queried directly with a serializable read. Before a disagreement is reported, lagging members are
+//! queried again at the highest revision that any member returned.
 
 use super::edit::{permitted_key, read::to_api_revision};
 use crate::{
@@ -20,17 +21,15 @@ use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a member has, the way there included.
+/// The timeout per member, including the time to connect.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often those that are behind are asked again, and how soon.
+/// How many times a lagging member is queried again.
 const MAX_RETRIES: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 impl Keys {
-    /// What every member, learners too, says of the permit's key, and whether they agree.
-    ///
-    /// # Errors
-    /// `NotFound` for a cluster that is none; a member that does not answer is no error, it is named.
+    /// Reads the permit's key from every member, including learners, and reports whether they agree. An unreachable
+    /// member is listed in the result and is not an error.
     pub async fn read_key_on_all_members(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -42,7 +41,7 @@ impl Keys {
         let (cluster, key) = permitted_key(permit, &requested)?;
         let (view, record) = (self.clusters.view_of(cluster)?, self.clusters.record_of(cluster).await?);
         let at = self.clock.now();
-        // With a salt that nobody learns, the digest of a masked value says whether members agree and not what it is.
+        // A secret salt lets the digest of a masked value show whether members agree, without revealing the value.
         let masked = self.key_settings_of(cluster).await?.masks(key.as_bytes());
         let salt = if masked { [self.random(), self.random()].concat() } else { Vec::new() };
         let salt = salt.as_slice();
@@ -57,7 +56,7 @@ impl Keys {
             sleep(RETRY_DELAY).await;
             let retries = join_all(lagging.iter().map(|&i| read(&view.members[i], max_revision))).await;
             for (i, reading) in lagging.into_iter().zip(retries) {
-                // Who does not have this revision yet says nothing new.
+                // A member that has not reached this revision keeps its previous reading.
                 if reading.problem.is_empty() {
                     readings[i] = reading;
                 }
@@ -67,7 +66,7 @@ impl Keys {
         Ok(ReplicationCheck { members: readings, agree, summary: message, at })
     }
 
-    /// What one member says of `key`, as it knows it, at a revision (0 for its own).
+    /// Reads `key` from one member's local store at `revision` (0 for the member's latest).
     async fn read_from_member(
         &self,
         record: &ClusterRecord,
@@ -99,7 +98,7 @@ impl Keys {
         match result {
             Err(problem) => reading.problem = problem,
             Ok(reply) => {
-                // An answer for an earlier revision says nothing of a later one.
+                // A read at an earlier revision says nothing about later revisions.
                 let read_revision = if revision > 0 { revision } else { reply.revision };
                 reading.revision = to_api_revision(read_revision);
                 if let Some(pair) = reply.pairs.first() {
@@ -113,7 +112,7 @@ impl Keys {
     }
 }
 
-/// The first 16 digits of the SHA-256 of a value, after `salt`.
+/// Returns the first 16 hex digits of the SHA-256 of `salt` followed by `value`.
 fn digest(salt: &[u8], value: &[u8]) -> String {
     hex::encode(&Sha256::new().chain_update(salt).chain_update(value).finalize()[..8])
 }
@@ -125,7 +124,7 @@ fn error_message(error: &EtcdError) -> String {
     }
 }
 
-/// What a reading says of the key.
+/// Returns the fields that must be equal on all members.
 fn key_state(reading: &MemberReading) -> (Option<JsonU64>, &str) {
     (reading.mod_revision, reading.digest.as_str())
 }
@@ -134,13 +133,12 @@ fn successful_readings(readings: &[MemberReading]) -> impl Iterator<Item = (usiz
     readings.iter().enumerate().filter(|(_, reading)| reading.problem.is_empty())
 }
 
-/// The revision of the member that was furthest.
 fn highest_revision(readings: &[MemberReading]) -> i64 {
     let max_revision = successful_readings(readings).map(|(_, reading)| reading.revision.0).max().unwrap_or_default();
     i64::try_from(max_revision).unwrap_or(i64::MAX)
 }
 
-/// Who may say something else only because it has not come as far as the furthest one; nobody while all say the same.
+/// Returns the indexes of the members whose revision is below the highest, or none if all members agree.
 fn lagging_members(readings: &[MemberReading]) -> Vec<usize> {
     let max_revision = highest_revision(readings);
     let first = successful_readings(readings).next().map(|(_, reading)| key_state(reading));
@@ -152,7 +150,7 @@ fn lagging_members(readings: &[MemberReading]) -> Vec<usize> {
     successful_readings(readings).filter(|(_, reading)| is_lagging(reading)).map(|(i, _)| i).collect()
 }
 
-/// Whether all that answered say the same, and that in words.
+/// Returns whether all responding members agree, and a message that describes the result.
 fn verdict(readings: &[MemberReading]) -> (Option<bool>, String) {
     let names = |members: Vec<&MemberReading>| members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");
     let unreachable: Vec<&MemberReading> = readings.iter().filter(|reading| !reading.problem.is_empty()).collect();

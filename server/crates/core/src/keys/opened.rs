@@ -25,12 +25,12 @@ use std::{
 };
 use tokio::{task::AbortHandle, time::Instant};
 
-/// For how long one is kept after somebody looked.
+/// How long a snapshot stays open after its last use.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Each has an etcd of its own with all keys in memory.
+/// Each open snapshot runs its own etcd, with all keys in memory.
 const MAX_OPEN_SNAPSHOTS: usize = 2;
 
-/// What is open.
+/// The snapshots that are open or opening.
 #[derive(Default)]
 pub(crate) struct OpenedSnapshotRegistry(Mutex<RegistryState>);
 
@@ -43,9 +43,9 @@ struct RegistryState {
 struct RegistryEntry {
     status: OpenedSnapshot,
     last_used: Instant,
-    /// Where the bytes come to.
+    /// The file that the snapshot is being downloaded to.
     download_path: Option<PathBuf>,
-    /// Who brings it to life.
+    /// The task that starts the temporary etcd.
     task: Option<AbortHandle>,
     etcd: Option<(TempEtcd, KeyClient)>,
 }
@@ -67,7 +67,8 @@ impl Drop for RegistryEntry {
 }
 
 impl OpenedSnapshotRegistry {
-    /// Begins to open one; what is open of the same snapshot already, if so. Whoever finds no room is told names of `seen` clusters only.
+    /// Registers a snapshot for opening, or returns its status if it is already open. If too many are open, the error
+    /// names only the snapshots of clusters that the user can see.
     fn register(
         &self,
         new: OpenedSnapshot,
@@ -77,7 +78,7 @@ impl OpenedSnapshotRegistry {
         if inner.closed {
             return Err(Problem::new(ProblemKind::Unavailable, "The console is shutting down").into());
         }
-        // One that failed is tried again.
+        // A snapshot that failed to open is retried.
         inner
             .open
             .retain(|_, entry| entry.status.snapshot != new.snapshot || entry.status.phase != OpeningPhase::Failed);
@@ -123,9 +124,9 @@ impl OpenedSnapshotRegistry {
         });
     }
 
-    /// It is open, or is not.
+    /// Records whether the temporary etcd has started.
     fn finish_opening(&self, id: &ClusterId, result: Result<TempEtcd, String>) {
-        // Where nobody wants it any more, it goes here.
+        // If the snapshot was closed in the meantime, the temporary etcd is dropped here.
         self.with_entry(id, |entry| {
             entry.download_path = None;
             match result {
@@ -139,7 +140,7 @@ impl OpenedSnapshotRegistry {
         });
     }
 
-    /// The client of an opened snapshot; none for an id that is no such one's.
+    /// Returns the client of an opened snapshot, or `None` if `id` is not an opened snapshot.
     pub(crate) fn client(&self, id: &ClusterId) -> Option<Result<KeyClient, CoreError>> {
         self.with_entry(id, |entry| match (&entry.etcd, entry.status.phase) {
             (Some((_, client)), _) => Ok(client.clone()),
@@ -151,13 +152,13 @@ impl OpenedSnapshotRegistry {
         })
     }
 
-    /// Ends one; whether there was one.
+    /// Closes a snapshot and returns whether it was open.
     fn remove(&self, id: &ClusterId) -> bool {
         let entry = self.inner().open.remove(id);
         entry.is_some()
     }
 
-    /// Ends those that nobody looked at since [`KEPT`] before `now`; which.
+    /// Closes the snapshots that have been idle for [`IDLE_TIMEOUT`] and returns their IDs.
     fn evict_idle(&self, now: Instant) -> Vec<ClusterId> {
         let mut inner = self.inner();
         let idle = |entry: &RegistryEntry| now.duration_since(entry.last_used) >= IDLE_TIMEOUT;
@@ -167,7 +168,7 @@ impl OpenedSnapshotRegistry {
         evicted
     }
 
-    /// Opens none any more; those that are open, to be ended.
+    /// Prevents further opening, and returns the running temporary etcds for the caller to stop.
     pub(crate) fn close(&self) -> Vec<TempEtcd> {
         let mut inner = self.inner();
         inner.closed = true;
@@ -191,10 +192,9 @@ impl OpenedSnapshots for OpenedSnapshotRegistry {
 }
 
 impl Keys {
-    /// Opens a snapshot; it goes on by itself, and the answer says how far it is. One that is open already stays as it is.
+    /// Starts opening a snapshot in the background and returns its status. An already open snapshot is reused.
     ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for one that is not good, and while two others are open.
+    /// Fails with `Conflict` if the snapshot is not usable or two others are open.
     pub async fn open_snapshot(
         &self,
         permit: &Permit<act::ReadSnapshots>,
@@ -218,7 +218,7 @@ impl Keys {
             until: now,
         };
         let opened = &self.opened;
-        // The row stands before anything is opened; somebody who comes to what is open already leaves one too.
+        // The audit record is committed before the snapshot is opened, and is also written if it is already open.
         self.audit
             .record(AuditDraft::by(permit.actor(), "snapshot.open", &snapshot.name).detail(&snapshot.cluster_name))
             .await?;
@@ -244,10 +244,7 @@ impl Keys {
         opened.finish_opening(id, result);
     }
 
-    /// What is open or being opened, in no particular order. Does not count as a look.
-    ///
-    /// # Errors
-    /// The console does not run.
+    /// Lists the snapshots that are open or opening, in no particular order. Does not reset their idle timers.
     pub async fn opened_snapshots(
         &self,
         permit: &Permit<act::ReadSnapshots>,
@@ -265,10 +262,7 @@ impl Keys {
         Ok(statuses)
     }
 
-    /// One of them; counts as a look, which keeps it open.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not open any more.
+    /// Returns the status of an opened snapshot and resets its idle timer.
     pub async fn opened_snapshot(
         &self,
         permit: &Permit<act::ReadSnapshots>,
@@ -285,10 +279,6 @@ impl Keys {
         Ok(with_download_progress(entry, download_path).await)
     }
 
-    /// Closes one.
-    ///
-    /// # Errors
-    /// `NotFound` when it is not open any more.
     pub async fn close_snapshot(&self, permit: &Permit<act::ReadSnapshots>, id: &ClusterId) -> Result<(), CoreError> {
         self.check_snapshot_access(permit, id)?;
         if !self.opened.remove(id) {
@@ -298,11 +288,10 @@ impl Keys {
         Ok(())
     }
 
-    /// Keeps keys of an opened snapshot as a file of the cluster that `to` is for. What becomes of it is an import like any other:
-    /// previewed, and guarded by what is there.
+    /// Stores keys from an opened snapshot as a key file of the cluster of `to`. The file can then be previewed and
+    /// imported like any other.
     ///
-    /// # Errors
-    /// `NotFound` when it is not open any more; `Conflict` until it is open; `Invalid` at `file` when it has no such key.
+    /// Fails with `Conflict` while the snapshot is opening, and with `Invalid` at `file` if no key matches.
     pub async fn keys_from_snapshot(
         &self,
         from: &Permit<act::ReadValues>,
@@ -324,7 +313,7 @@ impl Keys {
             exact: request.exact,
             revision,
             format: FileFormat::Ndjson,
-            // Whoever may read a snapshot reads every secret in it, and the row of the export says so.
+            // Permission to read a snapshot includes every secret in it. The export's audit record shows this.
             reveal: true,
         };
         let export = self.export_keys(from, &query).await?;
@@ -336,7 +325,6 @@ impl Keys {
         permit.ensure_covers(source_cluster.as_ref(), || CoreError::not_found("opened snapshot", id))
     }
 
-    /// Closes what nobody looks at.
     pub(crate) fn close_idle_snapshots(&self) {
         for id in self.opened.evict_idle(Instant::now()) {
             self.evict_cluster(&id);
@@ -344,7 +332,7 @@ impl Keys {
     }
 }
 
-/// With the bytes that are there by now.
+/// Adds the number of bytes downloaded so far.
 async fn with_download_progress(mut status: OpenedSnapshot, download_path: Option<PathBuf>) -> OpenedSnapshot {
     if let Some(path) = download_path
         && let Ok(metadata) = tokio::fs::metadata(&path).await

@@ -1,6 +1,8 @@
-//! What an import of a kept file would do. Invariant: it asks the same rules as the import itself and changes nothing; it tells nobody
-//! of keys that they may not write, and no value that is masked; an answer takes some seconds, however large the file is. What is wrong
-//! is told with its line in the file that was brought.
+//! Previews the import of a stored key file without changing anything.
+//!
+//! The preview applies the same rules as the import. It never names keys that the user may not write, and never shows
+//! masked values. One call takes a few seconds at most, regardless of file size. Problems are reported with their line
+//! in the uploaded file.
 
 use super::{
     edit::permitted_key,
@@ -25,20 +27,18 @@ use quorate_keys::{
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
-/// How long etcd may take to say what is there under a batch of keys.
+/// The timeout for reading one batch of keys from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The most problems, and keys, that an answer names.
+/// The maximum number of problems, and of keys, that one response lists.
 const MAX_LISTED: usize = 100;
-/// How long one answer looks, …
+/// Checked after each part of the file.
 const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
-/// … and at how many bytes of keys and values; both end with a part of the file.
+/// Counts keys and values. Checked after each part of the file.
 const MAX_BYTES_PER_CALL: usize = 4 << 20;
 
 impl Keys {
-    /// What an import of a kept file would do now, as far as that can be seen in some seconds; the answer says where to go on.
-    ///
-    /// # Errors
-    /// `NotFound` for a file of another cluster or one that is not kept any more; `Unreachable`.
+    /// Previews as much of an import as fits in a few seconds, and returns a cursor for the rest. Fails with `NotFound`
+    /// if the file has expired or belongs to another cluster.
     pub async fn preview_import(
         &self,
         permit: &Permit<act::WriteKeys>,
@@ -91,10 +91,8 @@ impl Keys {
         Ok(preview.result)
     }
 
-    /// How the value of the permit's key in a kept file differs from what is there now; where it is not there, it counts as empty.
-    ///
-    /// # Errors
-    /// `NotFound` for a file or a key that is not kept for this cluster; `Forbidden` for a masked one; `Unreachable`.
+    /// Returns the diff between a key's current value and its value in a stored file. A key that is missing in the
+    /// cluster counts as empty. Fails with `Forbidden` for a masked key.
     pub async fn import_diff(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -118,21 +116,20 @@ impl Keys {
     }
 }
 
-/// A preview that is being made.
 struct PreviewBuilder {
     result: ImportPreview,
-    /// It ends where the next keys are named.
+    /// Stop scanning as soon as the list of keys is full.
     stop_when_listed: bool,
-    /// Of the records that were looked at.
+    /// The size of the records scanned so far.
     bytes: usize,
 }
 
-/// The number of a record in its file, from 1.
+/// Returns the 1-based number of a record in its file.
 fn record_number(position: FileCursor) -> u64 {
     position.before.0.saturating_add(u64::from(position.skip) + 1)
 }
 
-/// The line where a record stands: what operations keep has one record a line.
+/// Returns the line of a record. Files saved by operations have one record per line.
 fn line_of(position: FileCursor, record: &KeyRecord) -> u64 {
     record.line.map_or_else(|| record_number(position), |line| line.0)
 }
@@ -180,7 +177,7 @@ impl PreviewBuilder {
         }
     }
 
-    /// Whether the keys were named that were asked for.
+    /// Whether the scan stops because the list of keys is full.
     fn is_finished(&self) -> bool {
         self.result.next.is_some()
     }
@@ -194,7 +191,7 @@ mod tests {
         KeyRecord { key: Key::raw("/a"), line: line.map(JsonU64), ..KeyRecord::default() }
     }
 
-    /// The record of this number, in the second part of a file.
+    /// The position of the record with this number, in the second part of a file.
     fn position(number: u32) -> FileCursor {
         FileCursor { part: 1, skip: number - 3, before: JsonU64(2) }
     }

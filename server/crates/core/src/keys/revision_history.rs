@@ -1,6 +1,6 @@
-//! What went before an index: how far a cluster had come when, and how many keys there are to go through. Invariant: what the console noted is
-//! told oldest first; a cluster that it does not watch (an opened snapshot) has nothing noted. What follows for a search is
-//! `quorate_keys`'.
+//! Supplies searches with the recorded revision history of a cluster and with key counts, even if there is no index.
+//!
+//! The history is ordered oldest first. An opened snapshot is not polled and has no history.
 
 use crate::{
     error::{CoreError, chain},
@@ -14,7 +14,8 @@ use quorate_domain::{
 use quorate_keys::{ChangedSince, IndexMaintainer, VisibleKeys, changed_since};
 
 impl Keys {
-    /// How far the revision of a cluster had come: once a minute for some days, then once an hour, and closer together in the last hour.
+    /// Returns the cluster's revision over time: hourly for old data, per minute for the last few days, and more
+    /// densely for the last hour.
     pub(super) async fn revision_history(&self, cluster: &ClusterId) -> Vec<(Timestamp, JsonU64)> {
         let stored = self.store.revision_marks(cluster).await.unwrap_or_else(|error| {
             tracing::warn!(error = chain(&error), "cannot read the recorded revision history");
@@ -24,7 +25,7 @@ impl Keys {
         merge_histories(stored, recent)
     }
 
-    /// Which keys a search for what changed lately is about; none where it is about others, too.
+    /// Returns the filter for a search with `changed_since`, or `None` for other searches.
     pub(super) async fn changed_since_filter(
         &self,
         cluster: &ClusterId,
@@ -38,7 +39,8 @@ impl Keys {
         }
     }
 
-    /// How many of the visible keys lie below `prefix`. Without an index etcd counts them, which only the first question of many asks for.
+    /// Counts the visible keys under `prefix`. Without an index, etcd counts them, but only for the first page of a
+    /// search.
     pub(super) async fn count_keys_under(
         &self,
         cluster: &ClusterId,
@@ -55,7 +57,7 @@ impl Keys {
     }
 }
 
-/// Both in one row: where both tell, those that are closer together.
+/// Concatenates both histories. Where they overlap, the denser `recent` history is used.
 fn merge_histories(
     mut stored: Vec<(Timestamp, JsonU64)>,
     recent: Vec<(Timestamp, JsonU64)>,

@@ -1,5 +1,7 @@
-//! Which keys somebody gets to see, and the rules that say so. Invariant: what may be done is asked of `domain::access`, with
-//! the rules that the actor came with; what etcd itself does not let the console's user read is never asked for.
+//! Determines which keys a user can see, and manages key rules.
+//!
+//! `domain::access` decides from the actor's rules. Ranges that the console's etcd user cannot read are never
+//! requested.
 
 use crate::{
     actor::Actor,
@@ -23,11 +25,11 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// For how long etcd's answer about permissions holds.
+/// How long the permissions of the console's etcd user are cached.
 const GRANT_CACHE_TTL: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What etcd lets the console's user read of each cluster, and since when that is known.
+/// The keys that the console's etcd user may read in each cluster, with the time they were fetched.
 #[derive(Default)]
 pub(super) struct EtcdGrantCache(Mutex<BTreeMap<ClusterId, (VisibleKeys, Instant)>>);
 
@@ -42,10 +44,9 @@ impl EtcdGrantCache {
 }
 
 impl Keys {
-    /// The keys with which `actor` may do `action`, as far as etcd lets the console's own user read them.
+    /// Returns the keys on which `actor` may perform `action`, limited to those that the console's etcd user can read.
     ///
-    /// # Errors
-    /// `NotFound`; `Unreachable` when etcd was never asked what the console may see and does not answer.
+    /// Fails with `Unreachable` only if etcd does not respond and no earlier permissions are cached.
     pub(crate) async fn permitted_keys(
         &self,
         actor: &Actor,
@@ -59,8 +60,8 @@ impl Keys {
         Ok(actor_keys.intersect(&self.etcd_readable_keys(cluster).await?))
     }
 
-    /// The prefixes below which `actor` may do `action` with keys of `cluster`; none for everywhere. Whoever got a permit for an
-    /// opened snapshot reads all of it.
+    /// Returns the prefixes under which `actor` may perform `action`, or `None` if there is no restriction. A permit
+    /// for an opened snapshot covers all of its keys.
     pub(super) fn key_prefixes(&self, actor: &Actor, action: Action, cluster: &ClusterId) -> Option<Vec<Key>> {
         match self.opened.source(cluster) {
             Some(_) => None,
@@ -68,16 +69,14 @@ impl Keys {
         }
     }
 
-    /// The keys whose names `actor` may see.
-    ///
-    /// # Errors
-    /// As [`Keys::visible`].
+    /// Returns the keys whose names `actor` may see.
     pub(crate) async fn listable_keys(&self, actor: &Actor, cluster: &ClusterId) -> Result<VisibleKeys, CoreError> {
         self.permitted_keys(actor, cluster, Action::ViewKeys).await
     }
 
     async fn etcd_readable_keys(&self, cluster: &ClusterId) -> Result<VisibleKeys, CoreError> {
-        // A throw-away etcd is asked with the login that opened it; what that may not read was said when it was opened.
+        // A temporary etcd is queried with the credentials that opened it. Their restrictions were reported when it was
+        // opened.
         let opened = self.opened.source(cluster).is_some();
         if opened || self.clusters.record_of(cluster).await?.access.is_none() {
             return Ok(VisibleKeys::all());
@@ -100,25 +99,19 @@ impl Keys {
                 caches.etcd_grants.lock().insert(cluster.clone(), (visible.clone(), Instant::now()));
                 Ok(visible)
             }
-            // An index that is behind can still be read; what etcd said last is the best there is.
+            // Fall back to the cached permissions, so that a stale index stays readable.
             Err(error) => cached.map(|(visible, _)| visible).ok_or(error),
         }
     }
 
-    /// The rules of a user.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn key_rules(&self, _permit: &Permit<act::ManageKeys>, user: &UserId) -> Result<Vec<KeyRule>, CoreError> {
         self.store.user(user).await?.ok_or_else(|| CoreError::not_found("user", user))?;
         Ok(self.store.key_rules(user).await?)
     }
 
-    /// Replaces the rules of a user. Where that changes what the user may, all sessions of the user end.
+    /// Replaces a user's key rules. If this changes the user's permissions, all of the user's sessions end.
     ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `rules` or at one's `cluster` or `prefix`; `Forbidden` for a token that the command line did not
-    /// make: whose rights are whose is a matter of accounts.
+    /// This is account management, so it fails with `Forbidden` for a token that was not created on the command line.
     pub async fn set_key_rules(
         &self,
         permit: &Permit<act::ManageKeys>,
@@ -139,7 +132,7 @@ impl Keys {
         tx.set_key_rules(user, rules).await?;
         let clusters = tx.cluster_roles(user).await?;
         if !(Rights { clusters, ..Rights::from_role(account.role) }).is_admin_everywhere() {
-            // As a change of the role itself does: open streams tell keys by the old rules.
+            // As for a role change, end the sessions: open streams still filter keys by the old rules.
             tx.increment_epoch(user).await?;
             tx.delete_sessions_of(user).await?;
         }
@@ -150,7 +143,8 @@ impl Keys {
     }
 }
 
-/// What is wrong with rules, all of it. Asked within the change, so that no cluster is forgotten between.
+/// Validates rules and reports all errors. Runs in the transaction of the change, so that no cluster can be deleted in
+/// between.
 async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Problem>, CoreError> {
     if rules.len() > MAX_RULES_PER_USER {
         return Ok(Err(Problem::field("rules", format!("A user can have at most {MAX_RULES_PER_USER} rules"))));
@@ -170,12 +164,11 @@ async fn check_rules(tx: &mut Tx, rules: &[KeyRule]) -> Result<Result<(), Proble
     Ok(if errors.is_empty() { Ok(()) } else { Err(Problem::invalid(errors)) })
 }
 
-/// Whether `actor` may do `action` with `key`.
 pub(super) fn may_access_key(actor: &Actor, action: Action, cluster: &ClusterId, key: &[u8]) -> bool {
     actor.rights.allows_key(action, cluster, key)
 }
 
-/// Rules in words: `/app/ read, write; /tmp/ (c-…) see`.
+/// Describes rules for the audit log, such as `/app/ read, write; /tmp/ (c-…) list`.
 fn describe_rules(rules: &[KeyRule]) -> String {
     if rules.is_empty() {
         return "none: the role applies".to_owned();

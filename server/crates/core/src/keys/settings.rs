@@ -1,5 +1,5 @@
-//! How the keys of a cluster are handled. Invariant: settings that nobody ever made are the defaults; a change of them is an
-//! audit row. What a rule is about is `rules`.
+//! Per-cluster key settings: masked prefixes, undo retention and key hashing in the audit log. Unset settings use the
+//! defaults, and every change is audited.
 
 use crate::{
     audit::AuditDraft,
@@ -14,11 +14,8 @@ use quorate_domain::{
 };
 
 impl Keys {
-    /// How the keys of the permit's cluster are handled. Whoever may not see all keys is told only of masks that lie over some of
-    /// those that may be seen.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns the cluster's key settings. A user with restricted key access sees only the masks that overlap the keys
+    /// visible to that user.
     pub async fn key_settings(&self, permit: &Permit<act::ViewKeys>) -> Result<KeySettings, CoreError> {
         let cluster = permit.cluster()?;
         self.key_source_name(cluster).await?;
@@ -29,11 +26,7 @@ impl Keys {
         Ok(settings)
     }
 
-    /// Says how the keys of the permit's cluster are handled from now on. What is kept of earlier changes stays for as long as
-    /// it was to stay.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `masked` or `undo_hours`.
+    /// Replaces the cluster's key settings. Existing undo records keep their original expiry.
     pub async fn set_key_settings(
         &self,
         permit: &Permit<act::ManageKeys>,
@@ -53,7 +46,7 @@ impl Keys {
     }
 
     pub(crate) async fn key_settings_of(&self, cluster: &ClusterId) -> Result<KeySettings, CoreError> {
-        // A snapshot's keys are handled as those of its cluster.
+        // An opened snapshot uses the settings of its source cluster.
         let cluster = match self.opened.source(cluster) {
             Some((_, source_cluster)) => source_cluster,
             None => Some(cluster.clone()),
@@ -63,12 +56,12 @@ impl Keys {
     }
 }
 
-/// Whether keys could start with both.
+/// Whether a key can have both prefixes.
 fn overlap(first: &Key, second: &Key) -> bool {
     first.is_prefix_of(second.as_bytes()) || second.is_prefix_of(first.as_bytes())
 }
 
-/// What the audit trail says of settings; prefixes come last, where a long row is cut.
+/// Describes settings for the audit log. The prefixes come last, because long records are truncated at the end.
 fn describe_settings(settings: &KeySettings) -> String {
     let keys = if settings.hash_in_audit { "hashes" } else { "names" };
     let masked: Vec<String> = settings.masked.iter().map(ToString::to_string).collect();

@@ -1,6 +1,8 @@
-//! What becomes of files of keys that the console keeps: listed, taken away as files, dropped, bounded. Invariant: values of masked
-//! keys leave only when that was asked for, and an audit row stands before the first byte leaves; what an unfinished operation
-//! needs stays; what is kept for a cluster stays within a bound, and uploaded files make room before anything is refused.
+//! Lists, downloads and deletes stored key files, and limits their total size.
+//!
+//! Masked values are downloaded only on request, and the audit record is committed before the first byte is sent. A
+//! file that an unfinished operation needs is never deleted. When a cluster reaches its limit, old uploads are evicted
+//! before a new file is rejected.
 
 use super::rules::may_access_key;
 use crate::{
@@ -26,22 +28,21 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 const MAX_LISTED_FILES: u32 = 200;
-/// Parts that are made before somebody takes them.
+/// How many parts are buffered ahead of the consumer.
 const BUFFERED_PARTS: usize = 2;
 
-/// A kept file on its way out, as NDJSON.
+/// A stored key file that is being streamed as NDJSON.
 pub struct KeyFileDownload {
-    /// What is kept of it.
     pub file: KeyFile,
-    /// Keys in what is sent.
+    /// The number of keys in the download.
     pub keys: JsonU64,
-    /// Keys that are not in it: their values are masked, or their reader may not read them.
+    /// The number of keys that were omitted because they are masked or the user may not read them.
     pub omitted: JsonU64,
-    /// Its parts in order. After an error the file is not whole.
+    /// The file's content, in order. After an error, the file is incomplete.
     pub parts: ReceiverStream<io::Result<Vec<u8>>>,
 }
 
-/// Which records of a file somebody gets.
+/// Selects the records that a user may download.
 struct RecordFilter {
     permit: Permit<act::ReadValues>,
     cluster: ClusterId,
@@ -61,18 +62,13 @@ impl RecordFilter {
 }
 
 impl Keys {
-    /// The files that are kept for the permit's cluster, newest first.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the stored key files of the permit's cluster, newest first.
     pub async fn key_files(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyFile>, CoreError> {
         Ok(self.store.key_files(permit.cluster()?, self.clock.now(), MAX_LISTED_FILES).await?)
     }
 
-    /// Begins to write a kept file; the rest is written as it is taken. With `reveal` it has the values of masked keys, too.
-    ///
-    /// # Errors
-    /// `NotFound` for a file of another cluster or one that is not kept any more; the storage failed.
+    /// Starts streaming a stored key file. With `reveal`, masked keys are included. Fails with `NotFound` if the file
+    /// has expired or belongs to another cluster.
     pub async fn download_key_file(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -99,7 +95,7 @@ impl Keys {
         let stop = self.stop.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             if let Err(error) = service.send_parts(&file, number, &filter, &parts).await {
-                // Whoever takes the file may be gone; nobody else needs to know.
+                // Sending fails only if the consumer has disconnected, which needs no handling.
                 let _ = parts.send(Err(error)).await;
             }
         }));
@@ -117,7 +113,7 @@ impl Keys {
         for number in 0..count {
             let records = self.key_file_records(id, number).await.map_err(io::Error::other)?;
             let mut writer = PartWriter::new().map_err(io::Error::other)?;
-            // Where a record stood in another file is of no use in this one.
+            // Line numbers refer to the uploaded file and are meaningless in the download.
             for record in records.into_iter().filter(|record| filter.includes(record)) {
                 let full_part = writer.write_record(&KeyRecord { line: None, ..record }).map_err(io::Error::other)?;
                 if let Some(part) = full_part
@@ -135,11 +131,10 @@ impl Keys {
         Ok(())
     }
 
-    /// Drops a kept file before its time is over.
+    /// Deletes a stored key file before it expires.
     ///
-    /// # Errors
-    /// `NotFound`; `Forbidden` when it has keys that the permit's actor may not write; `Conflict` while an unfinished operation
-    /// needs it.
+    /// Fails with `Forbidden` if the file has keys that the user may not write, and with `Conflict` while an unfinished
+    /// operation needs it.
     pub async fn delete_key_file(&self, permit: &Permit<act::WriteKeys>, id: &KeyFileId) -> Result<(), CoreError> {
         let cluster = permit.cluster()?;
         let stored = self.key_file_of(cluster, id).await?;
@@ -160,11 +155,10 @@ impl Keys {
         Ok(())
     }
 
-    /// Makes room for `bytes` more of the cluster's kept files: the oldest uploaded ones go. The files of the operation `by` are not
-    /// counted.
+    /// Frees `bytes` within the cluster's limit for key files by deleting the oldest uploads. The files of `operation`
+    /// are not counted.
     ///
-    /// # Errors
-    /// `Conflict` when what must stay leaves no room; then nothing was dropped.
+    /// Fails with `Conflict`, and deletes nothing, if that cannot free enough space.
     pub(crate) async fn free_key_file_space(
         &self,
         tx: &mut Tx,
@@ -186,19 +180,13 @@ impl Keys {
             .into())
     }
 
-    /// A kept file of this cluster.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns a stored key file, if it belongs to `cluster`.
     pub(crate) async fn key_file_of(&self, cluster: &ClusterId, id: &KeyFileId) -> Result<StoredKeyFile, CoreError> {
         let stored = self.store.key_file(id, self.clock.now()).await?;
         stored.filter(|stored| stored.file.cluster == *cluster).ok_or_else(|| CoreError::not_found("key file", id))
     }
 
-    /// The records of one part of a kept file.
-    ///
-    /// # Errors
-    /// The storage failed, or the part is not what was kept.
+    /// Returns the records in one part of a stored key file.
     pub(crate) async fn key_file_records(&self, id: &KeyFileId, number: u32) -> Result<Vec<KeyRecord>, CoreError> {
         let part = self.store.key_file_part(id, number).await?;
         bulk::parse_part(part.expose_secret())

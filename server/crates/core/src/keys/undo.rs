@@ -1,6 +1,7 @@
-//! Taking changes of keys back. Invariant: the kept bytes are put back only where the key is still as the change left it, by
-//! the same compare-and-swap as every change, and what they replace is kept in turn. What is kept, and for how long, is
-//! written by `edit::send`; the rows live in `store`.
+//! Undoes changes to single keys.
+//!
+//! The previous value is restored only if the key is unchanged since the change. Undo uses the same compare-and-swap as
+//! any write, and stores its own undo record. `edit::send` writes the undo records.
 
 use super::edit::{
     read::{REQUEST_TIMEOUT, meta_of},
@@ -19,19 +20,15 @@ use quorate_domain::{
 use quorate_etcd::{Pair, PutLease};
 use quorate_store::UndoRecord;
 
-/// The most changes that one answer lists.
 const MAX_LISTED: usize = 200;
-/// How many are looked through for those that somebody may see.
+/// How many undo records are read before filtering by visibility.
 const MAX_SCANNED: u32 = 5000;
-/// For how long a change may be under way, in milliseconds: longer than it is sent and asked for at most.
+/// How long a change can be in progress. Longer than the timeouts for sending it and determining its outcome.
 const MAX_IN_FLIGHT_MILLIS: u64 = 60_000;
 
 impl Keys {
-    /// What can be taken back of the permit's cluster: the newest 200 changes of keys that the actor may see. A revision of 0
-    /// means that it is not known whether the change was made.
-    ///
-    /// # Errors
-    /// The storage failed; the cluster cannot be asked what the console may see.
+    /// Lists the newest 200 undoable changes to keys that the actor may see. A revision of 0 means that the outcome of
+    /// the change is unknown.
     pub async fn key_undos(&self, permit: &Permit<act::WriteKeys>) -> Result<Vec<KeyUndo>, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;
@@ -41,11 +38,10 @@ impl Keys {
         Ok(undos)
     }
 
-    /// Takes a change back, if the key is still as the change left it. What is there instead is kept in turn.
+    /// Undoes a change if the key has not been modified since. The replaced value gets its own undo record.
     ///
-    /// # Errors
-    /// `NotFound` for a change of another cluster or one that is not kept any more; `Forbidden` when the actor may not write
-    /// its key; `Conflict` when there is nothing to take back; as [`Keys::put_key`].
+    /// Fails with `NotFound` if the record has expired or belongs to another cluster, and with `Conflict` if there is
+    /// nothing to undo.
     pub async fn undo_edit(&self, permit: &Permit<act::WriteKeys>, id: &KeyUndoId) -> Result<EditResult, CoreError> {
         let cluster = permit.cluster()?;
         let record = self.store.key_undo(id, self.clock.now()).await?.filter(|record| record.cluster == *cluster);
@@ -99,7 +95,7 @@ impl Keys {
         Ok(edit)
     }
 
-    /// The lease that the key had, if that still lives.
+    /// Returns the key's previous lease if it is still alive. Otherwise returns no lease and a note for the user.
     async fn lease_to_restore(
         &self,
         cluster: &ClusterId,
@@ -116,7 +112,7 @@ impl Keys {
             Ok(_) => {
                 (PutLease::None, "The key's previous lease has expired or was revoked, so the key now has no lease.")
             }
-            // It has keys that are not the console's user's.
+            // The lease has keys that the console's etcd user cannot access.
             Err(error) if error.is_denied() => (
                 PutLease::None,
                 "The console's etcd user cannot access the key's previous lease, so the key now has no lease.",
@@ -125,7 +121,7 @@ impl Keys {
         })
     }
 
-    /// Drops a kept change that never came to be.
+    /// Deletes the undo record of a change that was never applied, and returns the error for the user.
     async fn discard_unapplied(&self, id: &KeyUndoId) -> CoreError {
         let deletion = async {
             let mut tx = self.store.begin().await?;
@@ -141,14 +137,13 @@ impl Keys {
     }
 }
 
-/// How a key stands to a change that shall be taken back.
+/// The current state of a key relative to the change that is being undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UndoStatus {
-    /// As the change left it.
+    /// The key is unchanged since the change.
     Undoable,
-    /// As it was before the change.
+    /// The key is still in its state from before the change.
     NeverApplied,
-    /// Neither.
     ModifiedSince,
 }
 

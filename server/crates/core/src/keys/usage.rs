@@ -13,10 +13,7 @@ use std::time::Duration;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl Keys {
-    /// The largest and most written prefixes among the keys that the caller can see. It returns no values.
-    ///
-    /// # Errors
-    /// `NotFound`; `Unreachable`.
+    /// Returns the largest and most written prefixes among the keys that the caller can see. Returns no values.
     pub async fn key_usage(&self, permit: &Permit<act::ViewKeys>) -> Result<KeyUsage, CoreError> {
         let cluster = permit.cluster()?;
         let visible = self.listable_keys(permit.actor(), cluster).await?;

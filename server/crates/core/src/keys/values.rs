@@ -1,6 +1,7 @@
-//! Values of keys: shown, whole, compared. Invariant: the key is the permit's; what is read is confirmed by a majority; a masked
-//! value leaves only when it was asked to be revealed, and the audit row of that is written first. How a value looks is
-//! `quorate_keys::forms`'.
+//! Reads, compares and merges values. `quorate_keys::forms` formats them for display.
+//!
+//! Reads are linearizable and limited to the permit's key. A masked value is returned only with `reveal`, and only
+//! after that has been audited.
 
 use super::{
     edit::{
@@ -26,10 +27,9 @@ use quorate_etcd::{Pair, Range};
 use quorate_keys::{diff, forms, merge};
 use std::time::Duration;
 
-/// How long a lease may take to say how long it lives: the value is worth more than that.
+/// Short, because the value should not wait for its lease's TTL.
 const TTL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a value is to be shown.
 #[derive(Clone, Copy)]
 struct DisplayOptions {
     form: Option<ValueFormat>,
@@ -38,10 +38,8 @@ struct DisplayOptions {
 }
 
 impl Keys {
-    /// The value of the permit's key as it is shown.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` when the revision is compacted; `Forbidden` when etcd does not let the console read it.
+    /// Returns the value of the permit's key, formatted for display. Fails with `Conflict` if the revision is
+    /// compacted.
     pub async fn value(&self, permit: &Permit<act::ReadValues>, query: &ValueQuery) -> Result<ValueView, CoreError> {
         let (cluster, key) = permitted_key(permit, &query.key)?;
         let masked = self.check_masked(permit, cluster, key, query.reveal).await?;
@@ -57,10 +55,7 @@ impl Keys {
         Ok(view)
     }
 
-    /// At which revision the permit's key was written, and the revision that this was read at; its value is not read.
-    ///
-    /// # Errors
-    /// As [`Keys::value`].
+    /// Returns the key's mod revision and the revision of the read, without reading the value.
     pub async fn value_revisions(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -74,10 +69,7 @@ impl Keys {
         Ok((to_api_revision(pair.mod_revision), query.revision.unwrap_or(to_api_revision(reply.revision))))
     }
 
-    /// The whole value of the permit's key.
-    ///
-    /// # Errors
-    /// As [`Keys::value`]; `Forbidden` for a masked one that is not revealed.
+    /// Returns the complete raw value. Fails with `Forbidden` if it is masked and not revealed.
     pub async fn value_bytes(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -91,10 +83,8 @@ impl Keys {
         Ok(pair.ok_or_else(|| key_not_found(key, query.revision))?.value)
     }
 
-    /// How two values of the permit's key differ; where it was not there, it counts as empty.
-    ///
-    /// # Errors
-    /// As [`Keys::value`]; `Forbidden` for a masked one that is not revealed.
+    /// Returns the diff of a key's values at two revisions. A missing key counts as empty. Fails with `Forbidden` if
+    /// the value is masked and not revealed.
     pub async fn value_diff(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -113,27 +103,21 @@ impl Keys {
         }
     }
 
-    /// Two changes of one text brought together. Nothing is read of the cluster: the texts are those that the caller has, and the
-    /// permit says that these may be values.
-    ///
-    /// # Errors
-    /// `Invalid` at `base`, `mine` or `theirs` for one of more than 1.5 MiB.
+    /// Runs a three-way merge of texts that the caller supplies, each up to 1.5 MiB. Nothing is read from the cluster;
+    /// the permit is required because the texts may be values.
     pub async fn merge_values(
         &self,
         _permit: &Permit<act::ReadValues>,
         query: &MergeQuery,
     ) -> Result<MergeResult, CoreError> {
         let query = query.clone();
-        // Many changed lines take longer than a task of the runtime should.
+        // Merging many changed lines would block the async runtime for too long.
         tokio::task::spawn_blocking(move || merge_texts(&query))
             .await
             .map_err(|e| CoreError::caused("the merge task failed", e))?
     }
 
-    /// What is there, for somebody whose change was lost: masked for whoever may not read it.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Formats the current value for a conflict response. The value is masked if `actor` may not read it.
     pub(crate) async fn value_view(
         &self,
         actor: &Actor,
@@ -149,7 +133,7 @@ impl Keys {
             .await
     }
 
-    /// Whether the value stays masked; that it does not is written down before it is read.
+    /// Returns whether the value stays masked. Revealing a masked value is audited here, before it is read.
     pub(super) async fn check_masked(
         &self,
         permit: &Permit<act::ReadValues>,
@@ -167,7 +151,7 @@ impl Keys {
         Ok(!reveal)
     }
 
-    /// The key as it was at a revision, or is now, and the cluster's revision.
+    /// Returns the key at a revision (the latest if `None`) and the revision of the read.
     pub(super) async fn pair_at(
         &self,
         cluster: &ClusterId,
@@ -191,7 +175,7 @@ impl Keys {
         }
     }
 
-    /// When the value that is shown came to be, where an index happens to know.
+    /// Returns the time of the value's last change, if an existing index knows it.
     fn changed_at(&self, cluster: &ClusterId, view: &ValueView) -> Option<quorate_domain::Timestamp> {
         let maintainer = self.caches.indexes.peek(cluster)?;
         let indexed = maintainer.read(|index| index.get(view.key.as_bytes())).flatten()?;
@@ -210,8 +194,8 @@ fn merge_texts(query: &MergeQuery) -> Result<MergeResult, CoreError> {
     Ok(MergeResult { text, conflicts: u32::try_from(conflicts).unwrap_or(u32::MAX) })
 }
 
-/// There is no such key, or was none at a revision. It is said at the field `key`, which tells it from a cluster that nobody knows or a
-/// snapshot that was closed.
+/// The error for a missing key. It is attached to the field `key`, which distinguishes it from an unknown cluster or a
+/// closed snapshot.
 pub(super) fn key_not_found(key: &Key, revision: Option<JsonU64>) -> CoreError {
     let message = match revision {
         None => format!("Key {key} not found"),

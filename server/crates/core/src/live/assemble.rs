@@ -1,6 +1,7 @@
-//! One view out of what the members answered. Invariant: pure; every known member is in the view, a silent one with
-//! what it said last and since when it is silent; who leads is decided by the voters, never by one member's word alone.
-//! Asking is `poller`'s, comparing two views is `events`'.
+//! Builds a cluster view from the members' status responses. Pure functions only.
+//!
+//! Every known member is in the view. An unreachable member keeps its last status and the time it became unreachable.
+//! The leader is determined from all responding voters, never from one member's claim alone.
 
 use quorate_domain::{
     ClusterId, HostId, MemberId, OperationId, Timestamp,
@@ -15,30 +16,29 @@ use quorate_domain::{
 use quorate_etcd::{ListedMember, StatusReply, alarms, bootstrap_member_id};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The reason of a member that was not asked yet: nothing is known, good or bad.
+/// The reason for a member that has not been polled yet. Its health is unknown.
 pub use quorate_domain::cluster::NOT_POLLED;
 
-/// How long answering voters that follow no leader count as electing one. After that they cannot reach each other.
+/// How long responding voters without a leader count as holding an election. After that, they count as partitioned.
 const ELECTION_GRACE_MILLIS: i64 = 5_000;
 
-/// How long voters that answer may still follow nobody, or the one before, after another took the lead: it was elected by a
-/// majority, and the others hear of it with its first heartbeat, or some later one where a disk makes them wait.
+/// How long responding voters may still report no leader, or the old leader, after an election. Voters outside the
+/// electing majority learn of the new leader from its first heartbeat, or later if their disk is slow.
 const NEW_LEADER_GRACE_MILLIS: i64 = 3_000;
 
-/// Who leads in the views, since when, and who did before (none for the first leader that was seen).
+/// The current leader, the start of its leadership, and its predecessor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// The leader.
     pub id: MemberId,
-    /// The first view in which it led.
+    /// The time of the first view with this leader.
     pub since: Timestamp,
-    /// Who led before.
+    /// `None` for the first leader that was seen.
     pub previous_leader: Option<MemberId>,
 }
 
 impl Leadership {
-    /// The lead after a view of `at` in which `leader` leads; kept while nobody does. `interrupted`: nobody led in the view
-    /// before.
+    /// Returns the leadership after a view taken at `at`. A view without a leader leaves it unchanged. `interrupted`
+    /// means that the previous view had no leader.
     pub fn updated(
         leadership: Option<Self>,
         leader: Option<MemberId>,
@@ -52,32 +52,30 @@ impl Leadership {
         }
     }
 
-    /// Whether `member` may not have heard of it yet. An old leader that was cut off has not either, and does not count.
+    /// Whether `member` may not have learned of this leader yet. Excludes a replaced leader, which is probably
+    /// partitioned.
     fn may_be_unknown_to(&self, member: MemberId, at: Timestamp) -> bool {
         at.0 - self.since.0 < NEW_LEADER_GRACE_MILLIS
             && self.previous_leader.is_some_and(|previous| previous == self.id || previous != member)
     }
 }
 
-/// A member as configured.
+/// A member's configuration, from the inventory or from the member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownMember {
-    /// Id.
     pub id: MemberId,
-    /// Name; empty until it starts for the first time.
+    /// Empty until the member starts for the first time.
     pub name: String,
-    /// Voter or learner.
     pub role: MemberRole,
-    /// Peer URLs.
     pub peer_urls: Vec<String>,
-    /// Client URLs.
     pub client_urls: Vec<String>,
-    /// The host it runs on, where the record tells.
+    /// The member's host, if the inventory has one.
     pub host: Option<HostId>,
 }
 
 impl KnownMember {
-    /// As recorded, before the cluster was ever asked; the id is the one etcd gives at bootstrap.
+    /// Builds a member from the inventory, before the cluster is first polled. The ID is the one that etcd assigns at
+    /// bootstrap.
     pub fn from_record(member: &ClusterMemberRecord, token: &str) -> Self {
         Self {
             id: bootstrap_member_id(std::slice::from_ref(&member.peer_url), token),
@@ -89,13 +87,14 @@ impl KnownMember {
         }
     }
 
-    /// As the cluster lists it; the host is that of the recorded member with its peer URL, or else its name.
+    /// Builds a member from etcd's member list. The host comes from the inventory entry with the same peer URL, or else
+    /// the same name.
     pub fn from_member_list(member: &ListedMember, record: &ClusterRecord) -> Self {
         let by_url = record.members.iter().find(|m| member.peer_urls.contains(&m.peer_url));
         let recorded = by_url.or_else(|| record.members.iter().find(|m| m.name == member.name));
         Self {
             id: member.id,
-            // A member that never started has no name of its own yet; the recorded one tells people which it is.
+            // A member that has never started has no name yet, so show the name from the inventory.
             name: match recorded {
                 Some(m) if member.name.is_empty() => m.name.clone(),
                 _ => member.name.clone(),
@@ -108,49 +107,41 @@ impl KnownMember {
     }
 }
 
-/// What came of asking a member once.
+/// The result of one status request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusProbe {
-    /// When it was asked.
     pub sent_at: Timestamp,
-    /// When the answer came or the deadline passed.
+    /// When the response arrived or the request timed out.
     pub finished_at: Timestamp,
-    /// What it said, or why it did not.
     pub outcome: Result<StatusReply, String>,
 }
 
-/// A known member and what it answered since the previous view; none keeps what the previous view says.
+/// A member with its latest status probe.
 #[derive(Clone, Debug)]
 pub struct PolledMember {
-    /// The member.
     pub config: KnownMember,
-    /// Its newest answer.
+    /// `None` if no probe has finished since the previous view, whose state is then reused.
     pub probe: Option<StatusProbe>,
 }
 
-/// Everything a view is made of beside the previous one.
+/// All inputs of a view, except the previous view.
 #[derive(Clone, Debug)]
 pub struct ViewContext<'a> {
-    /// What the console keeps.
     pub record: &'a ClusterRecord,
-    /// etcd's id of the cluster, once a member list was adopted. Answers for another cluster do not count.
+    /// etcd's cluster ID, once a member list has been adopted. Responses from another cluster are rejected.
     pub cluster_id: Option<u64>,
-    /// The members.
     pub members: &'a [PolledMember],
-    /// Units by host.
     pub units: &'a BTreeMap<HostId, UnitState>,
-    /// The unfinished operation.
+    /// The cluster's unfinished operation.
     pub operation: Option<OperationId>,
-    /// Since when no leader is known; none if the previous view had one.
+    /// `None` if the previous view had a leader.
     pub leaderless_since: Option<Timestamp>,
-    /// Who led in the views before.
+    /// The leadership according to earlier views.
     pub leadership: Option<Leadership>,
-    /// Now.
     pub taken_at: Timestamp,
 }
 
-/// The view of `scene`, next after `previous`. `tick_millis` is left at 0 for whoever decides the tick by the view, notes and hosts
-/// that are not fenced for whoever has them.
+/// Builds the view that follows `previous`. The caller fills in `tick_millis`, `notes` and `unfenced`.
 pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> ClusterView {
     let mut members: Vec<MemberView> =
         context.members.iter().map(|polled| member_view(polled, context, previous)).collect();
@@ -211,7 +202,7 @@ fn member_view(polled: &PolledMember, context: &ViewContext<'_>, previous: Optio
     }
 }
 
-/// An answer counts only if it is this member's, in this cluster.
+/// Accepts a response only if it comes from the expected member of the expected cluster.
 fn verify_identity<'a>(
     probe: &'a StatusProbe,
     config: &KnownMember,
@@ -237,9 +228,11 @@ fn reachable_members(members: &[MemberView]) -> impl Iterator<Item = (&MemberVie
         .filter_map(|m| m.status.as_ref().map(|s| (m, s)))
 }
 
-/// The leader most answering voters agree on in the newest term that has one, and that term. It falls when more voters
-/// know no leader by then, or as many of a newer term: an isolated member's old word never wins, and neither does the
-/// term an isolated candidate talked itself up to.
+/// Returns the leader that most responding voters report in the newest term that has a leader, and that term.
+///
+/// There is no leader if more voters report none in that term or later, or as many do and one of them is in a newer
+/// term. An isolated member's stale leader therefore never wins, and neither does the inflated term of an isolated
+/// candidate.
 pub(super) fn leader(members: &[MemberView]) -> Option<(MemberId, u64)> {
     let voters = || reachable_members(members).filter(|(m, _)| m.role == MemberRole::Voter).map(|(_, s)| s);
     let mut votes: BTreeMap<(u64, MemberId), usize> = BTreeMap::new();
@@ -280,7 +273,8 @@ fn tolerance(members: &[MemberView], leader: Option<(MemberId, u64)>, context: &
     Tolerance::new(voters, healthy)
 }
 
-/// Alarms as the members tell that follow the leader (all that answer, when there is none); none if nobody answers.
+/// Returns the alarms reported by the members that follow the leader, or by all responding members if there is no
+/// leader. Returns `None` if no member responds.
 fn alarm_messages(members: &[MemberView], leader: Option<(MemberId, u64)>) -> Option<Vec<String>> {
     let leader = leader.map(|(id, _)| id);
     let mut reporters = reachable_members(members).filter(|(_, s)| leader.is_none() || s.leader == leader).peekable();
@@ -289,7 +283,7 @@ fn alarm_messages(members: &[MemberView], leader: Option<(MemberId, u64)>) -> Op
     Some(raised.into_iter().map(|a| format!("{} on {}", a.name, name_of(members, a.member))).collect())
 }
 
-/// A member's name, or its id where it has none.
+/// Returns a member's name, or its ID if it has no name.
 pub(super) fn name_of(members: &[MemberView], id: MemberId) -> String {
     let named = members.iter().find(|m| m.id == id && !m.name.is_empty());
     named.map_or_else(|| id.to_string(), |m| m.name.clone())

@@ -1,5 +1,7 @@
-//! What happened between two views. Invariant: pure, and silent about what is not known: a member that was never asked
-//! is neither lost nor back, and a console that sees nobody does not claim that the leader is gone.
+//! Derives timeline events from two consecutive views. Pure functions only.
+//!
+//! Unknown state produces no events: a member that was never polled is neither lost nor back, and the leader is not
+//! reported as lost if no member is reachable.
 
 use super::assemble::{NOT_POLLED, leader, name_of};
 use quorate_domain::{
@@ -7,16 +9,14 @@ use quorate_domain::{
     cluster::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability},
 };
 
-/// Something that happened, before it is kept.
+/// An event that has not been stored yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewEvent {
-    /// What.
     pub kind: ClusterEventKind,
-    /// In words.
     pub text: String,
 }
 
-/// What happened from `previous` to `next`, causes before consequences.
+/// Returns the events between `previous` and `next`, causes before consequences.
 pub fn events_between(previous: &ClusterView, next: &ClusterView) -> Vec<NewEvent> {
     if !has_polled_members(previous) {
         return Vec::new();
@@ -30,7 +30,8 @@ pub fn events_between(previous: &ClusterView, next: &ClusterView) -> Vec<NewEven
     events
 }
 
-/// Whether anybody was asked for this view. Nobody was right after the start, and when a restore or a rescue gave the cluster new members.
+/// Whether any member was polled for this view. False right after start-up, and after a restore or quorum recovery
+/// replaced the members.
 pub(super) fn has_polled_members(view: &ClusterView) -> bool {
     view.members.iter().any(was_polled)
 }
@@ -64,7 +65,7 @@ fn display_name(member: &MemberView) -> String {
 }
 
 fn push_membership_events(previous: &ClusterView, next: &ClusterView, events: &mut Vec<NewEvent>) {
-    // Before the first member list the members are the recorded ones: correcting a record is no event.
+    // Before the first member list, the members come from the inventory. Correcting them is not an event.
     if previous.cluster_id_hex.is_none() || previous.cluster_id_hex != next.cluster_id_hex {
         return;
     }
@@ -125,7 +126,7 @@ fn push_leadership_events(previous: &ClusterView, next: &ClusterView, events: &m
     }
 }
 
-/// What the console knew last: who led, or else the newest leader that any member told of before it fell silent.
+/// Returns the view's leader, or else the newest leader that any member reported before it became unreachable.
 fn last_leader(view: &ClusterView) -> Option<(MemberId, u64)> {
     let statuses = view.members.iter().filter_map(|m| m.status.as_ref());
     let newest =

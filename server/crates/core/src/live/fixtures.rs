@@ -1,4 +1,4 @@
-//! A live picture for tests of who is asked: three voters, of whom the first leads.
+//! Cluster and member views for tests of member selection.
 
 use quorate_domain::{
     MemberId, Timestamp,
@@ -6,7 +6,7 @@ use quorate_domain::{
     json_u64::JsonU64,
 };
 
-/// A voter that answers and has applied so many of 10,000 entries.
+/// A reachable voter that has applied `applied` of 10,000 entries.
 pub(crate) fn member(id: u64, applied: u64) -> MemberView {
     let status = MemberStatus {
         db_size: JsonU64(4096),
@@ -30,7 +30,6 @@ pub(crate) fn member(id: u64, applied: u64) -> MemberView {
     }
 }
 
-/// A cluster of these.
 pub(crate) fn view(members: Vec<MemberView>) -> ClusterView {
     ClusterView { members, notes: Default::default(), ..quorate_domain::fixtures::cluster_view() }
 }

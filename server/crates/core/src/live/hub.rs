@@ -1,6 +1,8 @@
-//! Who is told what. Invariant: the newest view of each cluster is always at hand; a subscription is never sent a view
-//! older than one it had; one that fell behind is sent the whole picture again instead of what it missed (operation
-//! output is replayed from the store). A message is written as text once, however many tabs are sent it.
+//! Distributes views and other messages to subscriptions.
+//!
+//! The latest view of each cluster is always available, and a subscription never receives an older view than it already
+//! has. A lagging subscription receives the full state instead of the messages that it missed; operation output is
+//! replayed from the store. Each message is serialized once for all tabs.
 
 use super::{sampler::Sampler, serialized_message::SerializedMessage};
 use async_trait::async_trait;
@@ -18,18 +20,16 @@ use tokio::sync::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Messages a slow subscription may be behind before it gets the whole picture instead.
+/// How many messages a subscription may lag before it receives the full state instead.
 const BACKLOG: usize = 1024;
-/// Ended operations, and ended snapshots, whose last word is part of the whole picture.
+/// How many finished operations, and finished snapshots, remain in the full state.
 const MAX_FINISHED: usize = 32;
 
-/// Reads output that was printed before somebody looked.
+/// Reads operation output that was written before a tab subscribed.
 #[async_trait]
 pub trait OutputSource: Send + Sync + 'static {
-    /// Some lines of `operation` after number `after`, oldest first; none when there are no more.
-    ///
-    /// # Errors
-    /// Why not, in words; the replay is given up and only new lines follow.
+    /// Returns a page of the lines after sequence number `after`, oldest first, or an empty page at the end. After an
+    /// error, the replay stops and only new lines are sent.
     async fn output_after(&self, operation: &OperationId, after: i64) -> Result<Vec<OutputLine>, String>;
 }
 
@@ -43,16 +43,16 @@ pub(super) struct Hub {
     pub fast_pollers: Arc<()>,
 }
 
-/// A cluster as it is shown.
+/// The published state of one cluster.
 struct ClusterSlot {
     view: watch::Sender<Option<Arc<ClusterView>>>,
-    /// The same on its way to tabs.
+    /// The latest view as a message. Created on demand.
     message: Option<Arc<SerializedMessage>>,
     sampler: Sampler,
 }
 
 impl ClusterSlot {
-    /// The newest view as a message; none before there is one.
+    /// Returns the latest view as a message, or `None` before the first view.
     fn view_message(&mut self) -> Option<Arc<SerializedMessage>> {
         if self.message.is_none() {
             self.message = self.view.borrow().as_ref().map(message_for_view);
@@ -65,18 +65,18 @@ fn message_for_view(view: &Arc<ClusterView>) -> Arc<SerializedMessage> {
     SerializedMessage::new(LiveMessage::Cluster { view: Box::new(ClusterView::clone(view)) })
 }
 
-/// What belongs to the whole picture beside the views.
+/// The part of the full state that is not in the views.
 #[derive(Default)]
 struct RetainedState {
     operations: BTreeMap<OperationId, LiveMessage>,
     finished: VecDeque<OperationId>,
     hosts: BTreeSet<HostId>,
-    /// The last word of the look at many hosts.
+    /// The latest message of the scan of all hosts.
     sweep: Option<LiveMessage>,
     removed_clusters: BTreeSet<ClusterId>,
-    /// Those that are being taken, and what became of the last ones: oldest word first.
+    /// Snapshots in progress and recently finished ones, ordered by their latest message.
     snapshots: VecDeque<(SnapshotId, LiveMessage)>,
-    /// Whether there is news of copies of the console's database.
+    /// Whether the console backups have changed.
     console_backups_changed: bool,
 }
 
@@ -92,7 +92,7 @@ impl Hub {
         }
     }
 
-    /// Makes room for a cluster's views; keeps those it has.
+    /// Registers a cluster. An existing view is kept.
     pub fn open(&self, cluster: &ClusterId) {
         self.retained().removed_clusters.remove(cluster);
         let empty_slot = || ClusterSlot { view: watch::Sender::new(None), message: None, sampler: Sampler::default() };
@@ -104,13 +104,13 @@ impl Hub {
         self.publish(LiveMessage::ClusterGone { cluster: cluster.clone() });
     }
 
-    /// Publishes a view, unless the cluster is gone or a newer view is there already.
+    /// Publishes a view, unless the cluster was removed or a newer view exists.
     pub fn publish_view(&self, view: Arc<ClusterView>) {
         let serialized = self.lock_clusters().get_mut(&view.id).and_then(|slot| {
             let newer = slot.view.borrow().as_ref().is_none_or(|old| old.seq < view.seq);
             if newer {
                 slot.view.send_replace(Some(view.clone()));
-                // Where nobody listens it is made for whoever comes first.
+                // Without subscribers, the message is created later, for the first one.
                 slot.message = (self.broadcast.receiver_count() > 0).then(|| message_for_view(&view));
             }
             slot.message.clone().filter(|_| newer)
@@ -139,12 +139,11 @@ impl Hub {
         self.lock_clusters().get(cluster).map(|slot| slot.view.subscribe())
     }
 
-    /// How many clusters there are.
     pub fn cluster_count(&self) -> usize {
         self.lock_clusters().len()
     }
 
-    /// How many subscriptions live.
+    /// The number of open subscriptions.
     pub fn watchers(&self) -> watch::Receiver<usize> {
         self.watchers.subscribe()
     }
@@ -163,7 +162,7 @@ impl Hub {
         self.retained().operations.values().filter_map(unfinished).collect()
     }
 
-    /// Every view on its way to tabs, by name.
+    /// Returns every view as a message, sorted by cluster name.
     fn view_messages(&self) -> Vec<Arc<SerializedMessage>> {
         let name = |serialized: &Arc<SerializedMessage>| match serialized.message() {
             LiveMessage::Cluster { view } => view.name.clone(),
@@ -175,7 +174,7 @@ impl Hub {
     }
 
     fn send(&self, serialized: Arc<SerializedMessage>) {
-        // Fails only when nobody listens.
+        // Fails only if there are no subscribers.
         let _ = self.broadcast.send(serialized);
     }
 
@@ -226,32 +225,32 @@ impl RetainedState {
     }
 }
 
-/// One tab's stream of messages. Dropping it is how it stops watching.
+/// One tab's stream of messages. Dropping it unsubscribes.
 pub struct LiveSubscription {
     hub: Arc<Hub>,
     receiver: broadcast::Receiver<Arc<SerializedMessage>>,
     end: CancellationToken,
     ready: VecDeque<Arc<SerializedMessage>>,
-    /// Number of the last view sent, by cluster.
+    /// The sequence number of the last view sent for each cluster.
     sent: BTreeMap<ClusterId, u64>,
     output: Option<OutputCursor>,
-    /// What else this tab alone is told.
+    /// Additional messages for this tab only.
     private_messages: Option<mpsc::Receiver<LiveMessage>>,
 }
 
-/// The output this tab looks at.
+/// The operation output that a tab follows.
 struct OutputCursor {
     operation: OperationId,
     after: i64,
     source: Arc<dyn OutputSource>,
-    /// Lines before those that arrive by themselves are still to be read.
+    /// Whether stored lines must still be replayed before live lines.
     needs_replay: bool,
 }
 
 impl LiveSubscription {
     pub(super) fn new(hub: Arc<Hub>, end: CancellationToken) -> Self {
         hub.watchers.send_modify(|n| *n += 1);
-        // First listen, then look: what happens in between comes twice rather than never.
+        // Subscribe before reading the state, so that a concurrent change is duplicated and not lost.
         let receiver = hub.broadcast.subscribe();
         let ready = VecDeque::from([SerializedMessage::new(LiveMessage::Hello { version: hub.version.clone() })]);
         let mut subscription =
@@ -260,25 +259,25 @@ impl LiveSubscription {
         subscription
     }
 
-    /// From now on the stream carries the output of `operation` after line `after`, replayed from `source` first. One
-    /// operation at a time: a second call replaces the first.
+    /// Adds the output of `operation` after line `after` to the stream, starting with a replay from `source`. Replaces
+    /// any operation that was watched before.
     pub fn watch_output(&mut self, operation: OperationId, after: i64, source: Arc<dyn OutputSource>) {
         self.output = Some(OutputCursor { operation, after, source, needs_replay: true });
     }
 
-    /// From now on the stream carries what comes from `messages` too, in place of what it carried so before. Dropping the
-    /// subscription closes the channel.
+    /// Merges `messages` into the stream, replacing any previously attached channel. Dropping the subscription closes
+    /// the channel.
     pub fn attach_channel(&mut self, messages: mpsc::Receiver<LiveMessage>) {
         self.private_messages = Some(messages);
     }
 
-    /// The next message, as [`Self::next_told`] says it.
+    /// Like [`Self::next_serialized`], but returns a copy of the message.
     pub async fn next(&mut self) -> Option<LiveMessage> {
         Some(self.next_serialized().await?.message().clone())
     }
 
-    /// The next message: `Hello` and the whole picture first, then changes, and the whole picture again after falling
-    /// behind. None once the stream has ended, for ever. Dropping the future loses nothing.
+    /// Returns the next message: `Hello` and the full state first, then changes, and the full state again after
+    /// lagging. Always returns `None` once the stream has ended. Cancel-safe.
     pub async fn next_serialized(&mut self) -> Option<Arc<SerializedMessage>> {
         let end = self.end.clone();
         loop {
@@ -305,7 +304,7 @@ impl LiveSubscription {
             match received {
                 Ok(serialized) => self.enqueue(serialized),
                 Err(RecvError::Lagged(_)) => {
-                    // The rest of the backlog is in the picture too; reading it would only mean falling behind again.
+                    // The full state covers the rest of the backlog. Reading the backlog would only cause more lag.
                     self.receiver = self.receiver.resubscribe();
                     self.enqueue_full_state(true);
                 }
@@ -332,7 +331,8 @@ impl LiveSubscription {
         }
     }
 
-    /// Puts everything that is known into line; `missed` also what may have been missed and cannot be read off a view.
+    /// Queues the full state. With `missed`, also queues the notifications that may have been missed and that no view
+    /// contains.
     fn enqueue_full_state(&mut self, missed: bool) {
         let hub = self.hub.clone();
         let retained = hub.retained();
@@ -350,13 +350,13 @@ impl LiveSubscription {
         }
         for serialized in hub.view_messages() {
             if let LiveMessage::Cluster { view } = serialized.message() {
-                // The picture is whole even where nothing is new.
+                // The full state includes views that have not changed.
                 self.sent.insert(view.id.clone(), view.seq.0);
             }
             self.ready.push_back(serialized);
         }
         self.ready.extend(retained.operations.values().cloned().map(SerializedMessage::new));
-        // A page that was just made has read them; only progress is to be seen at once.
+        // A freshly rendered page already has the finished snapshots, so it needs only those in progress.
         let is_needed = |message: &LiveMessage| {
             missed || matches!(message, LiveMessage::Snapshot { snapshot } if snapshot.state == SnapshotState::Taking)
         };
@@ -372,7 +372,7 @@ impl LiveSubscription {
     }
 }
 
-/// Never ready without a channel; none once it is closed.
+/// Receives from the channel, or stays pending forever if there is none. Returns `None` once it is closed.
 async fn recv_optional(channel: &mut Option<mpsc::Receiver<LiveMessage>>) -> Option<LiveMessage> {
     match channel {
         Some(messages) => messages.recv().await,
@@ -402,7 +402,7 @@ impl OutputCursor {
         }
     }
 
-    /// The lines that were not sent yet; lines come in order, so the rest is what was replayed already.
+    /// Returns the lines that have not been sent yet. Lines arrive in order, so the others were already replayed.
     fn unsent_lines(&mut self, mut lines: Vec<OutputLine>) -> Option<LiveMessage> {
         lines.retain(|line| line.seq > self.after);
         self.after = lines.last()?.seq;

@@ -1,5 +1,7 @@
-//! The way to one member, kept open between ticks. Invariant: at most one way is being opened at a time, and opening it
-//! goes on when a tick's deadline passes, so that a slow tunnel is ready for a later tick instead of never.
+//! The connection to one member, kept open between ticks.
+//!
+//! At most one connection attempt runs at a time. It continues after a tick times out, so that a slow tunnel is ready
+//! for a later tick.
 
 use super::{EndpointResolver, MemberAddress};
 use async_trait::async_trait;
@@ -33,8 +35,8 @@ impl MemberLink {
         Self { address, record, endpoints, connection: Mutex::default(), last_probe: Mutex::new(Instant::now()) }
     }
 
-    /// The member's status; the deadline holds for the way there and the answer together. Where etcd asks for users, a learner logs nobody
-    /// in, and `voter` does.
+    /// Returns the member's status. `deadline` covers both connecting and the request. With etcd authentication
+    /// enabled, a learner cannot authenticate clients, so the login goes through `voter`.
     pub async fn status(&self, deadline: Duration, voter: Option<Arc<Self>>) -> Result<StatusReply, String> {
         self.request(deadline, async |client| {
             let result = client.status_without_quorum(deadline).await;
@@ -60,12 +62,12 @@ impl MemberLink {
         }
     }
 
-    /// The member's own list.
+    /// Returns the member list from this member's local state.
     pub async fn members(&self, deadline: Duration) -> Result<MemberList, String> {
         self.request(deadline, async |client| client.members(Consistency::Serializable, deadline).await).await
     }
 
-    /// The member's `/metrics`. Whoever does not answer that is no reason to leave the way that its status comes by.
+    /// Returns the member's `/metrics`. A failure does not reset the connection, which status requests also use.
     pub async fn metrics(&self, deadline: Duration) -> Result<String, String> {
         let connecting = self.connect();
         let request = async { connecting.await?.metrics(deadline).await.map_err(|e| e.to_string()) };
@@ -113,7 +115,7 @@ impl MemberLink {
         .clone()
     }
 
-    /// The next ask opens a new way, unless another one did already.
+    /// Makes the next request reconnect, unless another request has already replaced `used`.
     fn reset(&self, used: &SharedConnect) {
         let mut slot = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         if slot.as_ref().is_some_and(|current| current.ptr_eq(used)) {
@@ -122,7 +124,7 @@ impl MemberLink {
     }
 }
 
-/// Goes straight to the recorded client URL of a member, or to the first that it advertises when it is not recorded.
+/// Connects directly to a member's recorded client URL, or to its first advertised URL if it is not recorded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DirectEndpoints;
 

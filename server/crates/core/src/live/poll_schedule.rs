@@ -1,5 +1,5 @@
-//! How often a cluster is looked at, and at which moments. Invariant: pure but for the moment at which the console began; clusters
-//! have moments of their own, so that many are not asked all at once.
+//! Calculates when clusters are polled and scraped. Each cluster has its own offset, so that clusters are not all
+//! polled at once. The functions are pure, apart from a shared time origin.
 
 use quorate_domain::{
     ClusterId,
@@ -19,18 +19,17 @@ pub(super) const LARGE_FLEET: usize = 400;
 const START_GAP: Duration = Duration::from_millis(5);
 const START_SPREAD: Duration = Duration::from_secs(10);
 
-/// How often the members' metrics are read.
 pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(60);
-/// What each other cluster adds to the time over which those askings are spread.
+/// How much each additional cluster widens the period over which scrapes are spread.
 const SCRAPE_SPREAD_PER_CLUSTER: Duration = Duration::from_millis(150);
 
-/// Views without any answer after which a watched cluster is looked at as often as a well one: asking those who say nothing takes
-/// its whole second each time anyway.
+/// After this many views without any response, a watched cluster returns to the normal interval. Each poll waits for
+/// the full one-second timeout anyway.
 const MAX_FAST_UNREACHABLE_VIEWS: u32 = 40;
-/// How long a member counts as just lost: a change of it, or of others, is then likely.
+/// How long a member counts as recently lost. Further changes are likely during this time.
 const RECENTLY_LOST_MILLIS: u64 = 60_000;
 
-/// When the next view is due after this one's tick.
+/// Returns the interval until the next poll.
 pub(super) fn poll_interval(
     view: &ClusterView,
     watched: bool,
@@ -59,8 +58,9 @@ pub(super) fn poll_interval(
     }
 }
 
-/// Lengthens a shortened tick so that all `hurried` clusters together are polled at most 400 times per second, or 50 times in a
-/// large fleet. Otherwise an overloaded console would see timeouts everywhere, poll 20 times as often, and never recover.
+/// Lengthens a shortened tick so that all `fast_pollers` together poll at most 400 times per second, or 50 times in a
+/// large fleet. Otherwise an overloaded console would see timeouts everywhere, poll 20 times as often, and never
+/// recover.
 pub(super) fn throttled_interval(tick: Duration, fast_pollers: usize, clusters: usize) -> Duration {
     let per_second = if clusters > LARGE_FLEET { 50.0 } else { 400.0 };
     tick.max(Duration::from_secs_f64(fast_pollers as f64 / per_second).min(IDLE_INTERVAL))
@@ -71,8 +71,8 @@ pub(super) fn max_member_list_age(clusters: usize) -> Duration {
     Duration::from_secs(if clusters > LARGE_FLEET { 30 } else { 3 })
 }
 
-/// When a tick that began at `began` is over: at the cluster's own moment, at most half a tick earlier or later. Where something
-/// happens nobody waits for that.
+/// Returns when the tick that started at `started` ends. The end is aligned to the cluster's offset, by at most half a
+/// tick in either direction. Shortened ticks are not aligned.
 pub(super) fn next_poll_at(cluster: &ClusterId, started: Instant, tick: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     if tick < WATCHED_INTERVAL {
@@ -100,12 +100,12 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Which thousandth of a tick is a cluster's: ids are random.
+/// Returns the cluster's offset within a tick, in thousandths. Cluster IDs are random, so offsets are evenly spread.
 fn cluster_offset(cluster: &ClusterId) -> u64 {
     cluster.as_str().bytes().fold(7, |sum: u64, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) % 1000
 }
 
-/// The first moment of its own that is later than half a tick after `began`.
+/// Returns the first time at the cluster's offset that is at least half a tick after `started`.
 fn next_aligned_time(offset_permille: u64, started: u64, tick: u64) -> u64 {
     let offset = tick * offset_permille / 1000;
     let earliest = started + tick / 2;

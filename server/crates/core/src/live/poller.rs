@@ -1,6 +1,7 @@
-//! One task a cluster: asks every member, publishes one view a tick. Invariant: a view never waits for a member that was
-//! silent before, nor longer than `PATIENCE` for any other; what comes later is in the next view. A member is asked
-//! again only when its last ask has ended, and every ask ends at `DEADLINE`.
+//! One task per cluster, which polls every member and publishes one view per tick.
+//!
+//! A view never waits for a member that was unreachable before, and waits at most `RESPONSE_WAIT` for the others. Later
+//! responses go into the next view. Each member has at most one request in flight, limited to `REQUEST_TIMEOUT`.
 
 mod metrics;
 #[cfg(test)]
@@ -37,19 +38,18 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// What one member may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// What a view waits for members that are expected to answer.
+/// How long a view waits for members that are expected to respond.
 const RESPONSE_WAIT: Duration = Duration::from_millis(200);
-/// The first view after the start waits for everybody, so that the merely slow are not called lost.
+/// The first view waits for all members, so that slow members are not reported as unreachable.
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(1_100);
 /// How long events wait for the term of a new leader. A manually restored cluster can keep the previous term.
 const TERM_WAIT: Duration = Duration::from_secs(2);
 
-/// What others tell about a cluster.
+/// State that the rest of the console supplies to a poller.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct PollerInputs {
-    /// Where the members are expected, once that has changed since the poller began.
+    /// The cluster's record, if it has changed since the poller started.
     pub record: Option<Arc<ClusterRecord>>,
     pub units: BTreeMap<HostId, UnitState>,
     pub operation: Option<OperationId>,
@@ -82,29 +82,29 @@ pub(super) struct Poller {
     in_flight: JoinSet<PollResult>,
     list: MemberListState,
     previous: Option<Arc<ClusterView>>,
-    /// The last view that told something: what happened is reckoned from there.
+    /// The last view that had poll results. Events are derived relative to this view.
     event_baseline: Option<Arc<ClusterView>>,
     /// Since when the views name a new leader in the previous leader's term.
     term_lags_since: Option<Instant>,
     leaderless_since: Option<Timestamp>,
     leadership: Option<Leadership>,
-    /// Views in a row in which nobody answered.
+    /// The number of consecutive views in which no member responded.
     unreachable_views: u32,
     sampler: Sampler,
     /// When the members' metrics are read next, and the interval that follows; none before the first poll.
     next_scrape: Option<(Instant, Duration)>,
 }
 
-/// A member, the way to it, and the ask under way.
+/// A member with its connection and the state of its status request.
 struct MemberSlot {
     number: u64,
     member: PolledMember,
     link: Arc<MemberLink>,
-    /// An ask is under way.
+    /// Whether a status request is in flight.
     pending: bool,
-    /// It answered before that ask.
+    /// Whether a response is expected, because the member was not unreachable before this request.
     expected: bool,
-    /// The next view waits for it.
+    /// Whether the next view waits for the response.
     awaited: bool,
 }
 
@@ -113,9 +113,9 @@ struct MemberListState {
     cluster_id: Option<u64>,
     requested_at: Option<Instant>,
     pending: bool,
-    /// Applied index of the member whose list was adopted: an older list is not taken over a newer one.
+    /// The applied index of the member that supplied the list. An older list never replaces a newer one.
     applied: u64,
-    /// Something does not fit the list that is known.
+    /// Whether a response contradicts the list.
     stale: bool,
 }
 
@@ -165,7 +165,7 @@ impl Poller {
         poller
     }
 
-    /// Polls from after `delay` until `stop`; asks under way are given up then.
+    /// Polls from `delay` until `stop` is cancelled, which also cancels requests in flight.
     pub async fn run(
         mut self,
         delay: Duration,
@@ -193,9 +193,9 @@ impl Poller {
         }
     }
 
-    /// Publishes a view that consists only of answers to requests sent from now on.
+    /// Publishes a view that consists only of responses to requests sent after this call.
     async fn synchronize(&mut self) {
-        // Applies a new record before its members are asked.
+        // Applies a new record before its members are polled.
         self.publish();
         self.in_flight = JoinSet::new();
         self.list.pending = false;
@@ -212,7 +212,7 @@ impl Poller {
         }
     }
 
-    /// Asks all members and waits for each, also for those that were silent before.
+    /// Polls all members and waits for each, including those that were unreachable.
     async fn poll_all(&mut self) {
         self.send_status_requests();
         while let Some(reply) = self.in_flight.join_next().await {
@@ -241,14 +241,15 @@ impl Poller {
         }
     }
 
-    /// The way to the leader of the last view, or else to any voter.
+    /// Returns the link to the last view's leader, or else to any voter.
     fn voter_link(&self) -> Option<Arc<MemberLink>> {
         let leader = self.previous.as_ref().and_then(|view| view.leader);
         let voters = self.slots.iter().filter(|slot| slot.member.config.role == MemberRole::Voter);
         voters.max_by_key(|slot| Some(slot.member.config.id) == leader).map(|slot| slot.link.clone())
     }
 
-    /// Asks for the member list if it is time: the leader if it answers, or else whoever has applied most.
+    /// Requests the member list if it is due: from the leader if it is reachable, otherwise from the voter with the
+    /// highest applied index.
     fn request_member_list(&mut self) {
         let fresh =
             self.list.requested_at.is_some_and(|at| at.elapsed() < max_member_list_age(self.hub.cluster_count()));
@@ -256,7 +257,8 @@ impl Poller {
             return;
         }
         let Some(view) = &self.previous else { return };
-        // Also without a leader: adding a voter that never starts can be what cost the quorum.
+        // This also runs without a leader, because adding a voter that never starts can be the cause of the quorum
+        // loss.
         let voters = view.members.iter().filter(|m| m.role == MemberRole::Voter);
         let followers = voters.filter(|m| m.reachability == Reachability::Answering).filter_map(|m| {
             let status = m.status.as_ref().filter(|s| s.leader == view.leader)?;
@@ -270,7 +272,7 @@ impl Poller {
         self.in_flight.spawn(async move { PollResult::Members { applied, list: link.members(REQUEST_TIMEOUT).await } });
     }
 
-    /// Takes answers until everybody answered whom this view waits for, at most until `by`.
+    /// Processes responses until all awaited members have responded or `deadline` passes.
     async fn collect_responses(&mut self, deadline: Instant) {
         while self.slots.iter().any(|l| l.pending && l.awaited) {
             tokio::select! {
@@ -279,13 +281,13 @@ impl Poller {
                 () = sleep_until(deadline) => return,
             }
         }
-        // What has come meanwhile from those nobody waits for.
+        // Also process the responses that have already arrived from other members.
         while let Some(reply) = self.in_flight.try_join_next() {
             self.handle_result(reply);
         }
     }
 
-    /// Takes late answers until the next tick is due, or something asks for it earlier.
+    /// Processes late responses until the next tick is due or an earlier poll is requested.
     async fn wait_for_next_tick(&mut self, until: Instant, requests: &mut mpsc::UnboundedReceiver<Refresh>) {
         loop {
             tokio::select! {
@@ -296,7 +298,7 @@ impl Poller {
                     }
                 }
                 Ok(()) = self.inputs.changed() => { self.publish(); }
-                // Somebody begins to watch: what they see must not be five seconds old.
+                // A tab has opened, and must not see a view that is five seconds old.
                 Ok(()) = self.watchers.changed() => {
                     let was_watched = self.watched;
                     self.watched = self.is_watched();
@@ -317,7 +319,7 @@ impl Poller {
         }
     }
 
-    /// Whether the members are others now, so that they are to be asked at once.
+    /// Processes a result. Returns whether the membership changed, which requires an immediate poll.
     fn handle_result(&mut self, reply: Result<PollResult, JoinError>) -> bool {
         match reply {
             Ok(PollResult::Status { slot, probe }) => self.handle_status(slot, probe),
@@ -328,7 +330,7 @@ impl Poller {
                     Err(reason) => tracing::debug!(cluster = %self.record.id, %reason, "cannot read the member list"),
                 }
             }
-            // Only a panic in the ask; the member is asked again.
+            // The request task panicked. The members are polled again.
             Err(e) => {
                 tracing::error!(cluster = %self.record.id, error = %e, "a polling task failed");
                 self.slots.iter_mut().for_each(|l| l.pending = false);
@@ -345,7 +347,7 @@ impl Poller {
         slot.pending = false;
         if let Ok(reply) = &probe.outcome {
             self.list.stale |= !matches_member_list(&slot.member.config, reply, self.list.cluster_id, &known_ids);
-            // Until a list is adopted, the record tells where a member is, and the member who it is.
+            // Until a member list is adopted, the address comes from the record and the ID from the member.
             if !confirmed && !known_ids.contains(&reply.member_id) {
                 slot.member.config.id = reply.member_id;
             }
@@ -353,7 +355,7 @@ impl Poller {
         slot.member.probe = Some(probe);
     }
 
-    /// Makes `list` the members of this cluster, unless what is known is newer; whether that changed anything.
+    /// Replaces the members with `list`, unless the current list is newer. Returns whether anything changed.
     fn adopt_member_list(&mut self, applied: u64, list: MemberList) -> bool {
         let same_cluster = self.list.cluster_id == Some(list.cluster_id);
         if list.members.is_empty() || (same_cluster && applied < self.list.applied) {
@@ -378,8 +380,8 @@ impl Poller {
         !same_cluster || !self.slots.iter().map(|l| &l.member.config).eq(&before)
     }
 
-    /// A member that got another client URL is asked there from now on: one alone could not tell so itself, since nobody hears
-    /// it where it was. What its list says of it counts as soon as that is read.
+    /// Switches to a member's new client URL from the record. A single-member cluster cannot report the change itself,
+    /// because it no longer listens on the old URL. The member list takes precedence once it is read.
     fn apply_recorded_client_urls(&mut self) {
         for index in 0..self.slots.len() {
             let member = &self.slots[index].member;
@@ -402,16 +404,18 @@ impl Poller {
         MemberSlot { number: self.next_slot_number, member, link, pending: false, expected: false, awaited: false }
     }
 
-    /// Publishes the next view and hands over what happened; when the next tick is due after this one.
+    /// Publishes the next view and its events. Returns the interval until the next poll.
     pub fn publish(&mut self) -> Duration {
         let inputs = self.inputs.borrow_and_update().clone();
         if let Some(record) = inputs.record.filter(|new| *new != self.record) {
-            // Who is in the cluster stays the cluster's to say; the next list finds its members' hosts in the new record.
+            // etcd remains the source of truth for membership. The next member list is matched to hosts using the new
+            // record.
             let token_changed = record.token != self.record.token;
             self.record = record;
             self.list.requested_at = None;
             if token_changed {
-                // Restored or rescued: whoever was in it before is not by that, and too few may be left to say so themselves.
+                // After a restore or quorum recovery, the old member list is invalid, and too few old members may
+                // remain to report that.
                 let members = self.record.members.clone();
                 self.slots =
                     members.iter().map(|m| self.new_slot(KnownMember::from_record(m, &self.record.token))).collect();
@@ -507,7 +511,7 @@ fn address(config: &KnownMember) -> MemberAddress {
     MemberAddress { name: config.name.clone(), host: config.host.clone(), client_urls: config.client_urls.clone() }
 }
 
-/// Whether an answer agrees with the list that is known.
+/// Whether a status response agrees with the known member list.
 fn matches_member_list(
     config: &KnownMember,
     reply: &StatusReply,
@@ -522,17 +526,18 @@ fn matches_member_list(
         && leader_known
 }
 
-/// What a newer list has applied at least, after one at `applied`. A leader that a majority follows has all that those before it had: one
-/// that has less leads a cluster that somebody restored by hand. With the same token and members that has the same id, and counts from
-/// its beginning again.
+/// Returns the minimum applied index that the next member list must have, given a list adopted at `applied`.
+///
+/// A leader with quorum has every entry of its predecessors, so a lower index means that the cluster was restored
+/// manually. With the same token and members, it keeps its cluster ID, but its index starts over.
 fn min_applied_index(applied: u64, view: &ClusterView) -> u64 {
     let is_reachable_leader = |m: &&MemberView| Some(m.id) == view.leader && m.reachability == Reachability::Answering;
     let leader = view.members.iter().find(is_reachable_leader).filter(|_| view.tolerance.has_quorum());
     leader.and_then(|m| m.status.as_ref()).map_or(applied, |status| applied.min(status.raft_applied.0))
 }
 
-/// A restore gives a cluster another id. Believed when most voters tell the same other one; until their list is
-/// adopted, the members are again who they say they are.
+/// Whether a majority of voters report the same new cluster ID, as they do after a restore. Until the new member list
+/// is adopted, the members' own IDs are trusted again.
 fn cluster_id_changed(members: &[PolledMember], cluster_id: Option<u64>) -> bool {
     let Some(known_id) = cluster_id else { return false };
     let voters: Vec<&PolledMember> = members.iter().filter(|s| s.config.role == MemberRole::Voter).collect();

@@ -1,5 +1,5 @@
-//! Keeps events, then tells them. Invariant: an event is told only after it is kept and has its number, in the order it
-//! happened; a store that is busy delays events, it does not lose them while the console lives.
+//! Stores events and then publishes them, in order and with their sequence numbers. A busy store delays events but does
+//! not lose them while the console runs.
 
 use super::{EventSink, NewEvent, hub::Hub};
 use quorate_domain::{ClusterId, Timestamp, live::LiveMessage};
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// What one view told.
+/// The events derived from one view.
 pub(super) struct EventBatch {
     pub cluster: ClusterId,
     pub at: Timestamp,

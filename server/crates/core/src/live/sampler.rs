@@ -54,7 +54,8 @@ struct SamplePoint {
 }
 
 impl Samples {
-    /// Takes a sample and returns its latencies. Without a reading of `/metrics`, the sample has only the database sizes.
+    /// Takes a sample and returns its latencies. Without a reading of `/metrics`, the sample has only the database
+    /// sizes.
     pub fn record_sample(
         &mut self,
         at: Timestamp,

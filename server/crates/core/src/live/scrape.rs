@@ -1,5 +1,6 @@
-//! Parses a member's `/metrics`. Rates and percentiles cover only the time between two readings, so that a slow start hours ago
-//! does not count. A member writes about 2,000 lines, so lines are selected by prefix and the rest is not parsed.
+//! Parses a member's `/metrics`. Rates and percentiles cover only the time between two readings, so that a slow start
+//! hours ago does not count. A member writes about 2,000 lines, so lines are selected by prefix and the rest is not
+//! parsed.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,9 @@ const PEER_RTT_BUCKET: &str = "etcd_network_peer_round_trip_time_seconds_bucket{
 const REQUESTS: &str = "grpc_server_started_total{";
 /// The console's own polling uses these services.
 const POLLING_SERVICES: [&str; 2] = ["\"etcdserverpb.Maintenance\"", "\"etcdserverpb.Cluster\""];
-/// The share of observations that took no longer.
 const QUANTILE: f64 = 0.99;
 
-/// How many observations took no longer than so many microseconds; the last one, `u64::MAX`, counts all.
+/// Cumulative observation counts by upper bound in microseconds. The bound `u64::MAX` stands for `+Inf`.
 type Buckets = BTreeMap<u64, u64>;
 
 /// A member's metrics at one moment.
@@ -20,7 +20,7 @@ type Buckets = BTreeMap<u64, u64>;
 pub(super) struct MetricsReading {
     wal: Buckets,
     backend: Buckets,
-    /// Of all peers together.
+    /// Summed over all peers.
     rtt: Buckets,
     requests: Option<f64>,
     pub quota: Option<f64>,
@@ -29,7 +29,6 @@ pub(super) struct MetricsReading {
 }
 
 impl MetricsReading {
-    /// Reads the text of `/metrics`.
     pub fn parse(text: &str) -> Self {
         let mut reading = Self::default();
         for line in text.lines() {
@@ -65,7 +64,8 @@ impl MetricsReading {
         }
     }
 
-    /// The p99 of WAL fsyncs, backend commits and peer round trips since `before`, in microseconds; none where there were none.
+    /// The p99 of WAL fsyncs, backend commits and peer round trips since `before`, in microseconds; none where there
+    /// were none.
     pub fn latencies(&self, before: &Self) -> [Option<u32>; 3] {
         [quantile(&before.wal, &self.wal), quantile(&before.backend, &self.backend), quantile(&before.rtt, &self.rtt)]
     }
@@ -89,11 +89,12 @@ fn bucket(rest: &str) -> Option<(u64, u64)> {
     Some((micros, count.trim().parse::<f64>().ok()? as u64))
 }
 
-/// As Prometheus reckons a quantile: linear within the bucket, and the greatest bound for what lies beyond all.
+/// Calculates the quantile of the observations between two readings as Prometheus does: linear within a bucket, and
+/// capped at the highest finite bound.
 fn quantile(before: &Buckets, current: &Buckets) -> Option<u32> {
     let mut deltas = Vec::with_capacity(current.len());
     for (bound, count) in current {
-        // A member that started anew counts from nothing.
+        // The counters start from zero after a member restarts.
         deltas.push((*bound, count.checked_sub(before.get(bound).copied().unwrap_or_default())?));
     }
     let total = deltas.last().filter(|(bound, _)| *bound == u64::MAX)?.1;

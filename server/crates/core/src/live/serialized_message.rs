@@ -1,10 +1,9 @@
-//! A message on its way to tabs. Invariant: its text is written once, and only when a tab wants it: with many tabs and many
-//! clusters that is what telling costs.
+//! A live message with its cached JSON. It is serialized at most once, on first use, because serialization dominates
+//! the cost with many tabs and clusters.
 
 use quorate_domain::{cluster::delta, live::LiveMessage};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The message.
 pub struct SerializedMessage {
     message: LiveMessage,
     text: OnceLock<(String, String)>,
@@ -13,17 +12,15 @@ pub struct SerializedMessage {
 }
 
 impl SerializedMessage {
-    /// A message that was not told yet.
     pub fn new(message: LiveMessage) -> Arc<Self> {
         Arc::new(Self { message, text: OnceLock::new(), delta: OnceLock::new() })
     }
 
-    /// What is told.
     pub fn message(&self) -> &LiveMessage {
         &self.message
     }
 
-    /// The name of its type, and all of it as JSON; written when it is asked for first.
+    /// Returns the message's type name and its JSON. Serializes on the first call.
     pub fn text(&self) -> (&str, &str) {
         let (name, text) = self.text.get_or_init(|| {
             let value = serde_json::to_value(&self.message).unwrap_or_default();

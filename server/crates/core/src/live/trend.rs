@@ -1,5 +1,6 @@
-//! The last hour of one cluster, in memory. Invariant: bounded (one slot for ten seconds, an hour of them); a slot holds only what
-//! was answered in it; the clock going back drops what lies ahead. What is noted comes from `poller`; latencies from `scrape`.
+//! The last hour of one cluster's metrics, in a ring buffer of ten-second slots.
+//!
+//! A slot holds only data received during it. If the clock moves backwards, later slots are dropped.
 
 use quorate_domain::{
     Timestamp,
@@ -9,26 +10,24 @@ use quorate_domain::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// Milliseconds of a slot.
 const SLOT_MILLIS: i64 = 10_000;
-/// Slots kept: an hour.
+/// One hour.
 const SLOT_COUNT: i64 = 360;
-/// Revisions further apart than this many steps make no rate: what happened in between is not known.
+/// No rate is calculated between revisions that are more steps apart, because the activity in between is unknown.
 const MAX_GAP_STEPS: i64 = 3;
 
 #[derive(Clone, Copy, Default)]
 struct Slot {
     number: i64,
     db_kib: Option<u32>,
-    /// And when it was noted, in milliseconds.
+    /// The time in milliseconds and the revision at that time.
     revision: Option<(i64, u64)>,
-    /// The cluster got another id here, as by a restore: how far its revision jumped was written by nobody.
+    /// The cluster ID changed in this slot, as after a restore, so a jump in the revision is not due to writes.
     cluster_id_changed: bool,
     commit_micros: Option<u32>,
     rtt_micros: Option<u32>,
 }
 
-/// The hour.
 #[derive(Default)]
 pub(super) struct TrendBuffer {
     slots: VecDeque<Slot>,
@@ -36,7 +35,7 @@ pub(super) struct TrendBuffer {
 }
 
 impl TrendBuffer {
-    /// Notes what the members that answer said.
+    /// Records the database size and revision of the reachable members.
     pub fn record_view(&mut self, view: &ClusterView) {
         let reachable = || view.members.iter().filter(|m| m.reachability == Reachability::Answering);
         let statuses = || reachable().filter_map(|m| m.status.as_ref());
@@ -50,7 +49,7 @@ impl TrendBuffer {
         slot.revision = revision.map(|revision| (view.taken_at.0, revision));
     }
 
-    /// Notes latencies of one member; of several in a slot the longest stays.
+    /// Records one member's latencies. Each slot keeps the maximum.
     pub fn record_latencies(&mut self, commit: Option<u32>, rtt: Option<u32>, now: Timestamp) {
         if commit.is_none() && rtt.is_none() {
             return;
@@ -60,7 +59,7 @@ impl TrendBuffer {
         slot.rtt_micros = slot.rtt_micros.max(rtt);
     }
 
-    /// The newest latencies of commits and of messages to peers, in microseconds, as far as they are not older than `millis`.
+    /// Returns the latest commit and peer latencies in microseconds, unless they are older than `max_age_millis`.
     pub fn latencies(&self, max_age_millis: i64, now: Timestamp) -> (Option<u32>, Option<u32>) {
         let fresh = || {
             self.slots.iter().rev().take_while(|slot| slot.number * SLOT_MILLIS > now.0 - max_age_millis - SLOT_MILLIS)
@@ -68,7 +67,7 @@ impl TrendBuffer {
         (fresh().find_map(|slot| slot.commit_micros), fresh().find_map(|slot| slot.rtt_micros))
     }
 
-    /// How far the cluster had come, oldest first.
+    /// Returns the recorded revisions, oldest first.
     pub fn revisions(&self) -> Vec<(Timestamp, JsonU64)> {
         let recorded = self.slots.iter().filter_map(|slot| slot.revision);
         recorded.map(|(at, revision)| (Timestamp(at), JsonU64(revision))).collect()
@@ -89,7 +88,7 @@ impl TrendBuffer {
         &mut self.slots[newest]
     }
 
-    /// The hour up to `now` in steps of so many seconds (a multiple of ten, at most half an hour).
+    /// Returns the hour before `now`. `step_seconds` is a multiple of ten, and at most half an hour.
     pub fn trend(&self, step_seconds: u32, now: Timestamp) -> Trend {
         let width = i64::from(step_seconds / 10).clamp(1, SLOT_COUNT / 2);
         let newest = now.0.div_euclid(SLOT_MILLIS).div_euclid(width);
@@ -114,7 +113,7 @@ impl TrendBuffer {
             let rate =
                 rate(before, step.revision, MAX_GAP_STEPS * width * SLOT_MILLIS).filter(|_| !step.cluster_id_changed);
             before = step.revision.or(before);
-            // The one before the first is there for the first rate only.
+            // The step before the first is needed only to calculate the first rate.
             if number > newest - count {
                 trend.db_kib.push(step.db_kib);
                 trend.revision_rate.push(rate);
@@ -126,7 +125,7 @@ impl TrendBuffer {
     }
 }
 
-/// Revisions in a thousand seconds. A restore sets revisions back: that is no rate.
+/// Returns revisions per 1,000 seconds, or `None` if the revision decreased, as it does after a restore.
 fn rate(before: Option<(i64, u64)>, now: Option<(i64, u64)>, max_gap_millis: i64) -> Option<u32> {
     let ((old_at, old), (new_at, new)) = (before?, now?);
     let millis =

@@ -45,7 +45,7 @@ impl Monitoring {
         let operations = self.store.unfinished_summaries().await?;
         let now = self.now();
         let (findings, mut changes) = self.evaluate_all(&mut evaluator, &operations, now)?;
-        // Before the write, so that a full disk does not freeze the pages.
+        // Publish before the write, so that a full disk does not freeze the pages.
         if *self.all_findings() != findings {
             self.findings.send_replace(Arc::new(findings));
             self.publish(LiveMessage::Findings);

@@ -115,7 +115,8 @@ impl Monitoring {
     async fn disk(&self, member: &ClusterMemberRecord) -> Option<Disk> {
         let host = member.host.as_ref().filter(|_| !member.data_dir.is_empty())?;
         let host = self.hosts.connected(host).await.ok()?;
-        // Below a private directory, a parent stands in: sudo once a minute would flood the host's authentication log.
+        // If the data directory is not accessible, measure a parent instead. Using sudo every minute would flood the
+        // host's authentication log.
         for directory in Path::new(&member.data_dir).ancestors() {
             let df = Command::new(["df", "--output=size,avail", "--block-size=1", "--", directory.to_str()?]);
             let output = host.run(df.deadline(DEADLINE)).await.ok()?;

@@ -1,5 +1,5 @@
-//! Drains the queues. Each channel has its own task, so a slow destination delays nothing else. A notification is removed
-//! only after the destination accepted it, so delivery is in order and at least once.
+//! Drains the queues. Each channel has its own task, so a slow destination delays nothing else. A notification is
+//! removed only after the destination accepted it, so delivery is in order and at least once.
 
 use super::{
     Notifications, email,
@@ -40,7 +40,7 @@ pub(super) struct Workers {
     channels: Vec<Channel>,
 }
 
-/// The most notifications in one request. People get a burst as one message.
+/// The maximum number of notifications per request. Chat and email channels receive a burst as one message.
 fn batch_size(kind: ChannelKind) -> usize {
     match kind {
         ChannelKind::Webhook => 1,
@@ -88,7 +88,7 @@ impl Notifications {
     async fn drain(&self, id: &ChannelId, resend: bool) {
         let mut backoff = FIRST_BACKOFF;
         loop {
-            // Created first, so that an edit during the attempt also skips the pause.
+            // Subscribe before the attempt, so that an edit during the attempt also skips the backoff.
             let retry_now = self.retry_now.notified();
             match self.deliver_next(id, resend).await {
                 Ok(true) => backoff = FIRST_BACKOFF,

@@ -57,8 +57,8 @@ pub(super) fn webhook(message: &Message) -> Value {
     json!({"id": id, "status": status, "title": title, "text": text, "url": link, "alert": alert})
 }
 
-/// Slack treats `&`, `<` and `>` as markup. The text is also set as code, because Mattermost otherwise renders Markdown and
-/// notifies on a plain `@channel`.
+/// Slack treats `&`, `<` and `>` as markup. The text is also set as code, because Mattermost otherwise renders Markdown
+/// and notifies on a plain `@channel`.
 fn chat_code(text: &str) -> String {
     let mut truncated: String = one_line(text).chars().take(MAX_CHAT_TEXT_CHARS).collect();
     truncated.extend(text.chars().nth(MAX_CHAT_TEXT_CHARS).map(|_| '…'));

@@ -1,7 +1,8 @@
 //! Approval requests under the two-person rule. An approval plans again and starts the operation in one transaction, if
-//! both people are still authorized.
+//! both users are still authorized.
 //!
-//! The way around it is the machine itself: `quorate cluster two-person-rule-off`, which is an audit row and on the cluster's page.
+//! The only override is `quorate cluster two-person-rule-off` on the console's machine. It is audited and shown on the
+//! cluster's page.
 
 mod create;
 mod expiry;
@@ -32,28 +33,21 @@ use quorate_operations::Plan;
 use quorate_store::{ApprovalDecision, ApprovalRow, Tx};
 use serde_json::Value;
 
-/// How many requests a list has at most.
 pub const MAX_LISTED: u32 = 200;
 
-/// Two persons who agree.
+/// An approval in progress.
 pub(crate) struct ApprovalContext<'a> {
-    /// What the first one asked for.
     pub(crate) request: &'a ApprovalRequest,
-    /// The second one.
     pub(crate) approver: &'a Actor,
-    /// Why.
     pub(crate) reason: &'a str,
-    /// The first one, as it was seen that they still may.
+    /// The requester's access at the time it was checked.
     requester_access: &'a UserAccess,
-    /// The second one, likewise.
+    /// The approver's access at the time it was checked.
     approver_access: &'a UserAccess,
 }
 
 impl Operations {
-    /// Requests, open ones first, then the newest; of one cluster or of all.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the requests of one cluster or of all clusters: open requests first, then newest first.
     pub async fn approvals(
         &self,
         permit: &Permit<act::ViewOperations>,
@@ -65,10 +59,7 @@ impl Operations {
         Ok(requests.into_iter().map(|request| request.as_of(now)).collect())
     }
 
-    /// One request with the plan as it was reviewed, and what the permit's holder may do with it now.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Returns a request with its reviewed plan and the decisions that the actor may make now.
     pub async fn approval(
         &self,
         permit: &Permit<act::ViewOperations>,
@@ -85,10 +76,7 @@ impl Operations {
         Ok(ApprovalDetail { request, plan, decisions })
     }
 
-    /// What the plan of a request would be now. Changes nothing.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` where it is no operation; parameters that cannot be right any more.
+    /// Plans the request again and compares the result with the reviewed plan. Changes nothing.
     pub async fn check_approval(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalCheck, CoreError> {
         let row = self.approval_for(permit, id).await?;
         if row.request.kind == RULE_OFF_KIND {
@@ -98,12 +86,11 @@ impl Operations {
         Ok(ApprovalCheck { same: is_reviewed(&plan, &row)?, plan: self.plan_view(&plan).await? })
     }
 
-    /// Approves a request, and starts what it asks for if its plan is still the one that was reviewed; otherwise starts nothing and
-    /// answers the plan as it is now.
+    /// Approves a request and starts its operation if the plan is unchanged. Otherwise starts nothing and returns the
+    /// new plan.
     ///
-    /// # Errors
-    /// `NotFound`; `Forbidden` for whoever is no second person; `Reauthenticate`; `Invalid` at `reason`; `Conflict` when it is not
-    /// open (any more), or cannot start now, or when what one of both may was changed meanwhile.
+    /// Returns `Conflict` if the request is no longer open, the operation cannot start now, or the rights of either
+    /// user have changed.
     pub async fn approve(
         &self,
         permit: &RunPermit,
@@ -132,13 +119,14 @@ impl Operations {
         let plan = self.plan_for_both(&requester_access.actor, permit, &row).await?;
         let ready = self.ready_to_start(&plan, is_reviewed(&plan, &row)?, &request.user).await;
         if !matches!(ready, Ok(Some(_))) {
-            // What another approver started meanwhile is in its way: that is the news then.
+            // The obstacle may be the operation that another approver has just started. In that case, report that the
+            // request is already approved.
             ensure_open(&self.approval_row(actor, id).await?.request)?;
         }
         let Some(superseded) = ready? else {
             return Ok(ApprovalOutcome::PlanChanged { plan: Box::new(self.plan_view(&plan).await?) });
         };
-        // A plan can take seconds, in which rights and tokens go.
+        // Check the requester again: planning can take seconds, and rights or tokens may have been revoked since.
         self.requester_access_or_void(request, row.token.as_ref()).await?;
         let draft = AuditDraft::by_name(&request.requested_by, "", "operation.start", &plan.title);
         let started_by = StartedBy::Approval(&approval);
@@ -154,10 +142,7 @@ impl Operations {
         Ok(ApprovalOutcome::Started { operation })
     }
 
-    /// Says no to a request.
-    ///
-    /// # Errors
-    /// `NotFound`; `Forbidden` for whoever made it; `Invalid` at `reason`; `Conflict` when it is not open (any more).
+    /// Rejects another user's request.
     pub async fn reject(
         &self,
         permit: &RunPermit,
@@ -173,10 +158,7 @@ impl Operations {
         self.end_approval(permit.actor(), &request, ApprovalState::Rejected, &reason).await
     }
 
-    /// Takes an own request back.
-    ///
-    /// # Errors
-    /// `NotFound`; `Forbidden` for somebody else's; `Conflict` when it is not open (any more).
+    /// Withdraws the actor's own request.
     pub async fn withdraw(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalRequest, CoreError> {
         let request = self.approval_for(permit, id).await?.request;
         if request.user != permit.actor().user {
@@ -186,10 +168,8 @@ impl Operations {
         self.end_approval(permit.actor(), &request, ApprovalState::Withdrawn, "").await
     }
 
-    /// Decides a request for an approval within `tx`, with its audit row, if both still may.
-    ///
-    /// # Errors
-    /// `Conflict` when it was decided, or expired, or rights were changed meanwhile; nothing may be committed then.
+    /// Marks a request as approved in `tx` and writes the audit record, if both users are still authorized. The caller
+    /// must not commit if this fails.
     pub(crate) async fn record_approval(
         &self,
         tx: &mut Tx,
@@ -207,7 +187,7 @@ impl Operations {
         Err(already_decided_error(tx, &request.id).await?)
     }
 
-    /// Ends a request without anything following.
+    /// Closes a request without starting anything.
     async fn end_approval(
         &self,
         actor: &Actor,
@@ -227,7 +207,7 @@ impl Operations {
         Ok(self.approval_row(actor, &request.id).await?.request)
     }
 
-    /// The plan of a request as it is now, which both the one who asked and the one who approves may run.
+    /// Plans the request again, and checks that both the requester and the approver may run the plan.
     async fn plan_for_both(&self, requester: &Actor, permit: &RunPermit, row: &ApprovalRow) -> Result<Plan, CoreError> {
         let (request, params) = (&row.request, parse_stored::<Value>(&row.params)?);
         let scope = Scope::Cluster(request.cluster.clone());
@@ -244,7 +224,7 @@ impl Operations {
         Ok(plan)
     }
 
-    /// A request that the permit reaches.
+    /// Loads a request that the permit covers.
     async fn approval_for(&self, permit: &RunPermit, id: &ApprovalId) -> Result<ApprovalRow, CoreError> {
         let row = self.approval_row(permit.actor(), id).await?;
         if row.request.class != permit.class() {
@@ -254,13 +234,14 @@ impl Operations {
         Ok(row)
     }
 
-    /// A request that `actor` sees.
+    /// Loads a request that is visible to `actor`.
     async fn approval_row(&self, actor: &Actor, id: &ApprovalId) -> Result<ApprovalRow, CoreError> {
         let row = self.store.approval(id).await?.filter(|row| actor.rights.can_see(&row.request.cluster));
         row.ok_or_else(|| CoreError::not_found("approval request", id))
     }
 
-    /// Tells tabs of a request, and its cluster's page how many wait. Best effort: pages read again.
+    /// Publishes a request and its cluster's number of open requests. Errors are only logged, because pages reload the
+    /// data.
     pub(crate) async fn publish_approval(&self, id: &ApprovalId) {
         let publish = async {
             let Some(request) = self.store.approval_request(id).await? else { return Ok(()) };
@@ -275,7 +256,7 @@ impl Operations {
     }
 }
 
-/// What `actor` may do with a request now; `second` says whether as a second person.
+/// Returns the decisions that `actor` may make on a request now.
 fn available_decisions(actor: &Actor, request: &ApprovalRequest, can_approve: bool) -> Vec<Decision> {
     let is_allowed = actor.rights.allows(request.class.action(), &Scope::Cluster(request.cluster.clone()));
     match request.state {
@@ -300,11 +281,11 @@ fn ensure_open(request: &ApprovalRequest) -> Result<(), CoreError> {
     Err(CoreError::conflict(title))
 }
 
-/// Why a request that was open a moment ago was not decided.
+/// Returns the error for a request that was decided or expired concurrently.
 async fn already_decided_error(tx: &mut Tx, id: &ApprovalId) -> Result<CoreError, CoreError> {
     let row = tx.approval(id).await?.ok_or_else(|| CoreError::not_found("approval request", id))?;
     let expired = ApprovalRequest { state: ApprovalState::Expired, ..row.request.clone() };
-    // Open still: its time is over.
+    // If the stored state is still open, the request has expired.
     let current = if row.request.state == ApprovalState::Open { expired } else { row.request };
     Ok(ensure_open(&current).err().unwrap_or_else(|| CoreError::conflict("This request has already been decided")))
 }

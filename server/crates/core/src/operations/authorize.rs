@@ -1,5 +1,5 @@
-//! How far an operation may reach for whoever starts it. Invariant: asked of what was named before anything is looked at, and
-//! of the plan before it is shown or started; the rule itself is `domain::access`'.
+//! Authorizes the clusters, hosts and snapshots that an operation uses. Parameters are checked before planning, and the
+//! plan is checked before it is shown or started. The rules are in `domain::access`.
 
 use crate::{
     error::CoreError,
@@ -12,10 +12,8 @@ use quorate_domain::{
 use serde_json::Value;
 
 impl Operations {
-    /// Refuses parameters that name a host or a snapshot which the permit's holder may not use.
-    ///
-    /// # Errors
-    /// `Forbidden`; `NotFound` for a snapshot of a cluster that is not seen. Both leave an audit row.
+    /// Rejects parameters that refer to a host or snapshot that the actor may not use. A snapshot of a hidden cluster
+    /// is reported as not found.
     pub(crate) async fn check_references(
         &self,
         permit: &RunPermit,
@@ -50,10 +48,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Refuses a plan about a cluster, or about hosts, on which the permit's holder may not run operations of its class.
-    ///
-    /// # Errors
-    /// `Forbidden`, with an audit row; `NotFound` for a cluster that is not seen.
+    /// Rejects a plan if the actor may not run operations of its class on its cluster or hosts. A denial is audited.
     pub(crate) async fn authorize_targets(
         &self,
         permit: &RunPermit,
@@ -61,7 +56,7 @@ impl Operations {
         hosts: &[HostId],
     ) -> Result<(), CoreError> {
         let record = self.load_cluster(cluster).await?;
-        // A cluster to be is made in the console.
+        // Creating a cluster requires the console role.
         self.authorize_scope(permit, &scope_of(record.as_ref().map(|record| &record.id))).await?;
         self.check_hosts(permit, record.as_ref(), hosts).await
     }
@@ -73,7 +68,7 @@ impl Operations {
         })
     }
 
-    /// Hosts that carry no member of `cluster` are the console's.
+    /// Hosts without a member of `cluster` require the console role.
     async fn check_hosts(
         &self,
         permit: &RunPermit,
@@ -96,7 +91,7 @@ impl Operations {
     }
 }
 
-/// The cluster that parameters name, if they name one.
+/// Returns the cluster ID in the parameters, if any.
 pub(super) fn named_cluster(params: &Value) -> Option<ClusterId> {
     params.get("cluster").and_then(|id| id.as_str()?.parse().ok())
 }

@@ -13,20 +13,15 @@ use quorate_domain::{
 use quorate_store::StoreError;
 
 impl Operations {
-    /// What lies on the hosts of the permit's cluster, read now, and where it differs from what is expected.
-    ///
-    /// # Errors
-    /// `Invalid` for a cluster that confirms no members, or that is none.
+    /// Reads the configuration of each member from its host, and reports any drift.
     pub async fn configurations(&self, permit: &Permit<act::CheckHosts>) -> Result<Vec<MemberConfig>, CoreError> {
         let id = permit.cluster()?;
         Ok(self.engine()?.configurations(id).await?)
     }
 
-    /// What is left of a cluster without quorum, read now from the data of all members that are reached, and what each way out
-    /// would lose; snapshots of the cluster are ways, and so is `also`. The permit is for a rescue.
-    ///
-    /// # Errors
-    /// `NotFound`, also for the snapshot; `Forbidden` for one that the holder may not read; `Internal` for a permit of another class.
+    /// Inspects the data of all reachable members of a cluster without quorum, and reports what each recovery option
+    /// would lose. The options include the cluster's snapshots and `extra_snapshot`. Requires a permit for dangerous
+    /// operations.
     pub async fn survivors(
         &self,
         permit: &RunPermit,
@@ -44,19 +39,14 @@ impl Operations {
         Ok(self.engine()?.survivors(id, extra_snapshot).await?)
     }
 
-    /// The Patroni scopes that keep their state in the permit's cluster, asked now.
-    ///
-    /// # Errors
-    /// `Invalid` for a cluster that does not answer, or that is none.
+    /// Queries the Patroni scopes that store their state in the permit's cluster.
     pub async fn patroni(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<PatroniScope>, CoreError> {
         let id = permit.cluster()?;
         Ok(self.engine()?.patroni(id).await?)
     }
 
-    /// Takes the permit's cluster out of the console. Its members go on; nothing is done on hosts.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Conflict` while an operation works on it, or it has the two-person rule.
+    /// Removes the permit's cluster from the console. Its members keep running, and no host is changed. Returns
+    /// `Conflict` during an operation or while the two-person rule is enabled.
     pub async fn remove_cluster(&self, permit: &Permit<act::ForgetClusters>) -> Result<(), CoreError> {
         let id = permit.cluster()?;
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;

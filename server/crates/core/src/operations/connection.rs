@@ -1,5 +1,5 @@
-//! Changes how the console connects to a cluster: the mode, the credentials and the members' hosts. Each change is tried before
-//! it is saved.
+//! Changes how the console connects to a cluster: the mode, the credentials and the members' hosts. Each change is
+//! tried before it is saved.
 
 use crate::{
     audit::AuditDraft,
@@ -26,9 +26,6 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 impl Operations {
     /// Which kinds of operations can run on the permit's cluster.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn capabilities(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<Capability>, CoreError> {
         let id = permit.cluster()?;
         let mut record = self.clusters.record_of(id).await?;
@@ -38,11 +35,8 @@ impl Operations {
         Ok(capabilities(&record, &self.pki.stored(id).await?))
     }
 
-    /// Changes the connection mode and the credentials of the permit's cluster. The CA, the client certificate with its key, and
-    /// the login each keep their stored value if `given` omits them.
-    ///
-    /// # Errors
-    /// `Invalid` if the credentials are malformed or the cluster cannot be reached this way; `NotFound`; `Reauthenticate`.
+    /// Changes the connection mode and the credentials of the permit's cluster. The CA, the client certificate with its
+    /// key, and the login each keep their stored value if `supplied` omits them.
     pub async fn set_connection(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -84,8 +78,8 @@ impl Operations {
         self.reconnect(id).await
     }
 
-    /// Refuses a connection that reaches no voter, loses one that responds now, or has a login that etcd rejects. Quorum is not
-    /// required, because the connection may need repair during an outage.
+    /// Refuses a connection that reaches no voter, loses one that responds now, or has a login that etcd rejects.
+    /// Quorum is not required, because the connection may need repair during an outage.
     async fn verify(&self, record: &ClusterRecord, access: &Access) -> Result<(), CoreError> {
         let view = self.clusters.view_of(&record.id)?;
         let voters: Vec<&MemberView> = view.members.iter().filter(|member| member.role == MemberRole::Voter).collect();
@@ -129,11 +123,8 @@ impl Operations {
         read.err().filter(rejected).map_or(Ok(()), |error| Err(error.to_string()))
     }
 
-    /// Sets the host of a member, given by name or ID, and discovers how etcd is started there. `None` unlinks the host.
-    ///
-    /// # Errors
-    /// `Invalid` if the host does not have this member; `Conflict` during an operation; `Forbidden` for a new host without the
-    /// console's admin role; `NotFound`; `Reauthenticate`.
+    /// Sets the host of a member, given by name or ID, and discovers how etcd is started there. `None` unlinks the
+    /// host.
     pub async fn set_member_host(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -203,7 +194,7 @@ impl Operations {
     }
 }
 
-/// The stored credentials with the parts that `given` has, and the names of those parts.
+/// Merges the parts that `supplied` has into the stored credentials. Also returns the names of the replaced parts.
 fn merge(stored: Option<SecretString>, supplied: RawCredentials) -> (RawCredentials, Vec<&'static str>) {
     let mut stored = stored.and_then(|text| RawCredentials::from_text(&text).ok()).unwrap_or_default();
     let filled = |texts: &[&str]| texts.iter().any(|text| !text.trim().is_empty());

@@ -9,10 +9,8 @@ use quorate_domain::space::ConsistencyReport;
 use quorate_operations::effect::ClusterTarget;
 
 impl Operations {
-    /// Compares the hashes of the cluster's voting members. It changes nothing, but every member reads its whole database.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Conflict` if the cluster has no quorum.
+    /// Compares the hashes of the cluster's voting members. It changes nothing, but every member reads its whole
+    /// database.
     pub async fn consistency_check(&self, permit: &Permit<act::RunGuarded>) -> Result<ConsistencyReport, CoreError> {
         let id = permit.cluster()?;
         let record = self.store.cluster(id).await?.ok_or_else(|| CoreError::not_found("cluster", id))?;

@@ -58,9 +58,6 @@ impl Operations {
     }
 
     /// The defragmentation schedule of the permit's cluster, if it has one.
-    ///
-    /// # Errors
-    /// `NotFound` for the cluster.
     pub async fn defrag_schedule(
         &self,
         permit: &Permit<act::ViewClusters>,
@@ -70,9 +67,6 @@ impl Operations {
     }
 
     /// Creates or replaces the schedule of the permit's cluster.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at a field.
     pub async fn set_defrag_schedule(
         &self,
         permit: &Permit<act::RunGuarded>,
@@ -99,9 +93,6 @@ impl Operations {
     }
 
     /// Deletes the schedule of the permit's cluster.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn delete_defrag_schedule(&self, permit: &Permit<act::RunGuarded>) -> Result<(), CoreError> {
         let record = self.clusters.record_of(permit.cluster()?).await?;
         let mut tx = self.store.begin().await?;

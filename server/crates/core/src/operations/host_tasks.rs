@@ -1,5 +1,5 @@
-//! Clean-up that removals and recoveries left for unreachable hosts. When a host returns, the confirmed task runs once
-//! as a `finish_removal` operation if all checks pass; otherwise it waits for a user.
+//! Cleanup tasks that member removals and quorum recoveries left for unreachable hosts. When a host returns, the
+//! confirmed task runs once as a `finish_removal` operation if all checks pass; otherwise it waits for a user.
 
 use crate::{
     audit::{AuditDraft, CONSOLE_ACTOR},
@@ -22,47 +22,47 @@ use quorate_store::OperationRow;
 use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
-/// How often open tasks are looked at.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// A host that stays away, or where something is wrong, is asked this seldom in the end.
+/// The maximum retry delay for a host that stays unreachable or fails its checks.
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// What is to be done about a task now, as far as the console's own rows say.
+/// The state of a task, derived only from the console's database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TaskState {
-    /// An operation works on the host.
+    /// An operation has claimed the host.
     Claimed,
-    /// The host carries a member again: what the old one left is the new one's.
+    /// The host has a member again, which now owns the old member's files.
     Obsolete,
-    /// It is of before this database was restored from a copy: it may be done, or undone on purpose, since.
+    /// The task predates the restore of the console's database, so it may have been completed or deliberately reverted
+    /// since.
     Restored,
-    /// A fence is under way, or rests stuck: an etcd that may serve old data is not left to whoever looks in by chance.
+    /// The task's fencing operation is running or paused. It is retried automatically, because the etcd on that host
+    /// may serve stale data.
     Fencing,
-    /// It was tried, and a person ended that: the next try is a person's, too.
+    /// A user stopped an earlier attempt, so only a user can retry.
     StoppedByUser,
-    /// The host is asked.
+    /// The task runs as soon as the host is reachable.
     Due,
 }
 
-/// What came of looking at a task.
+/// The result of processing a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TaskOutcome {
-    /// Nothing to ask the host for now.
+    /// Nothing more to do for now.
     Idle,
-    /// The host is away.
     Unreachable,
-    /// The host is back, and something is wrong.
+    /// The host is reachable, but the task cannot start.
     Blocked,
-    /// The operation that does it works.
+    /// The task's operation is running.
     Running,
-    /// It had got stuck, and was told to go on.
+    /// The task's paused operation was retried.
     Retried,
 }
 
 /// When each task may be tried next.
 pub(super) type Backoffs = tokio::sync::Mutex<HashMap<HostTaskId, Backoff>>;
 
-/// How long a host is left alone.
+/// The delay before a task is tried again.
 pub(super) struct Backoff {
     until: Instant,
     delay: Duration,
@@ -81,8 +81,9 @@ fn task_state(task: &HostTask, host: &HostSummary, restored: bool) -> TaskState 
     }
 }
 
-/// The next pause after `outcome`: longer each time, and none when there was nothing to wait for. A fence is not put off: each
-/// second that its host is back is one in which old data is served. Only one that gets stuck again and again is tried less often.
+/// Returns the delay after `outcome`, with exponential backoff, or `None` if there is nothing to wait for. A fence is
+/// not delayed, because its host serves stale data from the moment it returns. Only a fence that fails repeatedly backs
+/// off.
 fn next_delay(previous: Option<Duration>, outcome: TaskOutcome, is_fence: bool) -> Option<Duration> {
     let increased = || previous.map_or(POLL_INTERVAL, |delay| (delay * 2).clamp(POLL_INTERVAL, MAX_BACKOFF));
     match outcome {
@@ -95,7 +96,8 @@ fn next_delay(previous: Option<Duration>, outcome: TaskOutcome, is_fence: bool) 
     }
 }
 
-/// Why the console does not start `plan` by itself; none when every check passes. A warning is for a person to read.
+/// Returns why `plan` cannot start automatically, or `None` if all checks pass. A warning also blocks it, because a
+/// user must read it.
 fn blocking_reason(plan: &Plan) -> Option<String> {
     let check = plan.checks.iter().find(|check| check.verdict != Verdict::Pass)?;
     Some(format!("{}. {}", check.message, check.advice))
@@ -124,10 +126,7 @@ impl Operations {
         Ok(())
     }
 
-    /// What is still to be done on a host, oldest first.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Lists the pending tasks of a host, oldest first.
     pub async fn host_tasks(&self, permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<Vec<HostTask>, CoreError> {
         self.hosts.host_summary(id).await?;
         let mut tasks = self.store.host_tasks_of(id).await?;
@@ -135,18 +134,12 @@ impl Operations {
         Ok(tasks)
     }
 
-    /// What removals from the permit's cluster left to be done on hosts, oldest first.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the pending host tasks from removals in the permit's cluster, oldest first.
     pub async fn cluster_host_tasks(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<HostTask>, CoreError> {
         Ok(self.store.host_tasks_left_by(permit.cluster()?).await?)
     }
 
-    /// Drops a task: nobody does it. The host is not touched.
-    ///
-    /// # Errors
-    /// `NotFound`, or `Conflict` while an operation works on the host.
+    /// Discards a task without running it or changing the host. Returns `Conflict` while an operation uses the host.
     pub async fn discard_host_task(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -177,7 +170,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Says with each cluster which hosts are not fenced, of all that is left to be done on hosts.
+    /// Updates each cluster's list of unfenced hosts from the pending tasks.
     fn publish_unfenced(&self, tasks: &[HostTask]) {
         let Ok(live) = self.live() else { return };
         for view in live.views() {
@@ -189,7 +182,7 @@ impl Operations {
         }
     }
 
-    /// The same now: a task came or went.
+    /// Publishes the unfenced hosts and a host update after a task was added or removed.
     pub(crate) async fn tasks_changed(&self, host: &HostId) {
         match self.store.host_tasks().await {
             Ok(tasks) => self.publish_unfenced(&tasks),
@@ -210,7 +203,7 @@ impl Operations {
 
     async fn advance_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
         let Some(host) = self.store.host(&task.host).await? else { return Ok(TaskOutcome::Idle) };
-        // After the host: an operation that ended in between has closed its task before it freed the host.
+        // Read the task after the host: an operation that ends in between closes its task before it releases the host.
         let Some(task) = self.store.host_task(&task.id).await? else { return Ok(TaskOutcome::Idle) };
         let restored = self.backups.predates_restore(&task.id).await?;
         match task_state(&task, &host, restored) {
@@ -229,7 +222,7 @@ impl Operations {
                 },
             },
             TaskState::Obsolete => {
-                // Registering the member has dropped it already; what is here was left at the same moment.
+                // Registering a member normally deletes the task. This task was created concurrently.
                 self.delete_task(&task, AuditDraft::by_console("host_task.void", &host.name)).await?;
                 Ok(TaskOutcome::Idle)
             }
@@ -246,7 +239,7 @@ impl Operations {
     }
 
     async fn try_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
-        // A fence protects data, and is never put off.
+        // A fence protects data, so it ignores maintenance windows.
         if !task.fences_member && self.clusters.maintenance_of(&task.cluster).await?.is_some() {
             self.set_task_problem(task, "Waiting for the cluster's maintenance window to end").await?;
             return Ok(TaskOutcome::Blocked);
@@ -263,24 +256,24 @@ impl Operations {
                 tracing::info!(%operation, host = %task.host, "host is reachable again; finishing the member removal");
                 Ok(TaskOutcome::Idle)
             }
-            // Somebody claimed the host since the plan was made.
+            // Another operation has claimed the host since planning.
             Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(TaskOutcome::Idle),
             Err(error) => Err(error),
         }
     }
 
-    /// The operation that fences, if it rests stuck.
+    /// Returns the task's fencing operation if it is paused.
     async fn paused_fence(&self, task: &HostTask) -> Result<Option<OperationRow>, CoreError> {
         let Some(attempt) = &task.attempt else { return Ok(None) };
         let row = self.store.operation(attempt).await?;
         Ok(row.filter(|row| row.state == OperationState::Stuck))
     }
 
-    /// Lets it go on from the step that failed.
+    /// Retries a paused fencing operation from its failed step.
     async fn retry_fence(&self, paused: &OperationRow) -> Result<TaskOutcome, CoreError> {
         let draft = AuditDraft::by_console("operation.retry", &paused.title);
         match self.apply_action_as(paused, OperationAction::Retry, CONSOLE_ACTOR, draft).await {
-            // A person decided in the same moment.
+            // A user acted on the operation concurrently.
             Err(CoreError::Problem(Problem { kind: ProblemKind::Conflict, .. })) => Ok(TaskOutcome::Idle),
             Err(error) => Err(error),
             Ok(()) => {

@@ -30,7 +30,7 @@ use secrecy::SecretString;
 use std::path::{Path, PathBuf};
 use tokio::sync::mpsc;
 
-/// How many snapshots a rescue has to choose from, of so many that are looked at.
+/// Quorum recovery offers at most this many snapshots, chosen from the newest `MAX_SNAPSHOTS_SCANNED`.
 const MAX_SNAPSHOTS_OFFERED: usize = 20;
 const MAX_SNAPSHOTS_SCANNED: u32 = 500;
 
@@ -278,8 +278,8 @@ impl Inventory for ConsoleInventory {
         let engine = self.0.engine().map_err(error_message)?;
         let client = engine.planner().client(cluster, target).await?;
         let read = match content(&client, revision).await {
-            // Whoever compacts its history leaves nothing older to be compared than what is there now.
-            // etcdutl bumps from the last stored key, so a restored cluster can also start below `revision`.
+            // After a compaction, only the current revision can be compared. etcdutl bumps from the last stored key, so
+            // a restored cluster can also start below `revision`.
             Err(error) if error.is_compacted() || error.is_future_revision() => content(&client, None).await,
             read => read,
         };
@@ -294,7 +294,7 @@ impl Inventory for ConsoleInventory {
         let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
         let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
         let mut snapshots = self.0.store.snapshots(&filter, MAX_SNAPSHOTS_SCANNED).await?;
-        // How old a file is that somebody brought is not known.
+        // List uploaded snapshots last, because their age is unknown.
         snapshots.sort_by_key(|snapshot| snapshot.taken_at().is_none());
         snapshots.truncate(MAX_SNAPSHOTS_OFFERED);
         Ok(snapshots)
@@ -332,7 +332,8 @@ impl Inventory for ConsoleInventory {
             parsed: None,
         };
         let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        // What is kept is the way back: it is refused before anything is changed, and never once it was begun.
+        // This file is needed for rollback. Check the space now, before any key is changed, so that the file is never
+        // rejected halfway.
         self.0.keys.free_key_file_space(&mut tx, cluster, operation_id.as_str(), 0).await.map_err(|error| {
             let Problem { title, detail, .. } = error.into();
             format!("{title}. {detail}")
@@ -405,14 +406,14 @@ fn new_cluster_record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -
     }
 }
 
-/// Turns the engine's news into messages for open tabs, in the order in which they came.
+/// Publishes engine events to open tabs, in order.
 pub(crate) struct Broadcast {
     service: Operations,
     sender: mpsc::UnboundedSender<(OperationId, Option<LogEntry>, Vec<StepState>)>,
 }
 
 impl Broadcast {
-    /// Within a runtime; its task ends with the engine that holds it.
+    /// Must be called inside a Tokio runtime. The task ends when the engine is dropped.
     pub(crate) fn new(service: Operations) -> Self {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let publisher = service.clone();
@@ -427,7 +428,7 @@ impl Broadcast {
 
 impl EngineEvents for Broadcast {
     fn progress_changed(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress) {
-        // The receiver ends with the process only.
+        // The receiver stops only when the process exits.
         let _ = self.sender.send((operation.clone(), entry.cloned(), progress.steps.clone()));
     }
 
@@ -437,7 +438,7 @@ impl EngineEvents for Broadcast {
 }
 
 impl Operations {
-    /// At boot: tabs and clusters know of what an ended console left, also of what rests and waits for a person.
+    /// Publishes all unfinished operations at startup, including paused ones.
     pub(crate) async fn publish_unfinished(&self) -> Result<(), CoreError> {
         for row in self.store.unfinished_operations().await? {
             let summary = self.operation_summary(&row.id).await?;
@@ -449,7 +450,7 @@ impl Operations {
         Ok(())
     }
 
-    /// The row is read back rather than carried along, so that a tab never sees more than the database holds.
+    /// Publishes an operation's progress. The record is read from the database, so a tab never shows uncommitted state.
     async fn publish_progress(&self, id: &OperationId, entry: Option<LogEntry>, steps: Vec<StepState>) {
         match self.operation_summary(id).await {
             Ok(summary) => {
@@ -470,7 +471,7 @@ impl Operations {
         }
     }
 
-    /// Hosts say which operation works on them, and how it ended.
+    /// Publishes an update for each host of the operation, because host pages show the operation and its result.
     async fn publish_hosts_of(&self, id: &OperationId) {
         match self.store.hosts_of_operation(id).await {
             Ok(hosts) => hosts.into_iter().for_each(|host| self.publish(LiveMessage::HostChanged { host })),
@@ -480,7 +481,7 @@ impl Operations {
         }
     }
 
-    /// What an operation did to units is shown when it has ended, and not when their turn comes.
+    /// Polls the cluster's systemd units when an operation ends, instead of waiting for the next periodic poll.
     async fn poll_units_of(&self, cluster: Option<&ClusterId>) {
         let Some(id) = cluster else { return };
         match self.store.cluster(id).await {
@@ -492,7 +493,7 @@ impl Operations {
         }
     }
 
-    /// A cluster's view names the unfinished operation that works on it.
+    /// Updates the unfinished operation in the cluster's live view.
     fn update_cluster_view(&self, summary: &OperationSummary) {
         if let (Some(cluster), Ok(live)) = (&summary.cluster, self.live()) {
             let unfinished = summary.state.is_unfinished().then(|| summary.id.clone());

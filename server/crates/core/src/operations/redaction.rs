@@ -4,11 +4,11 @@
 use crate::keys::{KeyLocation, key_locations};
 use quorate_domain::{Action, Rights, plan::PlanView};
 
-/// Takes out of a plan on keys what they are called, unless `rights` let all of them be seen.
+/// Removes key names from a plan, unless `rights` allow seeing all affected keys.
 pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
     let Some(ranges) = key_locations(&plan.kind, &plan.params) else { return };
     let is_visible = |range: &KeyLocation| rights.allows_key(Action::ViewKeys, &range.cluster, range.prefix.as_bytes());
-    // Parameters that do not say where the keys lie may be about any.
+    // Parameters without a key range could affect any key.
     let all_visible = if ranges.is_empty() { !rights.has_key_rules() } else { ranges.iter().all(is_visible) };
     if all_visible {
         return;
@@ -16,7 +16,7 @@ pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
     let cluster = plan.params.get("cluster").cloned().unwrap_or_default();
     plan.params = serde_json::json!({ "cluster": cluster });
     for step in &mut plan.steps {
-        // One of them may be a cluster that is not seen.
+        // A target may be a hidden cluster.
         step.targets.clear();
         step.effects.clear();
         step.undo.clear();
@@ -70,7 +70,7 @@ mod tests {
         }
     }
 
-    /// Whether somebody who is narrowed to `/app/` still reads all of it.
+    /// Returns whether a user who is restricted to `/app/` sees the plan unredacted.
     fn is_unredacted(kind: &str, params: Value) -> bool {
         let rule = KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write: true, delete: true };
         let rights = Rights { key_rules: vec![rule], ..Rights::from_role(Role::Operator) };

@@ -1,6 +1,6 @@
-//! How a plan becomes an operation. Invariant: a start is accepted only with the digest of the plan as it is now; operation, claims,
-//! the decision of a second person where the cluster's rule asks for one, and audit rows are one transaction, so that nothing is
-//! approved and not started. What becomes of a request is in `approvals`.
+//! Starts an operation from a plan. The submitted digest must match the current plan. The operation, its claims, any
+//! approval and the audit records commit in one transaction, so a request is never approved without being started. See
+//! `approvals` for requests.
 
 use crate::{
     audit::AuditDraft,
@@ -16,37 +16,30 @@ use quorate_domain::{
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
 
-/// By whom a plan becomes an operation.
 pub(crate) enum StartedBy<'a> {
-    /// By the console, which goes on with what a person started.
+    /// The console, on behalf of work that a user has already set up.
     Console,
-    /// By one person: refused where the two-person rule covers it.
+    /// A single user. Rejected if the two-person rule covers the plan.
     User,
-    /// By two; the request is decided in the same transaction.
+    /// A requester and an approver. The request is approved in the same transaction.
     Approval(&'a ApprovalContext<'a>),
 }
 
-/// A plan that may start.
+/// A plan that is authorized to start.
 pub(crate) struct AuthorizedStart<'a> {
-    /// It.
     pub(crate) plan: &'a Plan,
-    /// Whose operation it will be.
+    /// The actor that is recorded on the operation.
     pub(crate) actor: &'a str,
-    /// The audit row of the start.
+    /// The audit record for the start.
     pub(crate) draft: AuditDraft,
-    /// Operations that are handed over first, each with an audit row of its own.
+    /// Paused operations that this plan supersedes. Each is marked as finished manually, with its own audit record.
     pub(crate) superseded: Vec<OperationRow>,
-    /// By whom.
     pub(crate) started_by: StartedBy<'a>,
 }
 
 impl Operations {
-    /// Starts what was reviewed; when the facts have moved since, starts nothing and answers the plan as it is now. Where the
-    /// cluster's two-person rule covers it, only a request is made.
-    ///
-    /// # Errors
-    /// `Reauthenticate`, a wrong typed name, failed checks, or a cluster or host that another operation claims, or a cluster that
-    /// another user has under maintenance; `Invalid` at `reason` where a second person is asked and nothing is said.
+    /// Starts a reviewed plan. If the plan has changed since the review, starts nothing and returns the new plan. If
+    /// the two-person rule covers the plan, creates an approval request instead.
     pub async fn start(&self, permit: &RunPermit, request: StartRequest) -> Result<StartOutcome, CoreError> {
         let StartRequest { kind, params, digest, confirm, reason } = request;
         let (plan, actor) = (self.make_plan(permit, &kind, params.clone()).await?, permit.actor());
@@ -64,12 +57,12 @@ impl Operations {
         Ok(StartOutcome::Started { operation: self.start_authorized(start).await? })
     }
 
-    /// The plan as it is shown, with what the cluster's rule says of its start.
+    /// Renders a plan for review, including whether it needs approval.
     pub(crate) async fn plan_view(&self, plan: &Plan) -> Result<PlanView, CoreError> {
         Ok(PlanView { needs_approval: self.needs_approval(plan).await?, ..render::plan_view(plan) })
     }
 
-    /// Whether the start of `plan` takes a second person.
+    /// Returns whether starting `plan` needs a second user's approval.
     async fn needs_approval(&self, plan: &Plan) -> Result<bool, CoreError> {
         match &plan.cluster {
             Some(cluster) if is_covered_by_rule(plan) => Ok(self.store.notes_of(cluster).await?.two_person_rule),
@@ -77,11 +70,9 @@ impl Operations {
         }
     }
 
-    /// What has to be so right before a start of `user`, whoever approved it: the operations that it takes over; none when the
-    /// plan is not the `reviewed` one any more.
-    ///
-    /// # Errors
-    /// Failed checks, another operation's claims, somebody else's maintenance.
+    /// Checks claims, the plan's checks and maintenance windows just before a start. `user` is the requester, even if
+    /// another user approved. Returns the operations that the plan supersedes, or `None` if the plan no longer matches
+    /// the `reviewed` one.
     pub(crate) async fn ready_to_start(
         &self,
         plan: &Plan,
@@ -104,7 +95,7 @@ impl Operations {
         Ok(Some(superseded))
     }
 
-    /// Operations of the plan's own cluster that rest stuck, where its kind takes them over: they end with its start.
+    /// Returns the paused operations on the same cluster that this plan supersedes. They end when it starts.
     async fn superseded_operations(&self, plan: &Plan) -> Result<Vec<OperationRow>, CoreError> {
         if !OperationKind::parse(&plan.kind).is_some_and(|kind| kind.traits().supersedes_paused) {
             return Ok(Vec::new());
@@ -118,10 +109,7 @@ impl Operations {
         Ok(paused)
     }
 
-    /// Makes `plan` an operation of the console's own: what a person began is gone on with.
-    ///
-    /// # Errors
-    /// A cluster or host that another operation claims.
+    /// Starts `plan` on behalf of the console, without approval, to continue work that a user has set up.
     pub(crate) async fn start_by_console(
         &self,
         plan: &Plan,
@@ -138,12 +126,11 @@ impl Operations {
         .await
     }
 
-    /// Makes a plan an operation: the row, its claims and the audit rows in one transaction; then the engine takes it up. Whether
-    /// it may start was asked before.
+    /// Stores the operation, its claims and its audit records in one transaction, and hands it to the engine. The
+    /// caller must have authorized the start.
     ///
-    /// # Errors
-    /// A cluster or host that another operation claims; `Conflict` for a request that was decided meanwhile, or a rule that was
-    /// switched on.
+    /// Returns `Conflict` if another operation holds a claim, the request was decided concurrently, or the two-person
+    /// rule was just enabled.
     pub(crate) async fn start_authorized(&self, start: AuthorizedStart<'_>) -> Result<OperationId, CoreError> {
         let AuthorizedStart { plan, actor, draft, superseded, started_by } = start;
         let (engine, now) = (self.engine()?, self.clock.now());
@@ -210,8 +197,8 @@ impl Operations {
         Ok(id)
     }
 
-    /// The unfinished operation that holds a host or the name of `plan`, if any: said before the digest, because a
-    /// claimed host also fails a check and so moves the digest. `ending` do not count.
+    /// Returns the unfinished operation that holds a host or the cluster name of `plan`, ignoring those in `ending`.
+    /// This is reported before a digest mismatch, because a claimed host also fails a check and so changes the digest.
     async fn conflicting_operation(
         &self,
         plan: &Plan,
@@ -236,7 +223,7 @@ impl Operations {
     }
 }
 
-/// Carries `work` to its end although the request that wants it may be dropped: what was committed must also be worked on.
+/// Runs `work` to completion even if the request is dropped, so that a committed operation always reaches the engine.
 pub(crate) async fn run_detached(
     work: impl Future<Output = Result<(), CoreError>> + Send + 'static,
 ) -> Result<(), CoreError> {

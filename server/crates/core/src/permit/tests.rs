@@ -1,4 +1,4 @@
-//! Who is refused, and in which words.
+//! Tests for denials and their messages.
 
 use super::*;
 use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, TokenId, TokenScope, keys::KeyRule};

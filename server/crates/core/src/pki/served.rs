@@ -20,10 +20,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Pki {
-    /// The certificates on each member's client and peer port, the console's client certificate, and the CAs.
-    ///
-    /// # Errors
-    /// `NotFound`. An unreachable port is an entry with a problem.
+    /// Lists the certificates on each member's client and peer port, the console's client certificate, and the CAs. An
+    /// unreachable port is listed with its error.
     pub async fn certificates(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<CertificateStatus>, CoreError> {
         self.certificates_of(&self.clusters.record_of(permit.cluster()?).await?).await
     }

@@ -1,4 +1,4 @@
-//! The two-person rule by a whole console over a real etcd process: who may approve what when, and what follows in the same moment.
+//! The two-person rule against a real etcd process: who may approve a request, and the effects of each decision.
 
 use crate::orders;
 use quorate_core::{
@@ -27,7 +27,7 @@ use tempfile::TempDir;
 
 const PASSWORD: &str = "tide lamp orbit fig";
 
-/// A console with three admins and a cluster that has the rule.
+/// A console with two admins and a cluster that has the two-person rule enabled.
 pub struct ApprovalFixture {
     pub etcd: EtcdCluster,
     pub console: Console,
@@ -56,7 +56,7 @@ impl ApprovalFixture {
         fixture
     }
 
-    /// Somebody new who gave the password a moment ago.
+    /// Creates a user and returns a session actor that has just re-authenticated.
     pub async fn add_user(&self, name: &str, role: Role) -> Actor {
         let user = self.console.auth.add_user(name, role, SecretString::from(PASSWORD)).await.expect("a user");
         let rights = quorate_domain::Rights::from_role(role);
@@ -71,7 +71,7 @@ impl ApprovalFixture {
         }
     }
 
-    /// The actor behind a new token of a user.
+    /// Creates an API token for the user `owner` and returns its actor.
     pub async fn token_actor(&self, owner: &str, destructive: bool) -> Actor {
         let new_token = CreateToken { destructive, ..CreateToken::new("ci", Role::Operator) };
         let created = self.console.auth.create_token_for(Some(owner), new_token).await.expect("a token");
@@ -100,7 +100,7 @@ impl ApprovalFixture {
             .await
     }
 
-    /// A new request of `actor`.
+    /// Submits an approval request as `actor`.
     pub async fn request_approval(&self, actor: &Actor) -> ApprovalId {
         let plan = self.plan(actor).await;
         assert!(plan.can_start(), "{:?}", plan.checks);
@@ -143,7 +143,7 @@ impl ApprovalFixture {
         .await
     }
 
-    /// Rows of the trail as `actor action outcome detail`, oldest first.
+    /// Returns the audit records as `actor action outcome detail`, oldest first.
     pub async fn audit_log(&self) -> Vec<String> {
         let rows = self.store.audit_page(None, 200).await.expect("the trail");
         let format_row = |row: &quorate_domain::audit::AuditEvent| {
@@ -297,7 +297,7 @@ async fn request_is_void_when_the_requester_loses_access() {
 
     let disabled_request = fixture.request_approval(&dora).await;
     fixture.console.auth.set_disabled(&manage, &dora.user, true).await.expect("disabled");
-    // Nobody has to press for lists to say so.
+    // The request becomes void without an approval attempt.
     until(SETTLE_TIMEOUT, "it is void", async || {
         fixture.stored_request(&disabled_request).await.state == ApprovalState::Void
     })

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-/// Each may use those before it. Modules that are not listed are shared, and may use none.
+/// Each area may use the areas before it. Modules that are not listed are shared, and may use no area.
 const ORDER: [&str; 12] = [
     "audit",
     "auth",

@@ -1,4 +1,4 @@
-//! A console over a cluster that it knows, for what is done with many keys.
+//! A fixture for bulk key tests: a console with one registered cluster.
 
 use crate::orders;
 use quorate_core::{
@@ -29,12 +29,10 @@ impl BulkFixture {
         Self::with_config(|_| {}).await
     }
 
-    /// With other settings of the console.
     pub async fn with_config(configure: impl FnOnce(&mut Config)) -> Self {
         Self::with_cluster(EtcdCluster::start(1).await, configure).await
     }
 
-    /// Over a cluster that runs.
     pub async fn with_cluster(etcd: EtcdCluster, configure: impl FnOnce(&mut Config)) -> Self {
         let (console, _, dir) = orders::console_with(&etcd, Arc::new(SystemClock), configure).await;
         let id = orders::record(&etcd).id;
@@ -78,7 +76,7 @@ impl BulkFixture {
         self.etcd.client(0).canary_put(key.as_bytes(), value.as_bytes(), CALL_TIMEOUT).await.expect("put");
     }
 
-    /// What etcd has under a key.
+    /// Reads the value of `key` directly from etcd.
     pub async fn value(&self, key: &str) -> Option<String> {
         let reply = self.etcd.client(0).range(&Range::single(key), CALL_TIMEOUT).await.expect("a range");
         reply.pairs.into_iter().next().map(|pair| String::from_utf8(pair.value).expect("text"))
@@ -89,7 +87,7 @@ impl BulkFixture {
         u64::try_from(reply.revision).expect("a revision")
     }
 
-    /// Details of the rows of an action.
+    /// Returns the detail text of each audit record for `action`.
     pub async fn audit_details(&self, action: &str) -> Vec<String> {
         let permit = self.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await;
         let page = self.console.audit.audit_page(&permit, None, 200).await.expect("the trail");
@@ -97,7 +95,7 @@ impl BulkFixture {
     }
 }
 
-/// What a file holds.
+/// Parses an exported key file.
 pub fn records(file: &[u8]) -> Vec<KeyRecord> {
     let mut records = Vec::new();
     let collect = |record| {

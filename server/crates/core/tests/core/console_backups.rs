@@ -1,4 +1,4 @@
-//! Copies of the console's own database into real vaults: by button, by schedule, encrypted, kept as many as said, and told when they fail.
+//! Console database backups to real vaults: manual and scheduled runs, encryption, retention and failure reporting.
 
 use quorate_core::{Actor, Config, Console, Permit, act, backups::storage::NewVaultSecrets, clock::TestClock};
 use quorate_domain::{
@@ -13,10 +13,10 @@ use std::{fs, os::unix::fs::DirBuilderExt, path::PathBuf, sync::Arc};
 use tempfile::TempDir;
 
 const DAY: i64 = 24 * 3_600_000;
-/// What `age-keygen` makes; nobody encrypts anything of worth for it.
+/// An `age-keygen` identity that is used only in tests.
 pub const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
 
-/// A console that runs over an empty database.
+/// A running console without clusters.
 pub struct ConsoleFixture {
     pub console: Console,
     pub store: Store,
@@ -29,7 +29,7 @@ impl ConsoleFixture {
         Self::with_data_dir(tempfile::Builder::new().prefix("q").tempdir().expect("a directory")).await
     }
 
-    /// A console that starts over what is in `dir`.
+    /// Starts a console on the data directory `dir`.
     pub async fn with_data_dir(dir: TempDir) -> Self {
         let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
         let store = Store::open(dir.path(), key).await.expect("a store");
@@ -74,7 +74,7 @@ impl ConsoleFixture {
         self.dir.path().join("vault").join(&backup.name)
     }
 
-    /// All copies, once `many` have ended.
+    /// Waits until there are `count` backups and none is in progress, and returns them.
     async fn wait_for_backups(&self, count: usize) -> Vec<ConsoleBackup> {
         until_some(SETTLE_TIMEOUT, "the copies have ended", async || {
             let backups = self.backups().await.backups;
@@ -85,7 +85,7 @@ impl ConsoleFixture {
     }
 }
 
-/// Whether a file is a copy that opens with the desk's key.
+/// Returns whether `bytes` is a console backup that opens with the fixture's master key.
 async fn is_restorable(fixture: &ConsoleFixture, bytes: &[u8]) -> bool {
     let restore_dir = tempfile::tempdir().expect("a directory");
     let Ok(staged) = StagedBackup::read(restore_dir.path(), bytes, false, false) else { return false };
@@ -156,7 +156,7 @@ async fn scheduled_console_backups_run_and_respect_retention() {
         fixture.clock.advance(DAY);
         fixture.wait_for_backups(count).await;
     }
-    // A missed week is one run.
+    // A week of missed runs results in a single run.
     fixture.clock.advance(7 * DAY);
     let first = fixture.backups().await.backups.pop().expect("the oldest");
     let remaining = until_some(SETTLE_TIMEOUT, "the oldest one is gone", async || {
@@ -167,7 +167,7 @@ async fn scheduled_console_backups_run_and_respect_retention() {
     .await;
     assert!(!fixture.file(&first).exists() && remaining.iter().all(|backup| fixture.file(backup).exists()));
     let entries = fs::read_dir(fixture.dir.path().join("vault")).expect("the vault");
-    // The vault's own mark is hidden.
+    // Ignore the vault's marker, which is a hidden file.
     let visible =
         entries.filter(|entry| !entry.as_ref().expect("an entry").file_name().to_string_lossy().starts_with('.'));
     assert_eq!(visible.count(), 5, "two copies with their manifests, and the snapshot");

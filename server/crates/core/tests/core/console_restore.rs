@@ -1,4 +1,4 @@
-//! What an old database must not do when it is worked with again: nothing acts by itself on what it says.
+//! A console that starts from a restored database must not act automatically on its stale contents.
 
 use crate::console_backups::ConsoleFixture;
 use quorate_core::{Config, Console, clock::TestClock};
@@ -31,7 +31,7 @@ fn host() -> HostSummary {
     HostSummary { address: "127.0.0.1".into(), port: 9, ..quorate_domain::fixtures::host() }
 }
 
-/// One operation in each state in which it is unfinished, and one that has ended.
+/// Inserts one operation for each unfinished state, and one finished operation.
 async fn insert_operations(store: &Store) {
     use LogKind as K;
     let logs: [&[(u32, LogKind)]; 6] = [
@@ -68,7 +68,7 @@ async fn insert_operations(store: &Store) {
     }
 }
 
-/// A request that waits for a second person.
+/// An open approval request.
 fn open_request() -> ApprovalRow {
     let request = ApprovalRequest {
         cluster: cluster(9),
@@ -80,7 +80,8 @@ fn open_request() -> ApprovalRow {
     ApprovalRow { request, params: "{}".into(), view: "{}".into(), token: None }
 }
 
-/// What acts by itself: a schedule, a snapshot on its way, something to be done on a host, somebody who is logged in.
+/// Inserts other rows that a console would act on: a schedule, a snapshot in progress, a host task, a session and an
+/// approval request.
 async fn insert_pending_work(store: &Store, vault: &VaultId) {
     let record = ClusterRecord {
         id: cluster(9),
@@ -161,7 +162,7 @@ async fn restored_database_triggers_no_automatic_actions() {
     insert_pending_work(&old.store, &vault).await;
     let backup =
         old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: "0.0.9".into() }).await.expect("a copy");
-    // It came to its end after the copy was made.
+    // The snapshot finished after the console backup was taken.
     let finished = old.dir.path().join("vault/20261101-000000-orders-etcd-backup.db");
     std::fs::write(&finished, "a whole snapshot").expect("write");
 

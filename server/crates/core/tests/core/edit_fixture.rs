@@ -1,4 +1,4 @@
-//! A console over real etcd processes whose keys are changed one by one, and what its tests say again and again.
+//! A fixture and helpers for tests that edit single keys on real etcd processes.
 
 use crate::orders;
 use quorate_core::{
@@ -31,7 +31,6 @@ impl EditFixture {
         Self::with_cluster(EtcdCluster::start(size).await, |_| {}).await
     }
 
-    /// Over a cluster that is there, with other settings of the console.
     pub async fn with_cluster(etcd: EtcdCluster, configure: impl FnOnce(&mut Config)) -> Self {
         let (console, store, dir) = orders::console_with(&etcd, Arc::new(TestClock::default()), configure).await;
         let cluster = orders::record(&etcd).id;
@@ -52,7 +51,7 @@ impl EditFixture {
         self.console.keys.put_key(&permit, put).await
     }
 
-    /// Writes and must succeed; the revision.
+    /// Writes a key, asserts success and returns the new revision.
     pub async fn write(&self, key: &str, value: &str) -> u64 {
         let mod_revision = self.get(key).await.map_or(0, |pair| pair.mod_revision.cast_unsigned());
         let response = self.put(&put(key, mod_revision, value)).await.expect("put");
@@ -86,7 +85,7 @@ impl EditFixture {
         self.console.keys.key_history(&self.permit(key).await, &query).await.expect("history")
     }
 
-    /// `action|outcome|object|detail`, oldest first.
+    /// Returns the audit records as `action|outcome|object|detail`, oldest first.
     pub async fn audit_log(&self) -> Vec<String> {
         let mut rows = self.store.audit_page(None, 200).await.expect("audit");
         rows.reverse();
@@ -118,7 +117,7 @@ pub fn put(key: &str, mod_revision: u64, value: &str) -> PutKey {
     }
 }
 
-/// The question for the newest ten changes.
+/// Builds a query for the ten newest changes of `key`.
 pub fn history_query(key: &str) -> HistoryQuery {
     HistoryQuery { key: Key::raw(key), before: None, limit: 10, reveal: false, long_timeout: false }
 }

@@ -13,7 +13,7 @@ use quorate_testkit::{
     until::{until, until_some},
 };
 
-/// Evaluates the findings now, `seconds` later by the console's clock, and returns all alerts.
+/// Advances the console's clock by `seconds`, evaluates the findings and returns all alerts.
 async fn alerts_after(fixture: &SnapshotFixture, seconds: i64) -> Vec<Alert> {
     let console = &fixture.console;
     fixture.clock.advance(seconds * 1000);

@@ -1,4 +1,4 @@
-//! Trusting host keys, where that needs no SSH server.
+//! Host key trust tests that need no SSH server.
 
 use crate::console_backups::ConsoleFixture;
 use quorate_core::{Actor, act};

@@ -1,4 +1,4 @@
-//! Keys of a real cluster through a running console: pages, values, masks, rules, every member.
+//! Reading the keys of a real cluster: paging, values, masking, key rules and comparison across members.
 
 use crate::orders;
 use quorate_core::{Actor, AuthMethod, Console, CoreError, act, clock::SystemClock};
@@ -14,7 +14,7 @@ use quorate_testkit::{
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// A console over a cluster that it knows.
+/// A console with one registered cluster.
 struct KeysFixture {
     etcd: EtcdCluster,
     console: Console,

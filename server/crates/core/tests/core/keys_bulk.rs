@@ -1,4 +1,4 @@
-//! Keys as files, files as keys, and two clusters side by side, by a whole console over real etcd processes.
+//! Key export, import and comparison against real etcd processes.
 
 use crate::bulk_fixture::{BulkFixture, records};
 use futures::StreamExt;
@@ -24,12 +24,12 @@ async fn export_file(fixture: &BulkFixture, prefix: &str, format: FileFormat, re
     (parts.concat(), export.keys.0, export.omitted.0)
 }
 
-/// Of a file that is looked through at once.
+/// Builds a preview query that starts at the beginning of the file.
 fn preview_query(mode: ImportMode) -> PreviewQuery {
     PreviewQuery { mode, ..PreviewQuery::default() }
 }
 
-/// What a difference shows, without its notes about ends of lines.
+/// Returns the lines of a diff, without the "no newline" markers.
 fn lines_of(diff: &ValueDiff) -> Vec<&str> {
     diff.lines.iter().map(|line| line.text.as_str()).filter(|text| !text.starts_with('\\')).collect()
 }
@@ -125,7 +125,7 @@ async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
     let fixture = BulkFixture::new().await;
     fixture.put("/000", "there").await;
     let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
-    // More than one answer looks at, as one document.
+    // A single JSON document that is larger than one preview response covers.
     let value = "x".repeat(20 << 10);
     let record = |n: u64| format!("{}{{\"key\":\"/{n:03}\",\"value\":\"{value}\"}}", if n == 0 { "[" } else { "," });
     let body = futures::stream::iter((0..KEYS).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));
@@ -177,7 +177,7 @@ async fn import_problems_report_the_line_of_the_uploaded_file() {
             .expect("a preview");
         preview.problems.into_iter().map(|(line, reason)| (line.0, reason)).collect::<Vec<_>>()
     };
-    // Empty lines and a document of several lines a record: the record's number is another one than its line's.
+    // With blank lines or multi-line records, the record number differs from the line number.
     let lines: String = (1..=15).map(|n| format!("{{\"key\":\"/{n}\",\"value\":\"x\"}}\n")).collect();
     let lines = upload(format!("{lines}\n{{\"key\":\"\",\"value\":\"x\"}}\n")).await;
     let reason = "the key is empty, which etcd does not allow";

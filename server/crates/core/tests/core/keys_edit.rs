@@ -1,5 +1,5 @@
-//! Changes of single keys: races, leases, new names, what the trail says of them. Invariant: nothing here asserts how long a
-//! thing took. How changes are taken back is `keys_undo`'s.
+//! Single-key edits: races, leases, renames and their audit records. No test here asserts a duration.
+//! Undo is tested in `keys_undo`.
 
 use crate::edit_fixture::{EditFixture, conflicting_value, problem, put};
 use futures::StreamExt;
@@ -35,7 +35,7 @@ async fn losing_editor_is_shown_the_winning_value() {
         1,
         "a lost change keeps nothing"
     );
-    // Whoever saw nothing there does not overwrite what came meanwhile, and nothing is sent.
+    // An editor that saw no key does not overwrite a key created since then, and nothing is sent to etcd.
     let audit_count = fixture.audit_log().await.len();
     let late = fixture.put(&put("/a", 0, "mine")).await.expect("late");
     assert_eq!((late.outcome, conflicting_value(&late)), (EditOutcome::Conflict, conflicting_value(loser)));
@@ -71,7 +71,7 @@ async fn key_audit_records_use_one_object_format_and_honor_hashing() {
     let fixture = EditFixture::new(1).await;
     let secret = "/registry/secrets/a";
     let viewer = Actor { rights: Rights::from_role(Role::Viewer), ..Actor::cli() };
-    // Changed, revealed, exported and refused.
+    // Writes, reveals and exports the key, causes a denial, and returns the new audit records.
     let run_all_actions = async || {
         let before = fixture.audit_log().await.len();
         fixture.write(secret, "hidden").await;
@@ -167,7 +167,7 @@ async fn lease_can_be_kept_set_or_detached_and_a_revoked_lease_is_reported() {
     let detached = PutKey { lease: Some(LeaseChoice::Drop), ..put("/a", second, "3") };
     let detached = fixture.put(&detached).await.expect("dropped");
     assert_eq!(fixture.get("/a").await.map(|p| p.lease), Some(0));
-    // What had the lease gets it back, while it lives.
+    // Undo reattaches the key to its lease, as long as the lease exists.
     fixture.undo(&detached.undo.expect("undo")).await.expect("undone");
     let restored = fixture.get("/a").await.expect("a key");
     assert_eq!((restored.value.as_slice(), restored.lease), (&b"2"[..], lease.id.0.cast_signed()));
@@ -233,7 +233,7 @@ async fn revoking_a_lease_saves_its_keys_and_audits_their_names() {
     let text = String::from_utf8(parts.concat()).expect("text");
     assert!(text.contains("of a") && text.contains("of b"), "{text}");
 
-    // Without keys there is nothing to keep, and where there is no room for them they stay.
+    // A lease without keys needs no file. If there is no space to save the keys, the lease is not revoked.
     let empty = fixture
         .console
         .keys

@@ -1,4 +1,4 @@
-//! What keys were, and what is told of them while they change. Invariant: nothing here asserts how long a thing took.
+//! Key history and live key updates. No test here asserts a duration.
 
 use crate::edit_fixture::{EditFixture, history_query, problem, put};
 use quorate_core::{Actor, live::LiveSubscription};
@@ -38,7 +38,7 @@ async fn key_history_spans_deletions_back_to_the_compaction() {
     ];
     assert_eq!(actual, expected);
     assert_eq!((full_history.next, full_history.compacted), (None, JsonU64(0)));
-    // In pages it is the same.
+    // Paging returns the same changes.
     let mut paged = Vec::new();
     let mut before = None;
     loop {
@@ -48,7 +48,7 @@ async fn key_history_spans_deletions_back_to_the_compaction() {
         before = Some(next.0);
     }
     assert_eq!(paged, revisions.iter().rev().copied().collect::<Vec<_>>());
-    // A deleted key has a history too, and one can make it what it was.
+    // A deleted key also has a history, and can be restored from it.
     let deleted_at = fixture.delete("/a", revisions[4]).await.revision.0;
     let page = fixture.history("/a", None, 3).await;
     assert_eq!(page.changes.iter().map(|c| c.revision.0).collect::<Vec<_>>(), [deleted_at, revisions[4], revisions[3]]);
@@ -128,7 +128,7 @@ async fn subscribe(fixture: &EditFixture) -> LiveSubscription {
     fixture.console.clusters.subscribe(&clusters, CancellationToken::new()).expect("a tab")
 }
 
-/// What a tab is told of keys next.
+/// Returns the next key update of the subscription.
 async fn next_key_update(subscription: &mut LiveSubscription) -> KeyWatchEvents {
     let update = async {
         loop {
@@ -156,7 +156,7 @@ async fn subscriber_receives_changes_under_its_prefix_across_an_outage() {
     let update = next_key_update(&mut subscription).await;
     assert_eq!((update.changes[0].before.as_deref(), update.revision.0), (Some("1"), second));
 
-    // The member goes away and comes back; what happens then is told although the watch had broken.
+    // The member restarts. Later changes are delivered although the watch was interrupted.
     fixture.etcd.member_mut(0).kill();
     let outage = next_key_update(&mut subscription).await;
     assert!(!outage.problem.is_empty());
@@ -183,7 +183,7 @@ async fn subscriber_is_told_which_changes_were_lost_to_compaction() {
     let delivered_revision = fixture.write("/a", "1").await;
     assert_eq!(next_key_update(&mut subscription).await.changes[0].revision.0, delivered_revision);
 
-    // Where the console does not find it, it is changed and compacted.
+    // Write and compact while the member listens on a port that the console does not know.
     let original_url = fixture.etcd.member(0).client_url().to_owned();
     fixture.etcd.member_mut(0).kill();
     assert!(!next_key_update(&mut subscription).await.problem.is_empty());
@@ -208,7 +208,7 @@ async fn subscriber_is_told_which_changes_were_lost_to_compaction() {
         "etcd was compacted: changes after revision {delivered_revision} up to {last} are no longer available."
     );
     assert_eq!((missed.missed, missed.changes.len()), (expected_message, 0));
-    // From there on nothing is missing.
+    // Later changes are delivered without a gap.
     let next_revision = until_some(SETTLE_TIMEOUT, "a write", async || {
         let response = fixture.put(&put("/a", last, "5")).await.ok()?;
         Some(response.revision.0).filter(|_| response.outcome == EditOutcome::Done)

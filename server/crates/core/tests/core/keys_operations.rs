@@ -1,5 +1,5 @@
-//! Operations on many keys by a whole console over real etcd processes: what is kept, what is changed, what is taken back, what
-//! is left alone because somebody was faster.
+//! Bulk key operations against real etcd processes: saved previous values, changes, rollback, and skipping keys that
+//! were modified concurrently.
 
 use crate::bulk_fixture::BulkFixture;
 use quorate_core::{Actor, act};
@@ -150,7 +150,8 @@ async fn import_cancels_between_batches_and_rolls_back_its_writes() {
     let plan = plan(&fixture, &Actor::cli(), "import_keys", params).await.expect("a plan");
     let id = start(&fixture, &plan).await;
 
-    // The first progress report precedes the second batch. Pausing etcd keeps the import from finishing before the cancel.
+    // The first progress report precedes the second batch. Pausing etcd keeps the import from finishing before the
+    // cancel.
     let second_batch = format!("/in/{BATCH_KEYS:05}");
     until(SETTLE_TIMEOUT, "the second batch is written", async || fixture.value(&second_batch).await.is_some()).await;
     fixture.etcd.member(0).pause();

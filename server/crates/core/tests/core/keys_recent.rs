@@ -1,5 +1,6 @@
-//! What changed lately, of a cluster whose keys nobody looked at before. Invariant: the clock is moved by hand, so that what is asked for
-//! is hours away from anything else.
+//! Search for recently changed keys in a cluster whose keys were never browsed. The test advances the clock, so that
+//! each
+//! queried time is hours away from any other event.
 
 use crate::orders;
 use quorate_core::{
@@ -28,10 +29,10 @@ async fn recent_changes_are_found_from_recorded_revision_marks() {
     let (started_at, id) = (clock.now(), orders::record(&etcd).id);
     let view =
         console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Cluster(id.clone())).await.expect("permit");
-    // Members are asked more often while a tab looks.
+    // Members are polled more often while there is a subscriber.
     let global_view = console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
     let _subscription = console.clusters.subscribe(&global_view, CancellationToken::new()).expect("a tab");
-    // Writes a key, and lets the console see how far that brought the cluster.
+    // Writes a key and waits until the console has seen the new revision.
     let write = async |key: &str| {
         etcd.client(0).canary_put(key.as_bytes(), b"x", CALL_TIMEOUT).await.expect("written");
         let revision = etcd.status(0).await.expect("status").status.revision;
@@ -42,7 +43,7 @@ async fn recent_changes_are_found_from_recorded_revision_marks() {
         .await;
         revision
     };
-    // As if it had been noted then.
+    // Backdate the first revision mark.
     let first = (started_at.plus_millis(-72 * HOUR), JsonU64(1));
     let mut tx = store.begin().await.expect("a change");
     tx.mark_revision(&id, first.0, first.1).await.expect("noted");
@@ -60,7 +61,7 @@ async fn recent_changes_are_found_from_recorded_revision_marks() {
         let page = console.keys.search_keys(&view_keys, &search).await.expect("searched");
         (page.hits.iter().map(|hit| hit.key.to_string()).collect::<Vec<_>>().join(" "), page.note)
     };
-    // The first answers may come from etcd, the later ones come from the index: they say the same.
+    // Early results may come from etcd and later results come from the index. They must be the same.
     for indexed in [false, true] {
         until(SETTLE_TIMEOUT, "the index is there", async || {
             !indexed || console.keys.key_index(&view_keys).await.expect("state").phase == IndexPhase::Live

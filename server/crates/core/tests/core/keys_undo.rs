@@ -1,5 +1,4 @@
-//! Changes that are taken back, and those of which the console did not hear what became. Invariant: nothing here asserts how
-//! long a thing took.
+//! Undo of key edits, and edits whose result the console did not receive. No test here asserts a duration.
 
 use crate::edit_fixture::{EditFixture, conflicting_value, problem, put};
 use quorate_core::{
@@ -27,7 +26,7 @@ async fn undo_applies_only_while_the_key_is_unchanged() {
     assert_eq!(fixture.value("/a").await, Some(b"1".to_vec()));
     let second_undo = fixture.undo(&undo).await.map_err(Problem::from).expect_err("it is used up");
     assert_eq!(second_undo.kind, ProblemKind::NotFound);
-    // What was undone can be had again.
+    // An undo can itself be undone.
     let redo = undone.undo.expect("redo");
     fixture.undo(&redo).await.expect("done again");
     assert_eq!(fixture.value("/a").await, Some(b"2".to_vec()));
@@ -48,7 +47,7 @@ async fn edit_interrupted_by_a_crash_is_resolved_by_reading_the_key() {
     let fixture = EditFixture::new(1).await;
     let first = fixture.write("/a", "1").await;
     let second = fixture.put(&put("/a", first, "2")).await.expect("second");
-    // As the rows are when the console dies before it heard of its change: revision 0.
+    // Revision 0 marks an edit whose result was not received before the console crashed.
     let mut record = fixture.console.keys.key_undos(&fixture.cluster_permit().await).await.expect("undos").remove(0);
     let mut tx = fixture.store.begin().await.expect("begin");
     tx.set_key_undo_revision(&record.id, JsonU64(0)).await.expect("as if it died");
@@ -125,7 +124,7 @@ async fn saving_during_a_leader_failure_never_reports_a_wrong_result() {
                 assert_eq!(response.outcome, EditOutcome::Done, "{response:?}");
                 assert_eq!((pair.value.as_slice(), current_revision), (value.as_bytes(), response.revision.0));
             }
-            // It says that it does not know, or that nothing was sent; then as-seen must still guard the next try.
+            // The result is unknown, or nothing was sent. The revision check must still guard the next attempt.
             Err(error) => assert_eq!(Problem::from(error).kind, ProblemKind::Unreachable),
         }
         mod_revision = current_revision;

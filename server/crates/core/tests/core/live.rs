@@ -1,5 +1,5 @@
-//! Live status over real etcd processes. Invariant: nothing here asserts how long a thing took, only that views and
-//! events become right, and stay whole on the way.
+//! Live status against real etcd processes. No test here asserts a duration, only that views and events eventually
+//! become correct and that intermediate views are complete.
 
 use crate::orders;
 use async_trait::async_trait;
@@ -26,7 +26,7 @@ use std::sync::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Keeps events in memory, after refusing as often as it is told to.
+/// Stores events in memory. The first `pending_failures` calls fail.
 #[derive(Default)]
 struct MemorySink {
     events: Mutex<Vec<ClusterEvent>>,
@@ -54,7 +54,7 @@ impl EventSink for MemorySink {
     }
 }
 
-/// A real cluster and a console half that watches it.
+/// A real cluster and the live status service that polls it.
 struct LiveFixture {
     etcd: EtcdCluster,
     live: Live,
@@ -96,7 +96,7 @@ impl LiveFixture {
     }
 }
 
-/// As an install records it: with hosts.
+/// Returns the cluster record as an installation stores it, with a host for each member.
 fn record(etcd: &EtcdCluster) -> ClusterRecord {
     let mut record = ClusterRecord { adopted: false, ..orders::record(etcd) };
     record.members.iter_mut().enumerate().for_each(|(i, member)| member.host = Some(host(i)));
@@ -139,7 +139,7 @@ async fn healthy_cluster_has_a_complete_view_and_no_events() {
         assert!(member.status.as_ref().is_some_and(|s| s.version == VERSION && s.revision.0 > 0));
     }
     assert_eq!(view.leader, fixture.etcd.status(0).await.expect("status").status.leader);
-    // One late answer shortens the tick of its view.
+    // A single late response shortens the poll interval of its view, so wait for the idle interval.
     fixture.wait_for_view("nobody looks", |v| v.tick_millis == 5000).await;
     assert_eq!(*fixture.sink.events.lock().expect("lock"), []);
     fixture.live.close().await;
@@ -208,7 +208,7 @@ async fn frozen_member_does_not_delay_the_other_members() {
     let mut subscription = fixture.live.subscribe(CancellationToken::new());
     fixture.etcd.member(frozen).pause();
     let mut last_seq = 0;
-    // Every view on the way is whole, newer than the one before, and keeps the leader.
+    // Every intermediate view is complete, is newer than the previous view, and has a leader.
     let view = loop {
         let view = next_view(&mut subscription).await;
         assert!(view.seq.0 > last_seq && view.members.len() == 3 && view.leader.is_some());
@@ -273,7 +273,7 @@ async fn wrong_cluster_record_is_corrected_from_the_members() {
     let etcd = EtcdCluster::start(3).await;
     let sink = Arc::new(MemorySink::default());
     let live = Live::new("1.2.3", Arc::new(SystemClock), Arc::new(DirectEndpoints), sink.clone());
-    // An adopted cluster: the token is not known, so neither are the ids.
+    // As in an adopted cluster, the token is unknown, so the member IDs cannot be derived.
     let mut wrong = record(&etcd);
     wrong.token = "another".into();
     let id = wrong.id.clone();
@@ -333,7 +333,7 @@ async fn restarting_the_poller_keeps_the_last_view_and_sequence_number() {
     fixture.wait_for_view("it goes on", |v| v.seq.0 > before.seq.0 + 1 && is_healthy(v, 1)).await;
 }
 
-/// A way that takes as long as the test wants, like a tunnel to a slow host.
+/// Endpoints that block until the test releases them, like a tunnel to a slow host.
 struct SlowEndpoints {
     gate: tokio::sync::Semaphore,
     calls: AtomicU32,
@@ -368,7 +368,7 @@ async fn slow_connection_is_awaited_and_not_restarted() {
     assert_eq!(endpoints.calls.load(Ordering::SeqCst), 1, "the first opening was enough");
 }
 
-/// Shows each member a login.
+/// Endpoints that present credentials to each member.
 struct AuthenticatedEndpoints(RawCredentials);
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! The core's integration tests: one binary, one module a noun.
+//! Integration tests of `core`: a single binary with one module per topic.
 
 mod approvals;
 mod areas;

@@ -1,4 +1,4 @@
-//! Snapshots that are tried out and opened, by a whole console over real etcd processes.
+//! Restore drills and opened snapshots against real etcd processes.
 
 use crate::{bulk_fixture::BulkFixture, orders};
 use quorate_core::{
@@ -25,7 +25,7 @@ use sha2::{Digest, Sha256};
 use std::{path::Path, sync::Arc};
 use tempfile::TempDir;
 
-/// A console over a cluster.
+/// A console with one registered cluster.
 struct OpenedSnapshotFixture {
     etcd: EtcdCluster,
     console: Console,
@@ -52,7 +52,7 @@ impl OpenedSnapshotFixture {
         orders::record(&self.etcd).id
     }
 
-    /// A good snapshot of the cluster in the vault that every console has.
+    /// Takes a snapshot of the cluster and stores it as a good snapshot in the default local vault.
     async fn snapshot(&self, name: &str) -> Snapshot {
         let client = self.etcd.client(0);
         let download = client.call(SETTLE_TIMEOUT, async |etcd| {
@@ -273,7 +273,7 @@ async fn stopping_the_console_removes_the_plaintext_of_opened_snapshots() {
 async fn interrupted_content_verification_restarts_with_the_console() {
     let fixture = OpenedSnapshotFixture::new().await;
     fixture.put("/a", "x").await;
-    // Good, and nobody has looked into it.
+    // The snapshot is good, but its content has not been verified.
     let snapshot = fixture.snapshot("one.db").await;
     fixture.console.stop().await;
     let config = quorate_core::Config::new(fixture.dir.path().to_owned());

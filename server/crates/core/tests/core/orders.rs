@@ -1,4 +1,4 @@
-//! The cluster that these tests are about: real etcd processes, and a console that knows them without hosts.
+//! The `orders` test cluster: real etcd processes, registered in a console without hosts.
 
 use quorate_core::{Config, Console, clock::Clock};
 use quorate_domain::{
@@ -11,7 +11,7 @@ use quorate_testkit::etcd::{EtcdCluster, VERSION, link_etcd_binaries};
 use std::sync::Arc;
 use tempfile::TempDir;
 
-/// What a console has of `etcd`, as if it had adopted it.
+/// Returns the record that a console would store after adopting `etcd`.
 pub fn record(etcd: &EtcdCluster) -> ClusterRecord {
     let member = |i: usize| ClusterMemberRecord {
         name: etcd.member(i).name().to_owned(),
@@ -31,18 +31,18 @@ pub fn record(etcd: &EtcdCluster) -> ClusterRecord {
     }
 }
 
-/// A console that runs over a store in which `etcd` is; the directory goes with what is returned last.
+/// Starts a console with `etcd` registered. Dropping the returned `TempDir` deletes its data directory.
 pub async fn console(etcd: &EtcdCluster, clock: Arc<dyn Clock>) -> (Console, Store, TempDir) {
     console_with(etcd, clock, |_| {}).await
 }
 
-/// The same with other settings.
+/// Like `console`, but lets the caller change the configuration.
 pub async fn console_with(
     etcd: &EtcdCluster,
     clock: Arc<dyn Clock>,
     configure: impl FnOnce(&mut Config),
 ) -> (Console, Store, TempDir) {
-    // Sockets lie in it, whose paths must be short.
+    // The directory holds Unix sockets, whose paths must be short.
     let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
     let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
     let store = Store::open(dir.path(), key).await.expect("a store");

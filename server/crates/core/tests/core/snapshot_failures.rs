@@ -1,5 +1,4 @@
-//! Snapshots while the console's own database, its disk or the cluster do not do: nobody to ask, a database that cannot be written, a disk
-//! that fills up.
+//! Snapshots under failures: no reachable member, a locked console database, and a disk that fills up.
 
 use crate::snapshots::{LARGE_DB_MIB, SnapshotFixture, files};
 use bytes::Bytes;
@@ -98,7 +97,7 @@ async fn soak_snapshot_result_is_stored_once_the_database_is_unlocked() {
     lock_holder.execute("BEGIN IMMEDIATE").await.expect("nobody else writes");
     let manifest = fixture.vault_dir().join(format!("{}.manifest.json", row.name));
     until(SETTLE_TIMEOUT, "all of it is in the vault", async || manifest.exists()).await;
-    // Changes wait for each other in turn: when these were refused, so was the end, which came before the second one.
+    // Transactions wait in order. The snapshot's final write is queued before the second attempt, so it has failed too.
     for _ in 0..2 {
         let rejected = fixture.store.begin().await.map(drop);
         assert!(rejected.is_err(), "the database is held");
@@ -112,7 +111,8 @@ async fn soak_snapshot_result_is_stored_once_the_database_is_unlocked() {
 
 const SMALL_DISK_ENV: &str = "QUORATE_TEST_SMALL_DISK";
 
-/// Runs a test of this binary in a mount namespace of its own, with a disk of so many MiB at the folder that it is told.
+/// Runs a test of this binary in its own mount namespace, with a tmpfs of `mebibytes` MiB whose path is passed in the
+/// environment.
 fn run_on_small_disk(mebibytes: u32, test: &str) {
     let dir = tempfile::tempdir().expect("a folder");
     let namespace = if nix::unistd::geteuid().is_root() { "-m" } else { "-rm" };
@@ -132,7 +132,7 @@ fn run_on_small_disk(mebibytes: u32, test: &str) {
     );
 }
 
-/// The folder of a vault on the small disk; none where this is not the child.
+/// Creates a vault directory on the small disk. Returns `None` outside the child process.
 fn small_disk() -> Option<PathBuf> {
     let disk = PathBuf::from(std::env::var_os(SMALL_DISK_ENV)?);
     println!("on the small disk");
@@ -149,13 +149,13 @@ async fn vault_at(fixture: &SnapshotFixture, folder: &Path) -> quorate_domain::s
     fixture.console.backups.create_vault(&global, new_vault, Default::default()).await.expect("a vault")
 }
 
-/// Not a test by itself: a console with a vault on a disk of 120 MiB, on which others write too.
+/// Runs only as a child process: a console with a vault on a 120 MiB disk that other programs also write to.
 #[tokio::test]
 async fn child_whose_disk_fills_up() {
     let Some(folder) = small_disk() else { return };
     let fixture = SnapshotFixture::new(1, LARGE_DB_MIB).await;
     let vault = vault_at(&fixture, &folder).await;
-    // A file of which nobody says how long it is, and room for half of it: what is written must not take the last of the disk.
+    // An upload of unknown length that does not fit must fail before it uses the last free space.
     fs::write(folder.with_file_name("others"), vec![1; 60 << 20]).expect("others write");
     let mut snapshot = fixture.take_snapshot().await;
     let contents = fs::read(fixture.vault_dir().join(&snapshot.name)).expect("the file");
@@ -169,7 +169,7 @@ async fn child_whose_disk_fills_up() {
     let full = full.map_err(Problem::from).expect_err("no room");
     assert!(full.title.contains("is full") && full.title.contains("free some space"), "{full:?}");
     assert_eq!(files(&folder), Vec::<String>::new());
-    // One that fitted when it was begun.
+    // A snapshot that fitted when it started.
     fs::remove_file(folder.with_file_name("others")).expect("room");
     let started =
         fixture.console.backups.take_snapshot(&fixture.take_permit().await, Some(&vault.id)).await.expect("begun");

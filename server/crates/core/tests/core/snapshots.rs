@@ -1,4 +1,4 @@
-//! Snapshots of real clusters by a running console: taken, proven, and every way in which one comes to nothing.
+//! Taking and verifying snapshots of real clusters, and the ways in which a snapshot can fail.
 
 use crate::orders;
 use quorate_core::{Actor, Config, Console, Permit, SnapshotFilter, act, clock::TestClock};
@@ -23,10 +23,11 @@ use std::{
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-/// More than connections hold, and than a console takes in while a test looks.
+/// A database size that exceeds the connection buffers and keeps a transfer running long enough for a test to interrupt
+/// it.
 pub const LARGE_DB_MIB: usize = 64;
 
-/// Names of the files in a folder, besides the mark of a vault.
+/// Returns the sorted file names in `folder`, without the vault marker.
 pub fn files(folder: &Path) -> Vec<String> {
     let names = std::fs::read_dir(folder).expect("the folder");
     let names = names.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned());
@@ -35,7 +36,7 @@ pub fn files(folder: &Path) -> Vec<String> {
     names
 }
 
-/// A console over a cluster that it knows.
+/// A console with one registered cluster and a test clock.
 pub struct SnapshotFixture {
     pub etcd: EtcdCluster,
     pub console: Console,
@@ -58,7 +59,7 @@ impl SnapshotFixture {
         fixture
     }
 
-    /// Waits until the console has seen that so many members are well.
+    /// Waits until the console sees a leader and `size` healthy members.
     pub async fn wait_until_healthy(&self, size: usize) {
         let view =
             self.console.auth.permit::<act::ViewClusters>(&Actor::cli(), self.cluster_scope()).await.expect("permit");
@@ -91,7 +92,7 @@ impl SnapshotFixture {
         self.console.backups.take_snapshot(&self.take_permit().await, None).await.map_err(Problem::from)
     }
 
-    /// The row once it is not being taken any more.
+    /// Waits until the snapshot is no longer in progress, and returns its row.
     pub async fn wait_for_snapshot(&self, id: &SnapshotId) -> Snapshot {
         until_some(SETTLE_TIMEOUT, "the snapshot has ended", async || {
             let row = self.store.snapshot(id).await.expect("read").expect("a row");
@@ -106,7 +107,8 @@ impl SnapshotFixture {
         row
     }
 
-    /// Waits for the background content check, which reads the snapshot and then rewrites its manifest through a `.part` file.
+    /// Waits for the background content check, which reads the snapshot and then rewrites its manifest through a
+    /// `.part` file.
     pub async fn wait_until_verified(&self, row: Snapshot) -> Snapshot {
         let path = self.vault_dir().join(format!("{}.manifest.json", row.name));
         until(SETTLE_TIMEOUT, "the content check has finished", async || {
@@ -121,12 +123,12 @@ impl SnapshotFixture {
         self.dir.path().join("vault")
     }
 
-    /// Names of the files in the vault, besides its mark.
+    /// Returns the file names in the default vault, without the vault marker.
     pub fn files(&self) -> Vec<String> {
         files(&self.vault_dir())
     }
 
-    /// The console ends, as if it was killed; another one begins over what it left.
+    /// Stops the console and starts a new one on the same data.
     pub async fn restart(mut self) -> Self {
         self.console.stop().await;
         self.console = self.new_console();
@@ -134,7 +136,7 @@ impl SnapshotFixture {
         self
     }
 
-    /// A console over the same storage, which does not run yet.
+    /// Creates a console on the same store without starting it.
     pub fn new_console(&self) -> Console {
         // Tests must not download releases from the internet.
         let config =
@@ -155,7 +157,7 @@ impl SnapshotFixture {
         self.store.snapshot(id).await.expect("read").expect("a row")
     }
 
-    /// Makes the row of a good snapshot one that is being taken, of which nothing is known yet, as it was before its end was kept.
+    /// Resets a good snapshot's row to "in progress", as it was before the result was stored.
     pub async fn reset_to_in_progress(&self, good: &Snapshot) {
         let in_progress = Snapshot {
             state: SnapshotState::Taking,
@@ -173,7 +175,7 @@ impl SnapshotFixture {
         tx.commit().await.expect("commit");
     }
 
-    /// The actions about an object in the audit trail, newest first.
+    /// Returns the audited actions on `object`, newest first.
     pub async fn audited_actions(&self, object: &str) -> Vec<String> {
         let audit = self.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
         let page = self.console.audit.audit_page(&audit, None, 100).await.expect("a page");
@@ -184,7 +186,7 @@ impl SnapshotFixture {
         self.console.backups.vaults(&self.view_permit().await).await.expect("vaults").remove(0)
     }
 
-    /// Bounds the first vault.
+    /// Sets the size limit of the first vault.
     pub async fn set_budget(&self, budget: u64) {
         let Vault { id, name, location: place, .. } = self.vault().await;
         let new_vault = NewVault { name, location: place, budget: Some(JsonU64(budget)), recipient: None };
@@ -195,7 +197,7 @@ impl SnapshotFixture {
             .expect("edited");
     }
 
-    /// Waits until a member sends, and answers when its first bytes have come.
+    /// Starts a snapshot and returns when the first bytes have arrived from a member.
     pub async fn start_transfer(&self) -> Snapshot {
         let permit = self.console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
         let mut live = self.console.clusters.subscribe(&permit, CancellationToken::new()).expect("live");
@@ -296,7 +298,7 @@ async fn interrupted_snapshot_is_failed_and_removed_at_startup() {
         "one at a time"
     );
     fixture.console.stop().await;
-    // Killed between the last byte and the row.
+    // Simulate a crash after the last byte was written but before the row was updated.
     std::fs::write(fixture.vault_dir().join(&interrupted.name), b"whole, and not known to be").expect("a file");
     let console = Console::new(
         fixture.store.clone(),
@@ -315,7 +317,7 @@ async fn interrupted_snapshot_is_failed_and_removed_at_startup() {
 async fn snapshot_cleanup_keeps_another_vaults_file_with_the_same_name() {
     let fixture = SnapshotFixture::new(1, 1).await;
     let good = fixture.take_snapshot().await;
-    // As a console without the rule against it made it.
+    // Insert the vault directly, because the console rejects overlapping vaults.
     let overlapping = Vault { id: VaultId::from_random([9; 10]), name: "twin".into(), ..fixture.vault().await };
     let mut tx = fixture.store.begin().await.expect("a change");
     tx.insert_vault(&VaultRow { vault: overlapping.clone(), secret: None, identity: None }).await.expect("a vault");
@@ -345,7 +347,7 @@ async fn snapshot_cleanup_keeps_another_vaults_file_with_the_same_name() {
     console.stop().await;
 }
 
-/// An operation of this kind that works on the cluster.
+/// Inserts a running operation of the given kind on the cluster.
 pub async fn insert_running_operation(fixture: &SnapshotFixture, n: u8, kind: &str) -> OperationId {
     let operation = OperationId::from_random([n; 10]);
     let new_operation = NewOperation {

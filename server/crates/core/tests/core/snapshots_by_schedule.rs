@@ -1,4 +1,4 @@
-//! Snapshots that are taken by themselves: missed runs once, none beside a restore, retention beside a download.
+//! Scheduled snapshots: catching up on missed runs, waiting for restores, and retention during downloads.
 
 use crate::{
     orders,
@@ -25,7 +25,7 @@ async fn schedule_hourly(fixture: &SnapshotFixture, keep_last: u32) -> Schedule 
     schedule_hourly_for(fixture, &fixture.manage_permit().await, keep_last).await
 }
 
-/// The same for the permit's cluster.
+/// Creates an hourly schedule for the permit's cluster.
 async fn schedule_hourly_for(
     fixture: &SnapshotFixture,
     manage: &Permit<act::ManageSnapshots>,
@@ -44,7 +44,7 @@ async fn schedule_hourly_for(
     fixture.console.backups.create_schedule(manage, spec).await.expect("a schedule")
 }
 
-/// All rows, once there are `many` and none of them is on its way.
+/// Waits until there are `count` snapshots and all are good, and returns them.
 async fn wait_for_good_snapshots(fixture: &SnapshotFixture, count: usize) -> Vec<Snapshot> {
     until_some(SETTLE_TIMEOUT, "all snapshots have ended", async || {
         let rows = fixture.store.snapshots(&SnapshotFilter::default(), 50).await.expect("rows");
@@ -80,7 +80,7 @@ async fn missed_snapshot_runs_are_caught_up_once() {
 async fn no_snapshot_starts_during_a_restore() {
     let fixture = SnapshotFixture::new(1, 1).await;
     let restoring = orders::record(&fixture.etcd);
-    // The same members under another name: nothing works on that cluster, and its schedule comes after the other's.
+    // The same members under another name. This cluster has no running operation, and its schedule runs second.
     let other = ClusterRecord { id: ClusterId::from_random([8; 10]), name: "other".into(), ..restoring.clone() };
     let mut tx = fixture.store.begin().await.expect("a change");
     tx.insert_cluster(&other).await.expect("the other cluster");
@@ -116,7 +116,7 @@ async fn no_snapshot_starts_during_a_restore() {
     };
     assert_eq!(wait_for_good(1).await[0].origin, SnapshotOrigin::Schedule { schedule: schedule.id });
 
-    // Beside any other operation it runs at once.
+    // Other operations do not delay a scheduled snapshot.
     let restart = insert_running_operation(&fixture, 6, "rolling_restart").await;
     fixture.clock.advance(HOUR + 60_000);
     wait_for_good(2).await;
@@ -221,7 +221,7 @@ async fn interrupted_deletion_resumes_after_the_next_snapshot() {
     schedule_hourly(&fixture, 1).await;
     fixture.clock.advance(2 * HOUR);
     let first = wait_for_good_snapshots(&fixture, 1).await.remove(0);
-    // No folder is removed like a file.
+    // A directory in place of this file makes the deletion fail.
     let folder = fixture.vault_dir().join(format!("{}.configurations.json", first.name));
     std::fs::create_dir(&folder).expect("in the way");
     fixture.clock.advance(HOUR + 60_000);
@@ -262,7 +262,7 @@ async fn invalid_snapshot_schedule_is_reported_per_field() {
 async fn drill_on_an_unreachable_host_alarms_and_a_schedule_pins_its_host() {
     let fixture = SnapshotFixture::new(1, 0).await;
     let manage = fixture.console.auth.permit::<act::ManageHosts>(&Actor::cli(), Scope::Global).await.expect("permit");
-    // Nobody listens there.
+    // Nothing listens on this port.
     let target = NewHost { target: "root@127.0.0.1:1".into(), name: "gone".into(), ..NewHost::default() };
     let host = fixture
         .console
@@ -309,7 +309,7 @@ async fn drill_on_an_unreachable_host_alarms_and_a_schedule_pins_its_host() {
     assert!(rejected.title.contains("runs its restore drills on gone"), "{}", rejected.title);
 
     fixture.clock.advance(8 * 24 * HOUR);
-    // One that begins looks for what is due at once.
+    // A console checks for due drills when it starts.
     let fixture = fixture.restart().await;
     let view = fixture.view_permit().await;
     let failed = until_some(SETTLE_TIMEOUT, "the drill that was due has ended", async || {

@@ -1,4 +1,5 @@
-//! Snapshots that cannot be tried out, that etcd refuses, that want a login, and whose drills or first looks were cut off.
+//! Restore drills and content verification of snapshots that are encrypted, corrupt or need a login, and interrupted
+//! runs.
 
 use crate::{console_backups::IDENTITY, orders, snapshots::SnapshotFixture};
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use std::{fs, sync::Arc};
 
 const DAY: i64 = 24 * 3_600_000;
 
-/// Takes one a year, and tries the newest out every night.
+/// Creates a schedule with a yearly snapshot and a nightly drill.
 async fn schedule_nightly_drills(fixture: &SnapshotFixture) -> Schedule {
     let spec = NewSchedule {
         vault: fixture.vault().await.id,
@@ -37,7 +38,7 @@ async fn schedule_nightly_drills(fixture: &SnapshotFixture) -> Schedule {
     fixture.console.backups.create_schedule(&fixture.manage_permit().await, spec).await.expect("a schedule")
 }
 
-/// The row once somebody has gone through it.
+/// Waits until the snapshot's content has been verified, and returns its row.
 async fn wait_for_content(fixture: &SnapshotFixture, id: &SnapshotId) -> Snapshot {
     until_some(SETTLE_TIMEOUT, "it was gone through", async || {
         let row = fixture.row(id).await;
@@ -57,7 +58,7 @@ async fn wait_for_drill(fixture: &SnapshotFixture, id: &DrillId) -> Drill {
     .await
 }
 
-/// A drill that is under way as far as its row says.
+/// Inserts the row of a running drill without starting the drill.
 async fn insert_running_drill(fixture: &SnapshotFixture, n: u8, snapshot: &Snapshot) -> Drill {
     let drill = Drill {
         id: DrillId::from_random([n; 10]),
@@ -104,7 +105,7 @@ async fn encrypted_snapshot_is_not_drilled_until_the_vault_has_its_identity() {
     let schedule = schedule_nightly_drills(&fixture).await;
     assert!(schedule.drills_disabled);
     fixture.clock.advance(2 * DAY);
-    // One that begins looks for what is due at once.
+    // A console checks for due drills when it starts.
     let fixture = fixture.restart().await;
     until(SETTLE_TIMEOUT, "what was due was put off", async || {
         let current = fixture.store.schedule(&schedule.id).await.expect("read").expect("a schedule");
@@ -138,7 +139,7 @@ async fn encrypted_snapshot_is_not_drilled_until_the_vault_has_its_identity() {
 async fn snapshot_rejected_by_etcd_does_not_count_as_last_good() {
     let fixture = SnapshotFixture::new(1, 1).await;
     let original = wait_for_content(&fixture, &fixture.take_snapshot().await.id).await;
-    // It begins as a database does, and nothing follows: a copy of a file that a disk lost.
+    // A valid database header followed by zeros, like a copy from a disk that lost data.
     let mut bytes = fs::read(fixture.vault_dir().join(&original.name)).expect("the file");
     bytes.truncate(bytes.len() - 32);
     bytes[2 * 4096..].fill(0);
@@ -184,7 +185,7 @@ async fn snapshot_rejected_by_etcd_does_not_count_as_last_good() {
     fixture.console.stop().await;
 }
 
-/// A good snapshot with users that somebody brought, into which nobody has looked.
+/// Inserts a good, unverified upload from an etcd with authentication enabled.
 async fn insert_upload_with_auth(fixture: &SnapshotFixture, secured: &SecuredEtcd, template: &Snapshot) -> Snapshot {
     let client = secured.client(&secured.root_credentials());
     let download = client.call(SETTLE_TIMEOUT, async |etcd| {
@@ -226,7 +227,8 @@ async fn snapshot_with_auth_is_verified_only_once_credentials_exist() {
     })
     .await;
 
-    // Whoever tries it writes that anew. They take turns: what the start began has ended before this drill.
+    // Another attempt would overwrite this problem text. Checks run one at a time, so startup checks finish before this
+    // drill does.
     let mut tx = fixture.store.begin().await.expect("a change");
     tx.set_snapshot_content(&id, None, None, "as it was").await.expect("set");
     tx.commit().await.expect("commit");
@@ -290,7 +292,7 @@ async fn interrupted_drill_restarts_once_and_scheduled_drills_skip_uploads() {
     let health = fixture.console.backups.backup_health(&fixture.view_permit().await).await.expect("health");
     assert!(!health.needs_attention(), "{health:?}");
 
-    // What cuts off twice may be what ends consoles.
+    // A drill that is interrupted twice is not restarted, because it may be the cause of the crashes.
     let first = insert_running_drill(&fixture, 2, &uploaded).await;
     let mut tx = fixture.store.begin().await.expect("a change");
     tx.mark_drill_restarted(&first.id).await.expect("marked");
@@ -320,7 +322,7 @@ async fn failed_content_verification_is_retried() {
     let (binaries_dir, hidden_dir) = (fixture.dir.path().join("etcd"), fixture.dir.path().join("hidden"));
     fs::rename(&binaries_dir, &hidden_dir).expect("no programs");
     let mut config = Config::new(fixture.dir.path().to_owned());
-    // Nobody listens there.
+    // Nothing listens on this port.
     config.etcd_download_url = "http://127.0.0.1:1".into();
     fixture.console = Console::new(fixture.store.clone(), Arc::new(fixture.clock.clone()), config);
     fixture.console.start().await.expect("up");

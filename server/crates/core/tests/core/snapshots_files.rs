@@ -1,4 +1,4 @@
-//! Snapshots as files: parts of one, foreign ones, and those that break off.
+//! Snapshot files: partial downloads, uploads, and interrupted transfers.
 
 use crate::{orders, snapshots::SnapshotFixture};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ async fn download_bytes(fixture: &SnapshotFixture, row: &Snapshot, range: Downlo
     chunks.into_iter().flat_map(|chunk| chunk.expect("bytes")).collect()
 }
 
-/// Brings the beginning of a file, and then nothing more.
+/// Starts an upload that sends `bytes` and then stalls.
 fn start_stalled_upload(fixture: &SnapshotFixture, bytes: &[u8]) -> tokio::task::JoinHandle<Result<Snapshot, Problem>> {
     let (console, chunk) = (fixture.console.clone(), Bytes::copy_from_slice(bytes));
     let cluster = Some(orders::record(&fixture.etcd).id);
@@ -39,7 +39,7 @@ fn start_stalled_upload(fixture: &SnapshotFixture, bytes: &[u8]) -> tokio::task:
     })
 }
 
-/// Brings `bytes` in pieces; `announced` is what the sender says of their number.
+/// Uploads `bytes` in chunks. `declared_size` is the length that the sender claims.
 async fn upload_bytes(
     fixture: &SnapshotFixture,
     bytes: &[u8],
@@ -139,7 +139,7 @@ async fn upload_is_accepted_with_or_without_the_etcd_checksum() {
 async fn etcd_version_is_read_from_an_uploaded_database() {
     const VERSION_RECORD: &[u8] = b"clusterVersion3.5.0";
     let fixture = SnapshotFixture::new(1, 0).await;
-    // Members tell each other their versions a moment after they have started.
+    // The cluster version is written shortly after the members start.
     let contents = until_some(SETTLE_TIMEOUT, "a database that names its etcd", async || {
         let file = std::fs::read(fixture.vault_dir().join(fixture.take_snapshot().await.name)).expect("the file");
         file.windows(VERSION_RECORD.len()).any(|window| window == VERSION_RECORD).then_some(file)
@@ -150,7 +150,7 @@ async fn etcd_version_is_read_from_an_uploaded_database() {
         etcd_version(upload_bytes(&fixture, &contents, None, "own").await.expect("taken in")).as_deref(),
         Some("3.5")
     );
-    // As 3.6 writes it; without etcd's digest, which would be another.
+    // Rewrite the version as etcd 3.6 stores it, and drop etcd's checksum, which would no longer match.
     let mut newer = contents[..contents.len() - 32].to_vec();
     while let Some(offset) = newer.windows(VERSION_RECORD.len()).position(|window| window == VERSION_RECORD) {
         newer[offset + VERSION_RECORD.len() - 5..][..5].copy_from_slice(b"3.6.0");

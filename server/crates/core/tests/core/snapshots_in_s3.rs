@@ -1,4 +1,4 @@
-//! Bad days with a vault in a bucket of a real S3 server.
+//! Failures of a vault in a bucket of a real S3 server.
 
 use crate::{
     orders,
@@ -54,7 +54,7 @@ async fn create_vault(
         .map_err(Problem::from)
 }
 
-/// The vault `far`, in the folder `one` of the bucket.
+/// Creates the vault `create_s3_vault` under the bucket prefix `one`.
 async fn create_s3_vault(fixture: &SnapshotFixture, address: SocketAddr) -> Vault {
     create_vault(fixture, "far", s3_location(address, "one"), SECRET_ACCESS_KEY).await.expect("a vault")
 }
@@ -101,7 +101,7 @@ async fn s3_outage_during_a_transfer_fails_the_snapshot_and_leaves_no_object() {
     assert!(proxy.was_cut() && row.state == SnapshotState::Failed, "{row:?}");
     assert!(row.problem.contains("is unreachable") && !row.problem.contains(SECRET_ACCESS_KEY), "{}", row.problem);
     assert_eq!(files(&objects_dir(&server)), Vec::<String>::new());
-    // The cluster is free for the next one.
+    // The failed snapshot does not block the next one.
     fixture.take_snapshot().await;
     fixture.console.stop().await;
 }
@@ -116,7 +116,7 @@ async fn wrong_s3_key_is_reported_on_the_field_and_on_the_snapshot() {
         rejected.message_for("secret_access_key").is_some_and(|message| message.contains("enter both again")),
         "{rejected:?}"
     );
-    // Somebody changed the key at the store, and the console has the old one.
+    // Simulate a key that was changed on the S3 server while the console still has the old key.
     let (id, secret) = (VaultId::from_random([8; 10]), SecretId::from_random([8; 10]));
     let vault = Vault { id, name: "far".into(), location: s3_location(server.address, "one"), ..fixture.vault().await };
     let mut tx = fixture.store.begin().await.expect("a change");
@@ -182,7 +182,7 @@ async fn soak_retention_waits_for_a_download_from_a_bucket() {
         enabled: true,
     };
     fixture.console.backups.create_schedule(&fixture.manage_permit().await, spec).await.expect("a schedule");
-    // All of them good, and gone through, so that nothing but retention and its readers decides.
+    // Wait until all snapshots are good and verified, so that only retention and open downloads affect deletion.
     let wait_for_verified = async |count: usize| {
         until_some(SETTLE_TIMEOUT, "snapshots were taken and gone through", async || {
             let rows = rows(&fixture).await;
@@ -211,7 +211,7 @@ async fn soak_retention_waits_for_a_download_from_a_bucket() {
     }
     assert_eq!(bytes, first.bytes.0);
     drop(stream);
-    // What was read goes with the next one.
+    // Once the download has ended, the next run deletes the old snapshot.
     fixture.clock.advance(HOUR);
     until(SETTLE_TIMEOUT, "the old ones are gone", async || {
         let rows = rows(&fixture).await;
@@ -247,7 +247,8 @@ async fn complete_s3_snapshot_is_recovered_after_a_console_crash() {
 async fn snapshot_can_be_rechecked_after_s3_was_down_at_startup() {
     let fixture = SnapshotFixture::new(1, 1).await;
     let server = Server::start().await;
-    // The port is released and bound again. On the cluster's own loopback address, no other test can take it in between.
+    // The port is released and bound again. On the cluster's own loopback address, no other test can take it in
+    // between.
     let member_address: SocketAddr =
         fixture.etcd.member(0).client_url().trim_start_matches("http://").parse().expect("an address");
     let proxy =
@@ -273,7 +274,8 @@ async fn emptied_bucket_is_a_vault_problem_and_does_not_fail_snapshots() {
     let server = Server::start().await;
     let vault = create_s3_vault(&fixture, server.address).await;
     let row = take_snapshot(&fixture, &vault).await;
-    // Whoever goes through it tells its manifest last; what would be written after the move would be a place of its own.
+    // Content verification writes the manifest last. Wait for it, because a write after the move would recreate the
+    // prefix.
     let manifest = objects_dir(&server).join(names::manifest(&row.name));
     until(SETTLE_TIMEOUT, "its manifest tells what is in it", async || {
         let parsed = std::fs::read(&manifest).ok().and_then(|text| serde_json::from_slice::<Manifest>(&text).ok());
@@ -305,7 +307,7 @@ async fn emptied_bucket_is_a_vault_problem_and_does_not_fail_snapshots() {
         .expect("there again");
     let tested = fixture.console.backups.test_vault(&fixture.manage_permit().await, &vault.id).await.expect("tried");
     assert_eq!(tested.problem, "");
-    // Two vaults in one place of a bucket are refused like two in one folder.
+    // Overlapping bucket prefixes are rejected, like overlapping directories.
     for prefix in ["one", "", "/one/within/"] {
         let rejected = create_vault(&fixture, "again", s3_location(server.address, prefix), SECRET_ACCESS_KEY)
             .await

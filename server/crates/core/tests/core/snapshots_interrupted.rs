@@ -1,4 +1,4 @@
-//! What a console leaves that is killed around the end of a snapshot, and what it finds when it starts beside a disk that hangs.
+//! Startup recovery of snapshots that were interrupted by a console crash, and startup with an unresponsive disk.
 
 use crate::{orders, snapshots::SnapshotFixture};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use quorate_testkit::{
 };
 use std::os::unix::fs::OpenOptionsExt;
 
-/// The row without what is found out later.
+/// Clears the fields that content verification fills in later.
 fn without_verification(row: Snapshot) -> Snapshot {
     Snapshot { content: None, problem: String::new(), ..row }
 }
@@ -71,7 +71,7 @@ async fn hanging_disk_does_not_block_startup_and_is_not_written_to() {
     let (good, interrupted) = (fixture.take_snapshot().await, fixture.take_snapshot().await);
     fixture.reset_to_in_progress(&interrupted).await;
     fixture.console.stop().await;
-    // Whoever opens it waits until somebody writes: as on a disk that does not answer.
+    // Opening a FIFO blocks until there is a writer, which simulates an unresponsive disk.
     let manifest = fixture.vault_dir().join(format!("{}.manifest.json", interrupted.name));
     std::fs::remove_file(&manifest).expect("removed");
     mkfifo(&manifest, Mode::S_IRUSR | Mode::S_IWUSR).expect("a pipe");
@@ -91,9 +91,9 @@ async fn hanging_disk_does_not_block_startup_and_is_not_written_to() {
         .map_err(Problem::from);
     assert_eq!(deleted.expect_err("not looked through").kind, ProblemKind::Unavailable);
     assert_eq!(fixture.row(&good.id).await.state, SnapshotState::Good);
-    // It answers: what is there is no manifest, so nothing of that snapshot stays.
+    // The disk responds again. The FIFO is not a valid manifest, so the snapshot's files are removed.
     until(SETTLE_TIMEOUT, "the vault was looked through", async || {
-        // Whoever waits for a writer has one, and reads the end of what it wrote.
+        // Opening and closing the write end unblocks the reader, which then reads EOF.
         let _ = std::fs::OpenOptions::new().write(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(&manifest);
         fixture.files().len() == 2
     })

@@ -1,4 +1,4 @@
-//! Snapshots whose vault is not there for a while, and failed ones that are looked at again.
+//! Snapshots in a temporarily unavailable vault, and re-verification of failed snapshots.
 
 use crate::{
     orders,
@@ -18,7 +18,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Takes the disk of the vault away and leaves an empty folder where it was; where it is now.
+/// Simulates an unmounted disk by replacing the vault with an empty directory. Returns the new location of the vault's
+/// files.
 fn unmount(fixture: &SnapshotFixture) -> PathBuf {
     let disk = fixture.dir.path().join("disk");
     fs::rename(fixture.vault_dir(), &disk).expect("unmounted");
@@ -50,7 +51,7 @@ async fn delete(fixture: &SnapshotFixture, row: &Snapshot, forget: bool) -> Resu
         .map_err(Problem::from)
 }
 
-/// The row once it was checked again.
+/// Verifies the snapshot again and returns the updated row.
 async fn recheck(fixture: &SnapshotFixture, row: &Snapshot) -> Snapshot {
     let started = fixture.console.backups.check_snapshot(&fixture.manage_permit().await, &row.id).await.expect("begun");
     until_some(SETTLE_TIMEOUT, "it was checked", async || {
@@ -78,7 +79,7 @@ async fn unmounted_disk_does_not_mark_snapshots_as_failed() {
     let failed = fixture.wait_for_snapshot(&started.id).await;
     assert!(failed.problem.contains("Check that the disk is mounted."), "{}", failed.problem);
     assert_eq!(files(&fixture.vault_dir()), Vec::<String>::new(), "nothing is written below a mount point");
-    // What is gone for good can be forgotten, and only that.
+    // A snapshot whose file is lost can still be forgotten, which deletes only its row.
     delete(&fixture, &second, true).await.expect("forgotten");
     remount(&fixture, &disk);
     try_download(&fixture, &first).await.expect("it is there again");
@@ -104,7 +105,7 @@ async fn testing_an_empty_vault_does_not_adopt_its_bare_mount_point() {
     );
     remount(&fixture, &disk);
     assert_eq!(test_vault().await, "");
-    // Emptied on purpose: whoever saves the vault says so.
+    // Saving the vault's settings confirms that the directory is empty on purpose.
     unmount(&fixture);
     fixture.set_budget(1 << 30).await;
     assert_eq!(test_vault().await, "");
@@ -151,14 +152,14 @@ async fn recheck_recovers_an_intact_snapshot_and_explains_a_corrupt_one() {
     let rechecked =
         fixture.console.backups.check_snapshot(&fixture.manage_permit().await, &row.id).await.map_err(Problem::from);
     assert!(rechecked.is_err_and(|problem| problem.title.contains("has not failed")));
-    // Of one that never was good, only its manifest knows what it was to be.
+    // For a snapshot that was never recorded as good, the expected size and checksum come from its manifest.
     fixture.reset_to_in_progress(&good).await;
     let mut tx = fixture.store.begin().await.expect("a change");
     tx.fail_snapshot(&row.id, "its vault did not answer").await.expect("failed");
     tx.commit().await.expect("commit");
     let good = recheck(&fixture, &row).await;
     assert_eq!((good.is_good(), &good.sha256, good.bytes), (true, &row.sha256, row.bytes), "{}", good.problem);
-    // And of an upload, for which cluster it came.
+    // For an upload, the manifest also provides the cluster.
     let upload = NewUpload { cluster: Some(orders::record(&fixture.etcd).id), ..NewUpload::default() };
     let body = stream::iter([Ok::<_, std::io::Error>(Bytes::from(contents))]);
     let uploaded =

@@ -1,4 +1,4 @@
-//! A million keys as a file, by a whole console over a real etcd: what it exports, it takes back and looks through to its end.
+//! Exports a million keys from a real etcd, uploads the file again and previews the whole import.
 
 use crate::bulk_fixture::BulkFixture;
 use futures::future::join_all;
@@ -14,11 +14,11 @@ use quorate_etcd::{GuardedTxn, PutLease, Write};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 
 const KEYS: usize = 1_000_000;
-/// Keys of one transaction, and transactions that are under way at once.
+/// Keys per transaction. `WRITERS` transactions run concurrently.
 const BATCH: usize = 100;
 const WRITERS: usize = 16;
 
-/// Writes them: 40 bytes each, with values of 100.
+/// Writes `KEYS` keys of 40 bytes, with values of 100 bytes.
 async fn fill(fixture: &BulkFixture) {
     let writer = async |first: usize| {
         let client = fixture.etcd.client(0);
@@ -41,7 +41,7 @@ async fn million_keys_round_trip_through_the_largest_format() {
     fill(&fixture).await;
     let read = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope("")).await;
     let write = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
-    // One line of 260 MiB.
+    // This format produces a single line of 260 MiB.
     let format = FileFormat::Etcdctl;
     let query = ExportQuery { prefix: Key::default(), exact: false, revision: None, format, reveal: false };
     let export = fixture.console.keys.export_keys(&read, &query).await.expect("an export");

@@ -1,4 +1,4 @@
-//! The two-person rule itself: who switches it, and what it leaves behind when it goes.
+//! Enabling and disabling the two-person rule, and the effect on open requests.
 
 use crate::approvals::ApprovalFixture;
 use quorate_core::{Actor, act};
@@ -18,7 +18,7 @@ async fn is_on(fixture: &ApprovalFixture) -> bool {
     fixture.store.notes_of(&fixture.id).await.expect("notes").two_person_rule
 }
 
-/// What the timeline of the cluster says of rules, newest first.
+/// Returns the rule changes in the cluster's timeline, newest first.
 async fn rule_events(fixture: &ApprovalFixture) -> Vec<String> {
     let events = fixture.store.cluster_events(&fixture.id, None, 50).await.expect("events");
     events.into_iter().filter(|event| event.kind == ClusterEventKind::RuleChanged).map(|event| event.text).collect()

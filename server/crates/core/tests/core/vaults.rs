@@ -1,4 +1,4 @@
-//! Where vaults may be: never two in one place.
+//! Vault locations must not overlap.
 
 use crate::snapshots::SnapshotFixture;
 use quorate_domain::{

@@ -1,7 +1,8 @@
-//! What somebody may, all told: a role in the console, other roles in some clusters, rules for keys, and for a token the role
-//! and the clusters that it was given. Invariant: where a cluster has a role of its own, that one alone counts there; a token
-//! may nothing that its owner may not, and one with clusters is a viewer at most outside of them; a cluster that is not seen is
-//! seen by no action. What roles may is `access`' table, what rules change of it is `keys`' to say.
+//! The effective permissions of a user or token: console role, per-cluster roles, key access rules and token scope.
+//!
+//! A per-cluster role replaces the console role in that cluster. A token never exceeds its owner's permissions, and a
+//! token that is limited to specific clusters is at most a viewer in the console. No action is allowed on a hidden
+//! cluster.
 
 use super::{Action, Role, Scope, allows};
 use crate::{
@@ -27,11 +28,11 @@ pub enum ClusterRole {
 }
 
 impl ClusterRole {
-    /// All, weakest first.
+    /// All roles, weakest first.
     pub const ALL: [ClusterRole; 4] =
         [ClusterRole::None, ClusterRole::Viewer, ClusterRole::Operator, ClusterRole::Admin];
 
-    /// The role; none where the cluster is not seen.
+    /// Returns `None` if the cluster is hidden.
     pub fn role(self) -> Option<Role> {
         match self {
             ClusterRole::None => None,
@@ -41,7 +42,6 @@ impl ClusterRole {
         }
     }
 
-    /// The word stored and shown.
     pub fn as_str(self) -> &'static str {
         self.role().map_or("none", Role::as_str)
     }
@@ -76,18 +76,18 @@ pub struct RoleAssignment {
     pub role: ClusterRole,
 }
 
-/// What a token was given of what its owner may.
+/// The limits that a token places on its owner's permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenScope {
-    /// Its role, at most.
+    /// The token's maximum role.
     pub role: Role,
-    /// The clusters it is for; all of its owner's when there is none. Other clusters are not there for it, and in the console,
-    /// with its hosts, vaults and users, such a token is a viewer at most.
+    /// The clusters that the token is limited to; empty for all of its owner's clusters. A limited token cannot see
+    /// other clusters, and is at most a viewer in the console.
     pub clusters: Vec<ClusterId>,
 }
 
 impl TokenScope {
-    /// Whether it is for some clusters only.
+    /// Whether the token is limited to specific clusters.
     pub fn is_limited(&self) -> bool {
         !self.clusters.is_empty()
     }
@@ -101,12 +101,10 @@ impl TokenScope {
     }
 }
 
-/// Which clusters there are for somebody. What belongs to no cluster is there for all.
+/// The clusters that are visible to a caller. Objects that belong to no cluster are always visible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterVisibility {
-    /// All but these.
     AllExcept(Vec<ClusterId>),
-    /// These, and no other.
     Only(Vec<ClusterId>),
 }
 
@@ -117,12 +115,10 @@ impl Default for ClusterVisibility {
 }
 
 impl ClusterVisibility {
-    /// Whether there is nothing that is not seen.
     pub fn is_all(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether `cluster` is seen.
     pub fn can_see(&self, cluster: &ClusterId) -> bool {
         match self {
             Self::AllExcept(hidden) => !hidden.contains(cluster),
@@ -131,28 +127,30 @@ impl ClusterVisibility {
     }
 }
 
-/// What somebody may.
+/// The permissions of a user or token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rights {
-    /// The role in the console, and in every cluster that is not in `clusters`.
+    /// The console role. It also applies to every cluster that is not in `clusters`.
     pub role: Role,
-    /// The clusters with a role of their own, each once.
+    /// Per-cluster roles, at most one for each cluster.
     pub clusters: Vec<RoleAssignment>,
-    /// What one may do with keys, where that is not what the role says.
+    /// Rules that narrow or widen the role's access to keys.
     pub key_rules: Vec<KeyRule>,
-    /// For a token what it was given; all above is its owner's.
+    /// Set for a token. The other fields then describe the token's owner.
     pub token: Option<TokenScope>,
 }
 
 impl Rights {
-    /// Those of somebody who is `role` everywhere.
+    /// Returns the permissions of a user who has `role` everywhere.
     pub fn from_role(role: Role) -> Self {
         Self { role, clusters: Vec::new(), key_rules: Vec::new(), token: None }
     }
 
-    /// Whether `action` may be done in `scope`. About a cluster's keys, [`Scope::Cluster`] asks for "somewhere in it" and
-    /// [`Scope::Keys`] for every key that starts so; rules for keys change nothing else. Where a token's role is less than its
-    /// owner's, its role must allow it as well.
+    /// Whether `action` is allowed in `scope`.
+    ///
+    /// For key actions, [`Scope::Cluster`] means "on any key in the cluster" and [`Scope::Keys`] means "on every key
+    /// with this prefix". Key access rules affect no other actions. If a token's role is weaker than its owner's, the
+    /// token's role must also allow the action.
     pub fn allows(&self, action: Action, scope: &Scope) -> bool {
         match scope {
             Scope::Global => {
@@ -166,24 +164,24 @@ impl Rights {
         }
     }
 
-    /// The same with every key of `cluster` that starts with `key`, as of [`Scope::Keys`].
+    /// Whether `action` is allowed on every key in `cluster` that starts with `key`.
     pub fn allows_key(&self, action: Action, cluster: &ClusterId, key: &[u8]) -> bool {
         self.allows_in(action, cluster, |role| keys::allows_prefix(role, &self.key_rules, action, cluster, key))
     }
 
-    /// Whether `action` may be done in `cluster`, where `owner_may` says so of the owner's role there.
+    /// Whether `action` is allowed in `cluster`. `owner_allows` evaluates the owner's role in that cluster.
     fn allows_in(&self, action: Action, cluster: &ClusterId, owner_allows: impl FnOnce(Role) -> bool) -> bool {
         let (role, token) = (self.owner_role_in(cluster), self.token.as_ref().map(|token| token.role));
         role.is_some_and(owner_allows) && token_allows(token, role, action)
     }
 
-    /// The role in `cluster`; none where it is not seen.
+    /// Returns the effective role in `cluster`, or `None` if the cluster is hidden.
     pub fn role_in(&self, cluster: &ClusterId) -> Option<Role> {
         let token = self.token.as_ref().map(|token| token.role);
         self.owner_role_in(cluster).map(|role| cap_to_token_role(token, role))
     }
 
-    /// The role in `scope`; none where its cluster is not seen.
+    /// Returns the effective role in `scope`, or `None` if its cluster is hidden.
     pub fn role_for(&self, scope: &Scope) -> Option<Role> {
         match scope {
             Scope::Global => Some(self.console_role()),
@@ -191,22 +189,19 @@ impl Rights {
         }
     }
 
-    /// The role in the console.
     pub fn console_role(&self) -> Role {
         cap_to_token_role(self.token.as_ref().map(TokenScope::console_role), self.role)
     }
 
-    /// Whether there is such a cluster for this one.
     pub fn can_see(&self, cluster: &ClusterId) -> bool {
         self.owner_role_in(cluster).is_some()
     }
 
-    /// Whether it sees what belongs to `cluster`, or to none.
+    /// Whether an object that belongs to `cluster` is visible. Objects without a cluster always are.
     pub fn can_see_object_in(&self, cluster: Option<&ClusterId>) -> bool {
         cluster.is_none_or(|cluster| self.can_see(cluster))
     }
 
-    /// The clusters that are seen.
     pub fn visible_clusters(&self) -> ClusterVisibility {
         match self.token.as_ref().filter(|token| token.is_limited()) {
             Some(token) => ClusterVisibility::Only(
@@ -219,12 +214,12 @@ impl Rights {
         }
     }
 
-    /// Whether it is a token for other clusters than this one; then it is told so, whether there is such a cluster or not.
+    /// Whether this is a token that is limited to other clusters. Callers report this whether or not `cluster` exists.
     pub fn token_excludes(&self, cluster: &ClusterId) -> bool {
         self.token.as_ref().is_some_and(|token| !token.covers(cluster))
     }
 
-    /// The strongest role it has anywhere.
+    /// Returns the strongest effective role in the console or in any cluster.
     pub fn highest_role(&self) -> Role {
         let console = self.console_role();
         match self.token.as_ref().filter(|token| token.is_limited()) {
@@ -235,7 +230,7 @@ impl Rights {
         }
     }
 
-    /// The prefixes below which `action` may be done with keys of `cluster`; none for everywhere, no prefix for nowhere.
+    /// Returns the key prefixes on which `action` is allowed. `None` means all keys, and an empty list means no keys.
     pub fn prefixes(&self, action: Action, cluster: &ClusterId) -> Option<Vec<Key>> {
         match self.owner_role_in(cluster) {
             Some(role) if token_allows(self.token.as_ref().map(|token| token.role), Some(role), action) => {
@@ -245,29 +240,30 @@ impl Rights {
         }
     }
 
-    /// Whether rules for keys say anything about `cluster`: an admin there is never narrowed.
+    /// Whether key access rules apply in `cluster`. They never restrict an admin.
     pub fn has_key_rules_in(&self, cluster: &ClusterId) -> bool {
         self.owner_role_in(cluster) != Some(Role::Admin) && self.key_rules.iter().any(|rule| rule.applies_to(cluster))
     }
 
-    /// Whether rules for keys can narrow it anywhere.
+    /// Whether key access rules can restrict the caller in any cluster.
     pub fn has_key_rules(&self) -> bool {
         !self.is_admin_everywhere() && !self.key_rules.is_empty()
     }
 
-    /// Whether rules for keys let it change keys where it is a viewer: there a token that is a viewer may do so, too.
+    /// Whether key access rules allow writes or deletes where the user is a viewer. A viewer token has that access too.
     pub fn can_write_as_viewer(&self) -> bool {
         let is_viewer =
             self.role == Role::Viewer || self.clusters.iter().any(|assignment| assignment.role == ClusterRole::Viewer);
         is_viewer && self.key_rules.iter().any(|rule| rule.write || rule.delete)
     }
 
-    /// Whether it is an admin in the console and in every cluster; a token's owner is, for a token.
+    /// Whether the user, or the token's owner, is an admin in the console and in every cluster.
     pub fn is_admin_everywhere(&self) -> bool {
         self.role == Role::Admin && self.clusters.iter().all(|assignment| assignment.role == ClusterRole::Admin)
     }
 
-    /// The owner's role in `cluster`; none where the owner does not see it, or the token is for others.
+    /// Returns the owner's role in `cluster`, or `None` if the cluster is hidden from the owner or outside the token's
+    /// scope.
     fn owner_role_in(&self, cluster: &ClusterId) -> Option<Role> {
         if self.token_excludes(cluster) {
             return None;
@@ -283,7 +279,7 @@ fn cap_to_token_role(token: Option<Role>, role: Role) -> Role {
     token.map_or(role, |token| token.min(role))
 }
 
-/// Whether what the owner may as `owner` may also be done by a token that is `token` there.
+/// Whether a token with the role `token` may perform an action that its owner, with the role `owner`, is allowed.
 fn token_allows(token: Option<Role>, owner: Option<Role>, action: Action) -> bool {
     token.is_none_or(|token| owner.is_some_and(|owner| token >= owner) || allows(token, action))
 }

@@ -7,17 +7,17 @@ pub const NOSPACE: &str = "NOSPACE";
 /// etcd's alarm for members whose data differs.
 pub const CORRUPT: &str = "CORRUPT";
 
-/// An alarm that is raised somewhere in the cluster (every member tells all of them).
+/// An alarm in the cluster. Every member reports the alarms of all members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Alarm {
-    /// The member that raised it.
+    /// The member that raised the alarm.
     pub member: MemberId,
-    /// `NOSPACE`, `CORRUPT`.
+    /// `NOSPACE` or `CORRUPT`.
     pub name: String,
 }
 
-/// Reads the alarms out of `Status.errors`, where they stand as `memberID:<decimal> alarm:<NAME>` beside other
-/// complaints, which are left out here.
+/// Parses the alarms in `Status.errors`, which have the form `memberID:<decimal> alarm:<NAME>`. Other errors are
+/// ignored.
 pub fn alarms(errors: &[String]) -> Vec<Alarm> {
     let parse = |line: &String| {
         let field = |name: &str| line.split_whitespace().find_map(|word| word.strip_prefix(name));

@@ -1,6 +1,6 @@
-//! Which kinds of operations can run on a cluster. Adoption, menus, recovery options and the planner all ask here.
+//! Determines which operation kinds can run on a cluster. Used by adoption, menus, recovery options and the planner.
 //!
-//! The answer depends only on stored facts. Quorum, disk space and other changing conditions are checks of a plan.
+//! The result depends only on stored facts. A plan checks quorum, disk space and other changing conditions.
 
 use super::{ClusterMemberRecord, ClusterRecord, Scheme};
 use crate::{
@@ -31,7 +31,7 @@ pub struct Capability {
     pub remedy: String,
 }
 
-/// A restriction on one kind.
+/// A restriction on one operation kind.
 struct Limit {
     possible: bool,
     reason: String,
@@ -42,7 +42,7 @@ fn refused(reason: impl Into<String>, remedy: &'static str) -> Option<Limit> {
     Some(Limit { possible: false, reason: reason.into(), remedy })
 }
 
-/// The answer for every kind.
+/// Returns the capability of every operation kind.
 pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability> {
     OperationKind::ALL.iter().map(|&kind| capability(record, pki, kind)).collect()
 }
@@ -57,8 +57,8 @@ pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind)
     Capability { kind: kind.name().into(), possible, reason, remedy: remedy.into() }
 }
 
-/// A summary for people: one passed check for the unrestricted kinds, and a warning for each restriction. Kinds that make no sense
-/// for a cluster with this `scheme` are left out.
+/// Summarizes capabilities as one passed check for the unrestricted kinds and a warning for each restriction. Kinds
+/// that do not apply to `scheme` are omitted.
 pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Check> {
     use OperationKind as K;
     let relevant = |kind: &K| match kind {
@@ -88,14 +88,14 @@ pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Che
     groups.into_iter().map(check).collect()
 }
 
-/// What a kind does on a member's host.
+/// The access that an operation kind needs on a member's host.
 #[derive(Clone, Copy)]
 enum Access {
     Service,
     Configuration,
 }
 
-/// On how many members a kind needs that access.
+/// The number of members on which an operation kind needs that access.
 enum RequiredMembers {
     All,
     /// At least one; the text says what happens to the others.

@@ -1,4 +1,4 @@
-//! The choice of the URL at which the console contacts a member.
+//! Selects the URL at which the console contacts a member.
 
 use crate::names::{is_loopback, split_url, url_host};
 use std::net::IpAddr;
@@ -14,8 +14,8 @@ pub fn is_local_url(url: &str) -> bool {
 
 /// The client URL to use for a member; none if the member has not started yet.
 ///
-/// An advertised URL that names the machine comes first. Otherwise the address comes from `recorded`, a URL at which the member
-/// is known to respond, and a wildcard address is replaced by the host of the peer URL.
+/// An advertised URL that names the machine comes first. Otherwise the address comes from `recorded`, a URL at which
+/// the member is known to respond, and a wildcard address is replaced by the host of the peer URL.
 pub fn client_url(advertised: &[String], peer_urls: &[String], recorded: Option<&str>) -> Option<String> {
     if let Some(url) = advertised.iter().find(|url| !is_local_url(url)) {
         return Some(url.clone());

@@ -44,7 +44,6 @@ pub enum HealthReason {
 }
 
 impl HealthReason {
-    /// The severity.
     pub fn level(self) -> HealthLevel {
         match self {
             Self::Healthy => HealthLevel::Healthy,
@@ -123,8 +122,8 @@ impl ClusterView {
         self.members.iter().filter(|m| m.role == MemberRole::Voter)
     }
 
-    /// Silence alone proves nothing: DNS, TLS or a firewall can hide a healthy cluster. A leader
-    /// steps down within seconds of losing its majority, so a member that has one is in a quorum.
+    /// Unreachable members do not prove quorum loss: DNS, TLS or a firewall can hide a healthy cluster. A leader steps
+    /// down within seconds of losing its majority, so a member that has a leader is part of a quorum.
     fn quorum_is_lost(&self) -> bool {
         let stopped = |m: &&MemberView| {
             let inactive = m.unit.as_ref().is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"));

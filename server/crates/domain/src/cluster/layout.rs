@@ -1,10 +1,10 @@
-//! How etcd lies on a member's host, and what may be done there. Invariant: whatever is not understood is left alone, with its
-//! reason. Finding it out is `operations::discover`'s.
+//! The unit and configuration file of etcd on a member's host. If the console does not understand a setup, it records
+//! the reason and does not manage it. `operations::discover` detects the layout.
 
 use crate::etcd_conf::CONF_PATH;
 use serde::{Deserialize, Serialize};
 
-/// The unit that the guide installs.
+/// The unit name that the console installs.
 pub const DEFAULT_UNIT: &str = "etcd.service";
 
 /// The etcd unit and configuration file on a member's host. The default is `etcd.service` with `/etc/etcd/etcd.conf`.
@@ -27,15 +27,12 @@ impl Default for Layout {
 }
 
 impl Layout {
-    /// Whether it is what an install leaves.
+    /// Whether this is the layout that the console installs.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether its etcd can be stopped and started here; the error says why not.
-    ///
-    /// # Errors
-    /// In words.
+    /// Checks that the console can stop and start this member's etcd. The error is the reason why it cannot.
     pub fn check_controllable(&self) -> Result<(), String> {
         if self.unit.is_empty() { Err(self.reason()) } else { Ok(()) }
     }

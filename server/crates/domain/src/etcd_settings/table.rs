@@ -6,7 +6,7 @@ use super::{
 };
 use crate::version::Version;
 
-/// Each feature gate with the minor number of its first line.
+/// Each feature gate with the first minor version that has it.
 pub(super) const GATES: [(&str, u16); 11] = [
     ("AllAlpha", 6),
     ("AllBeta", 6),

@@ -1,5 +1,5 @@
-//! Carries a member's settings to another release. etcd ignores a removed setting in YAML and in the environment, so nothing else
-//! would report its loss.
+//! Translates a member's settings to another etcd release. etcd ignores a removed setting in YAML and in the
+//! environment, so nothing else would report its loss.
 
 use super::{FEATURE_GATES, Successor, feature_gates, find, predecessor, value};
 use crate::{config::Settings, version::Version};
@@ -16,7 +16,7 @@ pub struct Translation {
     pub dropped: Vec<String>,
 }
 
-/// Translates `settings` from one release to another of the same or an adjacent line. Unknown settings are left alone.
+/// Translates `settings` to a release with the same or an adjacent minor version. Unknown settings are unchanged.
 pub fn translate(settings: &Settings, from: Version, to: Version) -> Translation {
     let (mut after, mut dropped) = (settings.clone(), Vec::new());
     let configured_gates = settings.get(FEATURE_GATES).map(|gates| value::parse_gates(gates)).unwrap_or_default();
@@ -66,12 +66,12 @@ pub fn translate(settings: &Settings, from: Version, to: Version) -> Translation
     Translation { changes, gates: gates.into_iter().collect(), dropped }
 }
 
-/// The cases in which the value decides.
+/// Translates the settings whose validity depends on their value.
 fn replace_retired_values(before: &Settings, after: &mut Settings) {
     if before.get("debug").is_some_and(|debug| value::is_true(debug)) {
         after.entry("log-level".into()).or_insert_with(|| "debug".into());
     }
-    // Each line accepts other stages, and 3.5 does not start with the logger of 3.4.
+    // Each minor version accepts different `v2-deprecation` stages, and 3.5 does not start with the logger of 3.4.
     after.retain(|name, value| name != "v2-deprecation" && (name != "logger" || value == "zap"));
 }
 

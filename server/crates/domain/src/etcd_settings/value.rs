@@ -23,7 +23,7 @@ pub enum Value {
     Gates,
     /// Text that only etcd can validate.
     Text,
-    /// None in `edit_settings`. The sentence says what to do instead.
+    /// Not editable with `edit_settings`. The text says what to do instead.
     Managed(&'static str),
 }
 

@@ -42,7 +42,7 @@ fn same_incident(a: &Finding, b: &Finding) -> bool {
 }
 
 struct Incident {
-    /// The finding that opened it.
+    /// The finding that opened the incident.
     finding: Finding,
     /// When the finding was first seen; none if it was not seen since the console started.
     since: Option<Timestamp>,
@@ -65,8 +65,8 @@ impl Incidents {
         self.0.iter().filter_map(|incident| incident.alert.as_ref())
     }
 
-    /// Returns the alerts that fire (with ID 0), rise in severity or resolve now. Each is returned again until it is passed to
-    /// [`Self::record`], so a failure to store it loses nothing.
+    /// Returns the alerts that fire (with ID 0), rise in severity or resolve now. Each is returned again until it is
+    /// passed to [`Self::record`], so a failure to store it loses nothing.
     pub fn advance(
         &mut self,
         current: &[FindingStatus],
@@ -100,7 +100,7 @@ impl Incidents {
         changes
     }
 
-    /// Takes over a stored alert: a result of [`Self::advance`], or an alert that was firing when the console stopped.
+    /// Records a stored alert: a result of [`Self::advance`], or an alert that was firing when the console stopped.
     pub fn record(&mut self, alert: Alert) {
         let known = self.0.iter().position(|incident| same_incident(&incident.finding, &alert.finding));
         let since = known.and_then(|index| self.0.swap_remove(index).since);
@@ -116,7 +116,7 @@ impl Incident {
         self.absent_since = None;
         let lasted = now.since(*self.since.get_or_insert(now));
         match &self.alert {
-            // Channels that only get critical alerts have not heard of this one yet.
+            // Report a rise in severity, because channels for critical alerts have not been notified yet.
             Some(alert) => {
                 (finding.severity > alert.finding.severity).then(|| Alert { finding: finding.clone(), ..alert.clone() })
             }

@@ -1,5 +1,5 @@
-//! Evaluates one cluster. This file has the rules for availability, and decides which findings are only consequences of an
-//! outage or an operation.
+//! Evaluates one cluster. This file has the rules for availability, and decides which findings are only consequences of
+//! an outage or an operation.
 
 use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, resources, upkeep};
 use crate::{
@@ -17,28 +17,23 @@ const FORGOTTEN_MILLIS: u64 = 15 * 60_000;
 /// Everything that is known about a cluster.
 #[derive(Clone, Copy)]
 pub struct ClusterObservation<'a> {
-    /// The live status.
     pub view: &'a ClusterView,
     /// The members' latest metrics.
     pub recent: &'a RecentMetrics,
-    /// The backup status; none before it was read.
+    /// The backup status; `None` until it has been read.
     pub backups: Option<&'a BackupHealth>,
-    /// The slower checks; none before the first.
+    /// The results of the slower checks; `None` until they have run.
     pub inspection: Option<&'a Inspection>,
     /// The unfinished operation.
     pub operation: Option<&'a OperationSummary>,
-    /// The cluster's thresholds.
     pub thresholds: &'a Thresholds,
-    /// The current time.
     pub now: Timestamp,
 }
 
-/// The result of the rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Evaluation {
-    /// The findings to show.
     pub findings: Vec<Finding>,
-    /// Codes that cannot be judged now. Their alerts neither fire nor resolve.
+    /// Codes that cannot be evaluated now. Their alerts neither fire nor resolve.
     pub undecided: Vec<Code>,
 }
 

@@ -4,7 +4,6 @@ use super::{Finding, FindingCode, Severity};
 use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 
-/// One threshold, for forms and validation.
 #[derive(Clone, Copy)]
 pub struct ThresholdField {
     /// The JSON field.
@@ -34,14 +33,14 @@ macro_rules! thresholds {
         }
 
         impl Thresholds {
-            /// All thresholds.
             pub const FIELDS: &[ThresholdField] =
                 &[$(ThresholdField { name: stringify!($name), label: $label, max: $max, value: |all| &mut all.$name },)+];
         }
     };
 }
 
-// The defaults follow etcd's monitoring mixin, except for quota use, where they follow OpenShift: 95% leaves no time to act.
+// The defaults follow etcd's monitoring mixin, except for quota use, where they follow OpenShift: 95% leaves no time to
+// act.
 thresholds! {
     quota_warning_percent = 75, 100, "Quota used, warning (%)";
     quota_critical_percent = 85, 100, "Quota used, critical (%)";
@@ -67,7 +66,6 @@ pub struct FindingSettings {
 }
 
 impl FindingSettings {
-    /// The invalid fields.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut thresholds = self.thresholds;

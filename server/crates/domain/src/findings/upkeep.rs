@@ -13,7 +13,7 @@ use crate::{
 
 const DAY_MILLIS: i64 = 86_400_000;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
-/// A large disk is not low while it has this much free space and room for two more copies of the database.
+/// A large disk is not low if it has this many free bytes and space for two more copies of the database.
 const AMPLE_FREE_BYTES: u64 = 20 << 30;
 /// etcd preallocates WAL segments of 64 MB.
 const CRITICAL_FREE_BYTES: u64 = 256 << 20;
@@ -34,7 +34,7 @@ pub struct Disk {
 pub struct Inspection {
     /// The members' data disks.
     pub disks: Vec<Disk>,
-    /// The label, use and end of validity of each certificate.
+    /// The label, usage and expiry time of each certificate.
     pub certificates: Vec<(String, CertificateUse, Timestamp)>,
     /// Each member with drift, and the names of the settings that differ.
     pub drift: Vec<(String, Vec<String>)>,
@@ -97,7 +97,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     findings
 }
 
-/// A snapshot that fails also becomes overdue, which is the same incident. The same goes for drills.
+/// A failed snapshot also becomes overdue, which is the same incident. The same applies to drills.
 fn backups(health: &BackupHealth) -> Vec<Finding> {
     let mut findings = Vec::new();
     let last = || match health.last_good {
@@ -137,7 +137,7 @@ fn low_disk(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding
     Some(Finding::new(Code::LowDisk, severity, evidence))
 }
 
-/// Names the certificate that ends first, if it has expired or expires within `days`.
+/// Reports the certificate that expires first, if it has expired or expires within `days`.
 pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp) -> Option<Finding> {
     let within = |days: i64| now.plus_millis(days * DAY_MILLIS);
     let due = || inspection.certificates.iter().filter(|(.., end)| *end <= within(days.into()));

@@ -1,12 +1,10 @@
-//! Finding clusters among many, and whatever else has labels. Invariant: pure, and the same on the server and in the browser; every word of a filter must hold,
-//! so that a longer filter never finds more.
+//! Text and label filters for clusters and hosts, shared by the server and the browser. All terms must match, so adding
+//! a term never adds results.
 
 use crate::{cluster::ClusterView, problem::FieldError, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The most characters of a filter.
 const MAX_QUERY_CHARS: usize = 200;
-/// The most characters of a saved filter's name.
 const MAX_NAME_CHARS: usize = 60;
 
 /// A user's saved filter.
@@ -20,13 +18,9 @@ pub struct SavedFilter {
 }
 
 impl SavedFilter {
-    /// The most that one user keeps.
     pub const MAX_PER_USER: usize = 50;
 
-    /// It as it is kept.
-    ///
-    /// # Errors
-    /// What is wrong at `name` or `query`.
+    /// Validates the filter and normalizes its whitespace.
     pub fn normalize(self) -> Result<Self, Vec<FieldError>> {
         let (name, query) = (self.name.trim().to_owned(), split_terms(&self.query).collect::<Vec<_>>().join(" "));
         let is_valid_line = |text: &str, max_chars: usize| {
@@ -44,15 +38,15 @@ impl SavedFilter {
     }
 }
 
-/// The words of a filter.
+/// A parsed filter expression.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Filter {
     terms: Vec<(bool, String)>,
 }
 
 impl Filter {
-    /// Reads `text`: words apart by blanks. A word is looked for anywhere in the text of a thing, one with `=` among its labels
-    /// (`env=` means any value), and one with `-` before it must not be found.
+    /// Parses space-separated terms. A plain term matches anywhere in the search text. A term with `=` matches a label,
+    /// and `env=` matches any value. A leading `-` negates a term.
     pub fn parse(text: &str) -> Self {
         let term = |term: &str| match term.strip_prefix('-').filter(|rest| !rest.is_empty()) {
             Some(rest) => (false, rest.to_lowercase()),
@@ -61,12 +55,11 @@ impl Filter {
         Self { terms: split_terms(text).map(term).collect() }
     }
 
-    /// Whether it lets everything through.
     pub fn is_empty(&self) -> bool {
         self.terms.is_empty()
     }
 
-    /// Whether something passes that has these labels, and of which `text` says the rest in small letters: [`searched`] for a cluster.
+    /// Whether an item matches. `text` must be lowercase; for a cluster, use [`search_text`].
     pub fn matches(&self, labels: &[String], text: &str) -> bool {
         self.terms.iter().all(|(must_match, term)| {
             let is_match = match term.split_once('=') {
@@ -83,8 +76,8 @@ fn split_terms(text: &str) -> impl Iterator<Item = &str> {
     text.split_whitespace()
 }
 
-/// What a filter looks at, in small letters: name, health, labels, versions, members and where they are. `hosts` says the names of
-/// hosts.
+/// Returns a cluster's lowercase search text: name, health, labels, versions, members, URLs and hosts. `hosts` maps
+/// host IDs to names.
 pub fn search_text(view: &ClusterView, now: Timestamp, hosts: &[(crate::ids::HostId, String)]) -> String {
     let mut text = format!("{} {}", view.name, view.health().text);
     let mut add = |term: &str| {

@@ -1,5 +1,4 @@
-//! Many hosts at once: finding some of them, labelling them, looking at them. Invariant: as in `filter`: pure, and the same on the
-//! server and in the browser.
+//! Bulk actions on hosts: selection, labelling and checks. Shared by the server and the browser.
 
 use super::{Filter, normalize_labels};
 use crate::{
@@ -25,7 +24,7 @@ pub struct HostSelection {
 }
 
 impl HostSelection {
-    /// Those of `hosts` that are meant.
+    /// Returns the selected hosts.
     pub fn select(&self, mut hosts: Vec<HostSummary>) -> Vec<HostSummary> {
         if let Some(ids) = &self.hosts {
             hosts.retain(|host| ids.contains(&host.id));
@@ -52,8 +51,8 @@ pub struct BulkCheckProgress {
     pub running: bool,
 }
 
-/// What keeps a host from being ready, by the names that a filter knows as `check=clock`: its key, that it was not reached, or else
-/// those of `checks` that it does not pass.
+/// Returns the reasons why a host is not ready, as names for `check=` filter terms: a host key problem, a failed
+/// connection, or else the `checks` that did not pass.
 pub fn host_problems(host: &HostSummary, checks: &[Check]) -> Vec<String> {
     let single = |name: &str| vec![name.to_owned()];
     match (&host.trust, &host.contact) {
@@ -68,8 +67,8 @@ pub fn host_problems(host: &HostSummary, checks: &[Check]) -> Vec<String> {
     }
 }
 
-/// Whether `filter` lets a host through that has these troubles. Words are looked for in its name, labels, way in, system, addresses
-/// and what the last contact came to; a host that carries no cluster is `free`, one without troubles `ready`.
+/// Whether a host matches `filter`. Terms match its name, labels, SSH target, system, addresses and last connection
+/// error. `free` matches a host without a cluster or operation, and `ready` a host without problems.
 pub fn host_matches(filter: &Filter, host: &HostSummary, problems: &[String]) -> bool {
     if filter.is_empty() {
         return true;
@@ -90,15 +89,12 @@ pub fn host_matches(filter: &Filter, host: &HostSummary, problems: &[String]) ->
     filter.matches(&labels, &searchable.join(" ").to_lowercase())
 }
 
-/// The key of a label; none for what is no label.
+/// Returns the key of a `key=value` label.
 pub fn label_key(label: &str) -> Option<&str> {
     label.split_once('=').map(|(key, _)| key)
 }
 
-/// `labels` with those of `set` in place of what had their keys, and without the keys of `drop`.
-///
-/// # Errors
-/// What is wrong with one of `set`, or that there would be too many.
+/// Adds or replaces the labels in `set`, and removes the keys in `remove`.
 pub fn update_labels(labels: &[String], set: &[String], remove: &[String]) -> Result<Vec<String>, String> {
     let set = normalize_labels(set)?;
     let is_removed = |label: &String| {

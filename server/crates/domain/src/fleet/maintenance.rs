@@ -1,15 +1,13 @@
-//! A time in which somebody works on a cluster and others keep off. Invariant: it has an end, a reason and a person; when it is
-//! over nobody has to do anything. What keeps off is decided where things are started (`core::maintenance`).
+//! Maintenance windows, during which other users cannot start operations on a cluster. A window has an end, a reason
+//! and an owner, and expires by itself. `core` enforces it when an operation starts.
 
 use crate::{ids::UserId, problem::FieldError, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 const DAY_MILLIS: i64 = 86_400_000;
-/// The longest one: what takes longer is no maintenance, and an end nobody waits for is forgotten.
+/// A longer window is likely to be forgotten.
 const MAX_DURATION_DAYS: i64 = 30;
-/// How far ahead one may be planned.
 const MAX_DAYS_AHEAD: i64 = 90;
-/// The most characters of a reason.
 const MAX_REASON_CHARS: usize = 200;
 
 /// A maintenance window of a cluster.
@@ -29,19 +27,15 @@ pub struct Maintenance {
     pub user: UserId,
 }
 
-/// Where a maintenance stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenancePhase {
-    /// It is to come.
     Planned,
-    /// It goes on.
     Active,
-    /// It is over.
     Ended,
 }
 
 impl Maintenance {
-    /// Where it stands at a moment: it begins with `from`, and is over with `until`.
+    /// Returns the phase at `now`. The window includes `from` and excludes `until`.
     pub fn phase(&self, now: Timestamp) -> MaintenancePhase {
         if now >= self.until {
             MaintenancePhase::Ended
@@ -67,10 +61,7 @@ pub struct NewMaintenance {
 }
 
 impl NewMaintenance {
-    /// The maintenance that `actor` sets at `now`.
-    ///
-    /// # Errors
-    /// What is wrong at `from`, `until` or `reason`.
+    /// Validates the request and returns the window that `actor` sets at `now`.
     pub fn into_window(self, actor: String, user: UserId, now: Timestamp) -> Result<Maintenance, Vec<FieldError>> {
         let from = self.from.unwrap_or(now).max(now);
         let reason = self.reason.trim().to_owned();

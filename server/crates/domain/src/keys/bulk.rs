@@ -1,5 +1,5 @@
-//! Many keys at once: files of keys, imports, copies, deletions of a prefix, comparisons. Invariant: what an operation is to do
-//! is pinned to a revision that was reviewed; no type here holds a value.
+//! Bulk key operations: key files, import, copy, prefix deletion and comparison. An operation is pinned to the revision
+//! that was reviewed. No type here contains a value.
 
 use super::{Key, KeyMeta, ParseReport};
 use crate::{
@@ -9,14 +9,13 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The largest file of keys that is taken: a million keys of 40 bytes with values of 100 come to 262 MiB as etcdctl writes them.
+/// Size limit of an uploaded key file. In etcdctl's format, a million 40-byte keys with 100-byte values take 262 MiB.
 pub const MAX_FILE_BYTES: u64 = 512 << 20;
 
 /// The limit for input that is parsed in memory: one record, or a whole YAML, JSON map, `.env` or properties file.
 pub const MAX_DOCUMENT_BYTES: u64 = 64 << 20;
 
-/// The most keys that a file has. While one is read, each of its keys is remembered in 16 bytes, so that none is in it twice: with so many
-/// that comes to some 300 MB.
+/// Key limit of a file. Duplicate detection stores 16 bytes per key, which needs about 300 MB at this limit.
 pub const MAX_FILE_KEYS: usize = 10_000_000;
 
 /// How existing keys are handled.
@@ -35,10 +34,9 @@ pub enum ImportMode {
 }
 
 impl ImportMode {
-    /// All, as offered.
+    /// All modes, in menu order.
     pub const ALL: [ImportMode; 3] = [ImportMode::Skip, ImportMode::Overwrite, ImportMode::OnlyIfUnchanged];
 
-    /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             ImportMode::Skip => "skip",
@@ -107,7 +105,7 @@ pub struct CopyKeysParams {
 }
 
 impl CopyKeysParams {
-    /// What the copies start with.
+    /// Returns the destination prefix.
     pub fn destination_prefix(&self) -> &Key {
         self.to_prefix.as_ref().unwrap_or(&self.prefix)
     }
@@ -158,7 +156,6 @@ pub enum ImportAction {
 }
 
 impl ImportAction {
-    /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             ImportAction::Add => "add",
@@ -204,7 +201,7 @@ pub struct FileCursor {
 pub struct PreviewQuery {
     /// How existing keys are handled.
     pub mode: ImportMode,
-    /// The `next` or `unnamed` value of the previous response; null to start at the beginning.
+    /// The `next` or `first_unlisted` value of the previous response; null to start at the beginning.
     #[serde(default)]
     pub from: Option<FileCursor>,
     /// Stop scanning once the next 100 keys have been listed.
@@ -267,7 +264,7 @@ pub struct CompareValueQuery {
 }
 
 impl CompareValueQuery {
-    /// The other side, seen from `cluster`: which cluster, and which key.
+    /// Returns the cluster and key to compare with. The cluster defaults to `cluster`.
     pub fn other_side<'a>(&'a self, cluster: &'a ClusterId) -> (&'a ClusterId, &'a Key) {
         (self.other.as_ref().unwrap_or(cluster), self.other_key.as_ref().unwrap_or(&self.key))
     }
@@ -299,7 +296,7 @@ pub struct CompareQuery {
 }
 
 impl CompareQuery {
-    /// The other side, seen from `cluster`: which cluster, and what its keys start with.
+    /// Returns the cluster and prefix to compare with. The cluster defaults to `cluster`.
     pub fn other_side<'a>(&'a self, cluster: &'a ClusterId) -> (&'a ClusterId, &'a Key) {
         (self.other.as_ref().unwrap_or(cluster), self.other_prefix.as_ref().unwrap_or(&self.prefix))
     }

@@ -1,5 +1,5 @@
-//! Changes of keys. Invariant: every change names the revision that its author saw, and is done only if the key is still
-//! there as seen; what it overwrote can be put back for a while.
+//! Key edits and leases. Every edit is a compare-and-swap on the revision that the user read. An overwritten value can
+//! be restored during the undo period.
 
 use super::{Key, KeyMeta, ValueView};
 use crate::{
@@ -130,7 +130,7 @@ pub struct RestoreKey {
 pub enum EditOutcome {
     /// The change was applied.
     Done,
-    /// Compare-and-swap conflict; nothing was changed. `theirs` contains the current value.
+    /// Compare-and-swap conflict; nothing was changed. `current` contains the current value.
     #[serde(rename = "lost")]
     Conflict,
 }

@@ -1,5 +1,5 @@
-//! A key of etcd as people and scripts write it. Invariant: keys are bytes; their written form loses none of them and
-//! holds nothing that a screen, a log or a terminal would act on.
+//! An etcd key and its text form. Keys are bytes. The text form is lossless and contains no characters that a browser,
+//! log or terminal would interpret.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{
@@ -7,36 +7,34 @@ use std::{
     str::FromStr,
 };
 
-/// The longest key that the console writes. etcd itself knows no limit but that of a request.
+/// The longest key that the console writes. etcd limits only the request size.
 pub const MAX_KEY_BYTES: usize = 4096;
 
-/// A key, or the prefix of keys. Written as text: UTF-8 as it is, a backslash as `\\`, and every byte that is no text, a
-/// control or an invisible character as `\xNN`.
+/// A key or key prefix. In its text form, UTF-8 is unchanged, a backslash is `\\`, and invalid UTF-8, control
+/// characters and invisible characters are `\xNN`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Key(pub Vec<u8>);
 
 impl Key {
-    /// Of text as it is, without reading escapes.
+    /// Creates a key from text without interpreting escape sequences.
     pub fn raw(text: &str) -> Self {
         Self(text.as_bytes().to_vec())
     }
 
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Whether there are none; as a prefix that means all keys.
+    /// As a prefix, an empty key matches all keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether `key` starts with this one.
     pub fn is_prefix_of(&self, key: &[u8]) -> bool {
         key.starts_with(&self.0)
     }
 
-    /// The first key that is not below this prefix; none when there is none (etcd writes that as one zero byte).
+    /// Returns the exclusive range end for this prefix, or `None` if it is unbounded (a zero byte in etcd's API).
     pub fn prefix_end(&self) -> Option<Self> {
         let last = self.0.iter().rposition(|byte| *byte < u8::MAX)?;
         let mut end = self.0[..=last].to_vec();
@@ -44,7 +42,7 @@ impl Key {
         Some(Self(end))
     }
 
-    /// The key right after this one.
+    /// Returns the smallest key that sorts after this key.
     #[must_use]
     pub fn successor(&self) -> Self {
         let mut next = self.0.clone();
@@ -53,8 +51,8 @@ impl Key {
     }
 }
 
-/// Characters that would be acted on or not be seen: controls, line and paragraph ends, zero widths, and those that
-/// change the direction of what comes after them (a key could then look like another one).
+/// Whether `c` is a control character, a line or paragraph separator, a zero-width character or a bidirectional
+/// control. Such characters could make one key look like another.
 pub fn is_invisible(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
@@ -80,10 +78,10 @@ impl fmt::Display for Key {
     }
 }
 
-/// A backslash that begins no known escape.
+/// An unknown or incomplete escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadEscape {
-    /// Bytes before it.
+    /// Byte offset of the backslash.
     pub at: usize,
 }
 

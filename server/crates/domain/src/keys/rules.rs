@@ -1,6 +1,6 @@
-//! Whose keys are whose, and how a cluster's keys are handled. Invariant: a rule never gives more than keys below its prefix, and
-//! only what one may do with keys; without a rule that concerns a cluster, the role says it all; an admin is never
-//! narrowed. `access::Rights` asks here, with the role in the cluster; nothing else decides.
+//! Key access rules and per-cluster key settings. A rule grants only key actions, and only under its prefix. If no rule
+//! applies to a cluster, the role decides. Rules never restrict an admin. `access::Rights` is the only caller that
+//! evaluates them.
 
 use super::{Key, MAX_KEY_BYTES};
 use crate::{
@@ -9,11 +9,8 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The most rules that one user has.
 pub const MAX_RULES_PER_USER: usize = 100;
-/// The most prefixes whose values are masked.
 pub const MAX_MASKED_PREFIXES: usize = 100;
-/// The most hours for which a change can be taken back.
 pub const MAX_UNDO_HOURS: u32 = 720;
 
 /// A user's permissions for keys under a prefix. If any rule applies to a cluster, the rules replace the role's key
@@ -40,12 +37,11 @@ pub struct KeyRule {
 }
 
 impl KeyRule {
-    /// Whether it says something of `cluster`'s keys.
     pub fn applies_to(&self, cluster: &ClusterId) -> bool {
         self.cluster.as_ref().is_none_or(|rule_cluster| rule_cluster == cluster)
     }
 
-    /// Whether `action` may be done below its prefix.
+    /// Whether the rule allows `action` under its prefix.
     pub fn grants(&self, action: Action) -> bool {
         match action {
             Action::ViewKeys => true,
@@ -56,18 +52,18 @@ impl KeyRule {
         }
     }
 
-    /// What is wrong with it; none for a good one.
     pub fn validation_error(&self) -> Option<String> {
         (self.prefix.0.len() > MAX_KEY_BYTES).then(|| format!("A prefix can have at most {MAX_KEY_BYTES} bytes"))
     }
 }
 
-/// Whether rules can change who may do `action`.
+/// Whether key access rules apply to `action`.
 pub fn is_key_action(action: Action) -> bool {
     matches!(action, Action::ViewKeys | Action::ReadValues | Action::WriteKeys | Action::DeleteKeys)
 }
 
-/// The prefixes below which `action` may be done in `cluster`; none for everywhere, no prefix for nowhere.
+/// Returns the prefixes on which `action` is allowed in `cluster`. `None` means all keys, and an empty list means no
+/// keys.
 pub(crate) fn allowed_prefixes(role: Role, rules: &[KeyRule], action: Action, cluster: &ClusterId) -> Option<Vec<Key>> {
     let mut applicable = rules.iter().filter(|rule| rule.applies_to(cluster)).peekable();
     if role == Role::Admin || !is_key_action(action) || applicable.peek().is_none() {
@@ -76,12 +72,12 @@ pub(crate) fn allowed_prefixes(role: Role, rules: &[KeyRule], action: Action, cl
     Some(applicable.filter(|rule| rule.grants(action)).map(|rule| rule.prefix.clone()).collect())
 }
 
-/// Whether `action` may be done with every key of `cluster` that starts with `key`, and so with `key` itself.
+/// Whether `action` is allowed on `key` and on every key that starts with it.
 pub(crate) fn allows_prefix(role: Role, rules: &[KeyRule], action: Action, cluster: &ClusterId, key: &[u8]) -> bool {
     allowed_prefixes(role, rules, action, cluster).is_none_or(|all| all.iter().any(|prefix| prefix.is_prefix_of(key)))
 }
 
-/// Whether `action` may be done with any key that `cluster` could have.
+/// Whether `action` is allowed on at least one possible key in `cluster`.
 pub(crate) fn allows_any_key(role: Role, rules: &[KeyRule], action: Action, cluster: &ClusterId) -> bool {
     allowed_prefixes(role, rules, action, cluster).is_none_or(|all| !all.is_empty())
 }
@@ -101,7 +97,7 @@ pub struct KeySettings {
 
 impl Default for KeySettings {
     fn default() -> Self {
-        // Where Kubernetes keeps its secrets (`--etcd-prefix` is `/registry` unless somebody changed it).
+        // Kubernetes stores its secrets here, with the default `--etcd-prefix`.
         Self { masked: vec![Key::raw("/registry/secrets/")], hash_in_audit: false, undo_hours: 72 }
     }
 }
@@ -112,7 +108,8 @@ impl KeySettings {
         self.masked.iter().any(|prefix| prefix.is_prefix_of(key))
     }
 
-    /// Where below `prefix` values are masked that would not be any more below `to`, where `there` says what is.
+    /// Returns the masked prefixes under `prefix` that would no longer be masked if their keys were copied to `to` in a
+    /// cluster with the settings `destination`.
     pub fn unmasked_by_copy(&self, prefix: &Key, to: &Key, destination: &Self) -> Vec<Key> {
         let unmasked = |masked: &Key| match masked.as_bytes().strip_prefix(prefix.as_bytes()) {
             Some(rest) => (!destination.masks(&[to.as_bytes(), rest].concat())).then(|| masked.clone()),
@@ -123,7 +120,7 @@ impl KeySettings {
         self.masked.iter().filter_map(unmasked).collect()
     }
 
-    /// The field that is wrong, and why; none for good ones.
+    /// Returns the first invalid field and its error message.
     pub fn validation_error(&self) -> Option<(&'static str, String)> {
         if self.masked.len() > MAX_MASKED_PREFIXES {
             return Some(("masked", format!("Use at most {MAX_MASKED_PREFIXES} masked prefixes")));

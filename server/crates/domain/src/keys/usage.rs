@@ -4,7 +4,7 @@ use super::Key;
 use crate::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
-/// The keys of one prefix. A key counts toward its folder, cut to two levels: `/a/b/c/d` toward `/a/b/`.
+/// The usage of one prefix. A key counts toward its folder, truncated to two levels: `/a/b/c/d` counts toward `/a/b/`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct PrefixUsage {

@@ -1,5 +1,5 @@
-//! Values as they are shown: how one looks, what it was, what each member says of it. Invariant: a form is made for the
-//! eye, capped, and never what is written back, but for two: base64, and the text of what is text as it is stored.
+//! Values for display: formats, history, diffs and per-member reads. Displayed values can be truncated and are not
+//! written back, except for base64 and for text exactly as stored.
 
 use super::{Key, KeyMeta};
 use crate::{ids::MemberId, json_u64::JsonU64, plan::DiffLine, time::Timestamp};
@@ -26,7 +26,7 @@ pub enum ValueFormat {
 }
 
 impl ValueFormat {
-    /// All, as offered.
+    /// All formats, in menu order.
     pub const ALL: [ValueFormat; 6] = [
         ValueFormat::Text,
         ValueFormat::Json,
@@ -36,7 +36,6 @@ impl ValueFormat {
         ValueFormat::Base64,
     ];
 
-    /// As in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             ValueFormat::Text => "text",
@@ -106,7 +105,7 @@ pub struct ValueView {
 }
 
 impl ValueView {
-    /// A value of which nothing is shown.
+    /// Returns a view that omits the value.
     pub fn masked(key: Key, meta: KeyMeta, revision: JsonU64) -> Self {
         Self {
             key,
@@ -186,10 +185,10 @@ pub struct HistoryPage {
     /// The changes.
     pub changes: Vec<KeyChange>,
     /// The `before` value for the next request; null if there is no older history or reading it timed out (see
-    /// `untold`).
+    /// `timed_out_before`).
     pub next: Option<JsonU64>,
-    /// Reading the history before this revision timed out. Retry with this value as `before` and with `patient`. Null
-    /// if there was no timeout.
+    /// Reading the history before this revision timed out. Retry with this value as `before` and with `long_timeout`.
+    /// Null if there was no timeout.
     #[serde(default)]
     #[serde(rename = "untold")]
     pub timed_out_before: Option<JsonU64>,
@@ -279,7 +278,7 @@ pub struct YamlDiff {
 }
 
 impl ValueDiff {
-    /// Replaces the lines with those of the YAML, if there is one.
+    /// Replaces the line diff with the YAML diff, if there is one.
     #[must_use]
     pub fn prefer_yaml(mut self) -> Self {
         if let Some(yaml) = self.yaml.take() {
@@ -289,7 +288,7 @@ impl ValueDiff {
     }
 }
 
-/// The most bytes that each text of a merge has: what etcd takes at most by default (`--max-request-bytes`).
+/// Size limit of each merge input: etcd's default `--max-request-bytes`.
 pub const MAX_MERGE_BYTES: usize = 1_572_864;
 
 /// A request for a three-way merge.
@@ -317,11 +316,8 @@ pub struct MergeResult {
 }
 
 impl MergeResult {
-    /// The line before mine.
     pub const CONFLICT_START: &'static str = "<<<<<<< mine";
-    /// The line between mine and theirs.
     pub const CONFLICT_SEPARATOR: &'static str = "=======";
-    /// The line after theirs.
     pub const CONFLICT_END: &'static str = ">>>>>>> theirs";
 }
 

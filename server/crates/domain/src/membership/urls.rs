@@ -1,5 +1,5 @@
-//! Another peer or client URL of a member: what may be asked for, and where its etcd listens then. Invariant: pure; whether a
-//! port is free and an address its host's own is looked at by whoever makes the plan.
+//! Changes to a member's peer or client URL: validation, and the resulting listen URLs. The planner checks that the
+//! port is free and that the address belongs to the host.
 
 use crate::{
     cluster::Scheme,
@@ -32,7 +32,7 @@ pub struct UpdateUrlsParams {
 }
 
 impl UpdateUrlsParams {
-    /// Fills in what stays as it is, from the member's URLs now.
+    /// Fills omitted URLs with the member's current URLs.
     pub fn fill_defaults(&mut self, peer_url: &str, client_url: &str) {
         for (url, current) in [(&mut self.peer_url, peer_url), (&mut self.client_url, client_url)] {
             if url.is_empty() {
@@ -41,9 +41,9 @@ impl UpdateUrlsParams {
         }
     }
 
-    /// Everything that is wrong with completed parameters as far as it can be told without looking at a host, for a member
-    /// that has `peer_url` and `client_url` now, in a cluster of `scheme` whose other members have the URLs `taken`. What
-    /// stays as it is is not judged. Each URL keeps its own scheme: members can speak TLS with each other and not with clients.
+    /// Validates the changed URLs without contacting a host. `peer_url` and `client_url` are the member's current URLs,
+    /// and `taken` are those of the other members. Each URL keeps its own scheme, because a cluster can use TLS for
+    /// peers but not for clients.
     pub fn validate(&self, peer_url: &str, client_url: &str, scheme: Scheme, taken: &[String]) -> Vec<FieldError> {
         let port = |url: &str| split_url(url).ok().map(|(_, port)| port);
         let validate_url = |url: &str, current: &str, other: &str| {
@@ -70,7 +70,7 @@ impl UpdateUrlsParams {
     }
 }
 
-/// Checks a URL at which others reach a member: scheme, host and port as etcd writes them, and nothing else.
+/// Checks an advertised URL: only scheme, host and port, in etcd's canonical form.
 fn check_url(url: &str, scheme: &str) -> Result<(), String> {
     if !url.starts_with(&format!("{scheme}://")) {
         return Err(format!("This cluster uses {scheme}: the URL must start with {scheme}://"));
@@ -78,7 +78,7 @@ fn check_url(url: &str, scheme: &str) -> Result<(), String> {
     let example = || format!("Enter only the scheme, host and port, such as {scheme}://10.0.0.11:2380");
     let (address, port) = split_url(url).map_err(|_| example())?;
     check_address(&address).map_err(|_| example())?;
-    // etcd compares URLs letter by letter: brackets and digits have to be as it writes them.
+    // etcd compares URLs as strings, so brackets and digits must be in canonical form.
     if url != format!("{scheme}://{}:{port}", url_host(&address)) {
         return Err(example());
     }
@@ -91,11 +91,8 @@ fn check_url(url: &str, scheme: &str) -> Result<(), String> {
     check_port(port)
 }
 
-/// `listen-peer-urls` or `listen-client-urls` of a member that is reached at `to` from then on and was at `from`. An entry for
-/// every address or for loopback keeps its host and follows with the port; one at another port stays as it is.
-///
-/// # Errors
-/// Why it cannot be told where it has to listen, in words.
+/// Returns the new `listen-peer-urls` or `listen-client-urls` for a member whose advertised URL changes from `from` to
+/// `to`. A wildcard or loopback entry keeps its host and gets the new port. An entry with another port is unchanged.
 pub fn listen_urls(current: &str, from: &str, to: &str) -> Result<String, String> {
     let ((old_host, old_port), (new_host, port)) = (split_url(from)?, split_url(to)?);
     let is_ip = |address: &str| address.parse::<IpAddr>().is_ok();
@@ -105,7 +102,8 @@ pub fn listen_urls(current: &str, from: &str, to: &str) -> Result<String, String
         let updated = if listen_port == old_port {
             moved = true;
             let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
-            // etcd listens on IP addresses only, so a name is not listened at; what stood for one was its own address.
+            // etcd listens only on IP addresses. If the old URL had a host name, any specific listen address is the
+            // member's own.
             let is_member_address =
                 !is_wildcard(&host) && !is_loopback(&host) && (host == old_host || !is_ip(&old_host));
             let host = if is_member_address && is_ip(&new_host) { &new_host } else { &host };
@@ -132,7 +130,7 @@ pub fn listen_urls(current: &str, from: &str, to: &str) -> Result<String, String
     Ok(urls.join(","))
 }
 
-/// Whether a listener there takes connections to every address of its host.
+/// Whether a listener on `host` accepts connections on all addresses.
 fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
@@ -165,7 +163,7 @@ mod tests {
             (PEER, CLIENT),
             ("http://10.0.0.1:2390", ""),
             ("http://[fd00::1]:2380", "http://db1.example.net:2389"),
-            // Both ports at once, each the other's.
+            // The two ports are swapped.
             ("http://10.0.0.1:2379", "http://10.0.0.1:2380"),
         ] {
             assert_eq!(errors(peer, client), [], "{peer} {client}");
@@ -230,7 +228,7 @@ mod tests {
         assert_eq!(to(new, standard), ok("http://10.0.0.9:2389,http://localhost:2389"));
         assert_eq!(to(new, "http://0.0.0.0:2379"), ok("http://0.0.0.0:2389"));
         assert_eq!(to(new, "http://[::]:2379,http://10.0.0.1:5000"), ok("http://[::]:2389,http://10.0.0.1:5000"));
-        // A name is not listened at.
+        // etcd cannot listen on a host name.
         assert_eq!(to("http://db1:2389", CLIENT), ok("http://10.0.0.1:2389"));
         assert_eq!(listen_urls("http://10.0.0.1:2379", "http://db1:2379", new), ok(new));
         assert_eq!(to("http://[fd00::1]:2379", CLIENT), ok("http://[fd00::1]:2379"));

@@ -1,7 +1,7 @@
 //! The kinds of operations, with their parameter types and properties.
 //!
-//! The planner, authorization and the UI match on these enums without a wildcard, so a new kind does not compile until each of them
-//! handles it.
+//! The planner, authorization and the UI match on these enums without a wildcard, so a new kind does not compile until
+//! each of them handles it.
 
 use crate::{
     adopt::AdoptParams,
@@ -24,18 +24,18 @@ use crate::{
 use serde::Deserialize;
 use serde_json::Value;
 
-/// The fixed properties of a kind.
+/// The fixed properties of an operation kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KindProperties {
-    /// Determines the role and the confirmation that a start needs.
+    /// Determines the role and the confirmation needed to start the operation.
     pub class: OperationClass,
     /// Increases when the meaning of the kind's effects changes. A stored plan of another version is not run.
     pub version: u32,
-    /// It changes keys, not members or hosts.
+    /// The operation changes keys, not members or hosts.
     pub changes_keys: bool,
-    /// No other snapshot starts while it runs, because the data is being replaced.
+    /// No other snapshot starts while the operation runs, because the data is being replaced.
     pub blocks_snapshots: bool,
-    /// Its start ends a paused operation on the same cluster instead of being refused.
+    /// Starting the operation ends a paused operation on the same cluster, instead of being refused.
     pub supersedes_paused: bool,
 }
 
@@ -65,7 +65,6 @@ macro_rules! kinds {
         }
 
         impl OperationKind {
-            /// All kinds.
             pub const ALL: &[Self] = &[$(Self::$kind),+];
 
             /// The name in the API and the database.
@@ -78,20 +77,17 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $label,)+ }
             }
 
-            /// The fixed properties.
             pub fn traits(self) -> KindProperties {
                 match self { $(Self::$kind => $traits,)+ }
             }
 
-            /// Reads the parameters of this kind.
-            ///
-            /// # Errors
-            /// A field is missing, unknown or of the wrong type.
+            /// Deserializes the parameters for this kind.
             pub fn params(self, json: &Value) -> Result<OperationParams, serde_json::Error> {
                 match self { $(Self::$kind => $params::deserialize(json).map(OperationParams::$kind),)+ }
             }
 
-            /// The OpenAPI schemas of all parameter types, and a schema `OperationKind` that maps each name to its type.
+            /// The OpenAPI schemas of all parameter types, and a schema `OperationKind` that maps each name to its
+            /// type.
             #[cfg(feature = "openapi")]
             pub fn schemas() -> Vec<(String, utoipa::openapi::RefOr<utoipa::openapi::Schema>)> {
                 use utoipa::{PartialSchema, ToSchema, openapi::{ObjectBuilder, Type}};
@@ -108,7 +104,6 @@ macro_rules! kinds {
         }
 
         impl OperationParams {
-            /// The kind.
             pub fn kind(&self) -> OperationKind {
                 match self { $(Self::$kind(_) => OperationKind::$kind,)+ }
             }
@@ -158,10 +153,10 @@ impl OperationKind {
     }
 }
 
-/// The hosts and the snapshot that parameters refer to. The caller must be authorized for them before planning contacts any.
+/// The hosts and the snapshot that parameters refer to. The caller must be authorized for them before planning contacts
+/// any of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct References<'a> {
-    /// Hosts.
     pub hosts: Vec<&'a HostId>,
     /// The snapshot to restore.
     pub snapshot: Option<&'a SnapshotId>,
@@ -217,7 +212,8 @@ impl OperationParams {
         References { hosts, snapshot }
     }
 
-    /// Whether the operation deletes or overwrites keys in bulk. A kind that changes keys does, unless it is listed here.
+    /// Whether the operation deletes or overwrites keys in bulk. True for every kind that changes keys, except for a
+    /// copy or import that skips existing keys.
     pub fn destroys_keys(&self) -> bool {
         match self {
             Self::CopyKeys(CopyKeysParams { mode, .. }) | Self::ImportKeys(ImportKeysParams { mode, .. }) => {

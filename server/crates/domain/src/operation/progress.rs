@@ -1,42 +1,37 @@
-//! Which order of log entries is legal, and what it leads to. Invariant: pure; the only place that decides it.
+//! The state machine of an operation. This is the only code that decides which order of log entries is valid.
 
 use super::{LogEntry, LogKind, OperationAction, OperationState, StepState};
 
-/// The state that a log leads to.
+/// The state of an operation and its steps, derived from the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Of the operation.
     pub state: OperationState,
-    /// Of each step.
     pub steps: Vec<StepState>,
 }
 
 impl Progress {
-    /// A fresh operation of `steps` steps.
+    /// Returns the initial state of an operation with `steps` steps.
     pub fn new(steps: usize) -> Self {
         Self { state: OperationState::Running, steps: vec![StepState::Waiting; steps] }
     }
 
-    /// The step to do next while running: the first that is neither done nor skipped.
+    /// Returns the next step to run: the first that is neither done nor skipped.
     pub fn next_step(&self) -> Option<usize> {
         self.steps.iter().position(|s| !matches!(s, StepState::Done | StepState::Skipped))
     }
 
-    /// The step to take back next while undoing: the last that was begun and is not undone.
+    /// Returns the next step to roll back: the last that has started and is not rolled back yet.
     pub fn next_undo(&self) -> Option<usize> {
         self.steps.iter().rposition(|s| !matches!(s, StepState::Waiting | StepState::Undone))
     }
 
-    /// The step that an entry about the whole operation is about: the one that is taken back next, or done next.
+    /// Returns the step to record in an entry about the whole operation: the next step to run or to roll back.
     pub fn current_step(&self) -> usize {
         let rolling_back = self.state == OperationState::Undoing;
         if rolling_back { self.next_undo() } else { self.next_step() }.unwrap_or(0)
     }
 
-    /// Applies one entry.
-    ///
-    /// # Errors
-    /// The order is illegal; nothing was changed. The sentence names both sides.
+    /// Applies one log entry. An entry in an invalid order returns an error and changes nothing.
     pub fn apply(&mut self, step: usize, kind: LogKind) -> Result<(), String> {
         use {LogKind as K, OperationState as O, StepState as S};
         let invalid_entry = |progress: &Self| {
@@ -49,7 +44,8 @@ impl Progress {
         };
         let Some(&step_state) = self.steps.get(step) else { return Err(invalid_entry(self)) };
         let (new_step, new_state) = match (kind, self.state, step_state) {
-            // Running again is how a crash between "started" and its end shows; the effect is observed first.
+            // A second `Started` follows a crash during the step. The executor first checks whether the effect was
+            // applied.
             (K::Started, O::Running, S::Waiting | S::Failed | S::Stopped | S::Running | S::Undone)
                 if self.next_step() == Some(step) =>
             {
@@ -60,13 +56,13 @@ impl Progress {
                     self.steps.iter().enumerate().all(|(i, s)| i == step || matches!(s, S::Done | S::Skipped));
                 (S::Done, if is_last { O::Done } else { self.state })
             }
-            // From failed: it was retried, and the console found that it cannot run it.
+            // A failed step can fail again without starting, if the console cannot run the retry.
             (K::Failed, O::Running | O::Cancelling, S::Running | S::Waiting | S::Failed | S::Stopped) => {
                 (S::Failed, O::Stuck)
             }
-            // Before a step begins; one that was let begin is not asked about again.
+            // An operation pauses only before a step starts, so a confirmed step needs no second confirmation.
             (K::Paused, O::Running, S::Waiting) if self.next_step() == Some(step) => (S::Waiting, O::Waiting),
-            // From here on it counts as begun, so that a console that dies before it logs the beginning does not ask twice.
+            // A confirmed step counts as started, so a crash before `Started` is logged does not cause a second prompt.
             (K::Proceeded, O::Waiting, S::Waiting) if self.next_step() == Some(step) => (S::Running, O::Running),
             (K::Skipped, O::Stuck, S::Failed) => {
                 let is_last =
@@ -74,7 +70,7 @@ impl Progress {
                 (S::Skipped, if is_last { O::Done } else { O::Running })
             }
             (K::CancelRequested, O::Running, s) => (s, O::Cancelling),
-            // It was begun, so an undo takes back what it did by then.
+            // The step has started, so a rollback must undo its partial effects.
             (K::Cancelled, O::Cancelling, S::Running) => (S::Stopped, O::Stuck),
             (K::Cancelled, O::Cancelling, s) => (s, O::Stuck),
             (K::Retried, O::Stuck, S::UndoFailed) => (S::Undoing, O::Undoing),
@@ -89,7 +85,7 @@ impl Progress {
                 (S::Undone, if is_last { O::RolledBack } else { O::Undoing })
             }
             (K::UndoFailed, O::Undoing, S::Undoing) => (S::UndoFailed, O::Stuck),
-            // Whatever it was at, it rests: it may have gone on, or been ended, since the copy of the database was made.
+            // Always pause after a console restore: the operation may have continued or ended since the backup.
             (K::Restored, O::Undoing, s) if s != S::Undone && self.next_undo() == Some(step) => {
                 (S::UndoFailed, O::Stuck)
             }
@@ -100,17 +96,14 @@ impl Progress {
         };
         self.steps[step] = new_step;
         self.state = new_state;
-        // Nothing was begun: undo has nothing to do and is finished at once.
+        // If no step has started, the rollback is complete at once.
         if kind == K::UndoRequested && self.next_undo().is_none() {
             self.state = O::RolledBack;
         }
         Ok(())
     }
 
-    /// The state after a whole log.
-    ///
-    /// # Errors
-    /// The first illegal entry.
+    /// Replays a log. Fails at the first invalid entry.
     pub fn replay<'a>(steps: usize, entries: impl IntoIterator<Item = &'a LogEntry>) -> Result<Self, String> {
         let mut progress = Self::new(steps);
         for entry in entries {
@@ -120,7 +113,7 @@ impl Progress {
     }
 }
 
-/// The choices that `progress` leaves, given which steps the plan lets be skipped and its point of no return.
+/// Returns the actions that a user can take, given the plan's skippable steps and its point of no return.
 pub fn available_actions(
     progress: &Progress,
     skippable: &[bool],
@@ -256,7 +249,8 @@ mod tests {
             replay(2, &[&waiting[..], &[(1, K::FinishedManually)]].concat()).expect("legal").state,
             O::FinishedManually
         );
-        // The console dies between the press and the beginning: the step is begun all the same, and not asked about again.
+        // After a crash between the confirmation and the start, the step counts as started and needs no second
+        // confirmation.
         let confirmed = [&waiting[..], &[(1, K::Proceeded)]].concat();
         assert!(replay(2, &[&confirmed[..], &[(1, K::Paused)]].concat()).is_err());
         assert_eq!(replay(2, &confirmed).expect("legal").steps[1], StepState::Running);

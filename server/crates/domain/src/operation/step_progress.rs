@@ -25,7 +25,7 @@ impl fmt::Display for StepProgress {
     }
 }
 
-/// `12 000`, held together by spaces that do not break.
+/// Formats a number with non-breaking spaces between groups of three digits: `12 000`.
 pub fn format_thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);

@@ -1,5 +1,5 @@
-//! What lies and listens where an etcd would go: a running etcd, its unit, its data, its ports, the room. Invariant: as
-//! in `preflight`: pure; the facts must have been gathered for the same directory and ports.
+//! Checks for conflicts with a new etcd on a host: a running etcd, its unit, existing data, used ports and free space.
+//! The facts must have been collected for the same directory and ports.
 
 use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     plan::{Check, Verdict},
 };
 
-/// Checks of the host `name` for an etcd with this footprint, listening on `ports`.
+/// Returns the conflict checks of the host `name` for an etcd with this footprint and these ports.
 pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports: [u16; 2]) -> Vec<Check> {
     let (etcd, data_dir) = (&facts.etcd, &footprint.data_dir);
     let mut checks = vec![
@@ -66,7 +66,7 @@ pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports
     checks
 }
 
-/// Whether systemd would load the unit and drop-ins that the plan writes, and nothing else.
+/// Checks that systemd would load only the unit and drop-ins that the plan writes.
 fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
     let failed = |message: String, advice: &str| check("unit", name, Verdict::Fail, message, advice);
     let unit = &footprint.unit;
@@ -114,7 +114,7 @@ mod tests {
         ids::{ClusterId, OperationId},
     };
 
-    /// Facts of a host on which somebody else's etcd runs.
+    /// Facts of a host that runs an etcd that the console does not manage.
     fn facts_with_foreign_etcd() -> HostFacts {
         let mut facts = sample::facts();
         facts.etcd.running = true;

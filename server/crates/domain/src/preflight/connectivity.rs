@@ -1,5 +1,5 @@
-//! Whether members reach each other, and the console them. Invariant: as in `preflight`: pure; an open port and a refused
-//! one are the same verdict, so that it does not turn with what listens there.
+//! Connectivity checks between members, and from the console to members. An open port and a refused connection both
+//! pass, so the result does not depend on whether a process is listening yet.
 
 use super::{check, pass_or};
 use crate::{
@@ -16,7 +16,7 @@ fn describe(reachability: PortReachability) -> &'static str {
     }
 }
 
-/// The check of one direction between two hosts.
+/// Returns the peer port check for one direction between two hosts.
 pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachability) -> Check {
     check(
         "peer_port",
@@ -27,7 +27,7 @@ pub fn port_check(from: &str, to: &str, port: u16, reachability: PortReachabilit
     )
 }
 
-/// The check of the console's own way to the member on `host`, when no SSH is to carry it.
+/// Returns the check of the console's direct connection to the client port on `host`.
 pub fn client_port_check(host: &str, address: &str, port: u16, reachability: PortReachability) -> Check {
     check(
         "client_port",
@@ -38,7 +38,7 @@ pub fn client_port_check(host: &str, address: &str, port: u16, reachability: Por
     )
 }
 
-/// The check of the way to the member on `host` through its SSH connection; `refusal` is why sshd carries nothing there.
+/// Returns the check of SSH port forwarding to the member on `host`. `refusal` is sshd's reason for refusing it.
 pub fn forwarding_check(host: &str, port: u16, refusal: Option<&str>) -> Check {
     check(
         "forwarding",

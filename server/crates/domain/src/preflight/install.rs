@@ -1,4 +1,4 @@
-//! The wishes of one install held against one host's facts. Invariant: as in `preflight`: pure.
+//! Checks installation parameters against one host's facts.
 
 use super::{check, conflicts, disk_check, machine_checks, pass_or, source};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     plan::{Check, Verdict},
 };
 
-/// Checks of one host for an install that `params` describes; `address` and `footprint` are the member's.
+/// Returns the checks of one host for an installation. `address` and `footprint` are those of the new member.
 pub fn install_checks(
     host: &HostSummary,
     facts: &HostFacts,
@@ -46,8 +46,8 @@ pub fn install_checks(
     checks
 }
 
-/// The latency as far as it is the data directory's: it is measured when a host is checked, before any install names a
-/// directory.
+/// Evaluates the disk latency if it applies to `data_dir`. Latency is measured during a host check, before the
+/// directory is known.
 fn latency_check(name: &str, disk: &DiskLatency, data_dir: &str) -> Check {
     if disk.applies_to(data_dir) {
         return disk_check(name, disk);

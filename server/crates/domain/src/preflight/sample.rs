@@ -1,4 +1,4 @@
-//! A fresh host and an install on it, for the tests of the checks.
+//! A fresh host and installation parameters for the preflight tests.
 
 use crate::{
     host::*,
@@ -6,17 +6,14 @@ use crate::{
     install::{InstallMember, InstallParams},
 };
 
-/// Facts of a fresh host.
 pub fn facts() -> HostFacts {
     HostFacts { ..crate::fixtures::host_facts() }
 }
 
-/// That host's row.
 pub fn host() -> HostSummary {
     HostSummary { name: "lab1".into(), address: "10.77.0.11".into(), ..crate::fixtures::host() }
 }
 
-/// An install on it.
 pub fn params() -> InstallParams {
     InstallParams::new(
         "demo",

@@ -1,4 +1,4 @@
-//! Whether a host gets its binaries from where an install wants them. Invariant: as in `preflight`: pure.
+//! Checks that a host can get the etcd binaries from the selected source.
 
 use super::check;
 use crate::{
@@ -9,10 +9,9 @@ use crate::{
     version::Version,
 };
 
-/// The programs that a member needs.
+/// The binaries that a member needs.
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
-/// The one check of the source that `params` wants.
 pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams, bin_dir: &str) -> Check {
     let (verdict, message, advice) = match params.source {
         BinarySource::Installed => check_installed(facts, params.version, bin_dir),
@@ -29,7 +28,7 @@ pub(super) fn source_check(name: &str, facts: &HostFacts, params: &InstallParams
     check("binaries", name, verdict, message, &advice)
 }
 
-/// Verdict, answer and advice.
+/// Verdict, message and advice.
 type CheckParts = (Verdict, String, String);
 
 fn check_installed(facts: &HostFacts, required_version: Version, bin_dir: &str) -> CheckParts {

@@ -1,47 +1,40 @@
-//! What a membership step does to a cluster's votes, and whether it may be done. Invariant: no change that this file
-//! allows, done to the members as observed, takes quorum from a cluster that has it; the engine asks again right
-//! before each such step. Who observes, and how, lives in `operations::executor`.
+//! Evaluates the effect of a membership change on quorum. An allowed change never causes quorum loss for the members as
+//! observed. The engine evaluates each change again immediately before making it.
 
 use super::Tolerance;
 use crate::{cluster::MemberRole, ids::MemberId};
 use serde::{Deserialize, Serialize};
 
-/// A member as the rules see it.
+/// The state of a member that the quorum rules need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberState {
-    /// Its id.
     pub id: MemberId,
-    /// Its name, for words; empty until it starts for the first time.
+    /// Empty until the member has started for the first time.
     pub name: String,
-    /// Voter or learner.
     pub role: MemberRole,
-    /// Whether it answers and follows a leader, as observed now.
+    /// Whether the member responds and follows a leader.
     pub healthy: bool,
 }
 
 /// All members of a cluster as observed at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
-    /// All members, silent ones too.
+    /// All members, including unreachable ones.
     pub members: Vec<MemberState>,
     /// The leader that the healthy voters follow.
     pub leader: Option<MemberId>,
-    /// Whether this etcd adds a member only while every voter is connected (before 3.5.30; CHANGELOG-3.5).
+    /// Whether etcd adds a member only while all voters are connected (before 3.5.30; see CHANGELOG-3.5).
     pub add_requires_all_voters: bool,
 }
 
-/// One step that changes members, or takes one of them down for a moment.
+/// A step that changes the membership or briefly stops a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// A new member joins as a learner: it gets the log and no vote.
     AddLearner,
-    /// A learner becomes a voter.
     Promote(MemberId),
-    /// A member leaves.
     Remove(MemberId),
-    /// A member's process goes down and comes back: a restart, a new peer URL.
+    /// The member is stopped and started again, for example to change its peer URL.
     Restart(MemberId),
-    /// Another voter takes the lead.
     MoveLeader(MemberId),
 }
 
@@ -58,12 +51,13 @@ pub struct QuorumVerdict {
 }
 
 impl QuorumVerdict {
-    /// Both sides in words: "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can lose 1".
+    /// Describes the state before and after: "3 of 3 voters healthy, can lose 1; after this step 3 of 4 needed, can
+    /// lose 1".
     pub fn summary(&self) -> String {
         self.format_summary("after this step")
     }
 
-    /// The same for a restart, which changes nothing for long.
+    /// Describes the state before and during a restart.
     pub fn restart_summary(&self) -> String {
         self.format_summary("during the restart")
     }
@@ -80,7 +74,7 @@ impl QuorumVerdict {
         )
     }
 
-    /// Whether it is allowed and leaves nothing to spare where there was something.
+    /// Whether the change is allowed but removes the cluster's remaining fault tolerance.
     pub fn loses_fault_tolerance(&self) -> bool {
         self.refused.is_none() && self.now.can_lose() > 0 && self.after.can_lose() == 0
     }
@@ -95,7 +89,6 @@ fn describe_tolerance(tolerance: Tolerance) -> String {
 }
 
 impl Roster {
-    /// The votes as observed.
     pub fn tolerance(&self) -> Tolerance {
         let voters = self.voters().count();
         Tolerance::new(voters, self.voters().filter(|m| m.healthy).count())
@@ -109,7 +102,7 @@ impl Roster {
         self.members.iter().find(|m| m.id == id)
     }
 
-    /// Judges `change`.
+    /// Returns the effect of `change` on quorum, and the reason if it is refused.
     pub fn evaluate(&self, change: &MembershipChange) -> QuorumVerdict {
         let now = self.tolerance();
         let (after, refused) = match self.tolerance_after(change, now) {
@@ -121,7 +114,7 @@ impl Roster {
         QuorumVerdict { now, after, refused }
     }
 
-    /// The votes after `change`, or why it makes no sense at all.
+    /// Returns the voter counts after `change`, or the reason why the change is invalid.
     fn tolerance_after(&self, change: &MembershipChange, now: Tolerance) -> Result<Tolerance, String> {
         match change {
             MembershipChange::AddLearner => self.add_learner(now),
@@ -169,7 +162,8 @@ impl Roster {
         }
     }
 
-    /// etcd takes one learner at a time (`--max-learners`), and before 3.5.30 none while a voter is down.
+    /// etcd allows one learner at a time (`--max-learners`). Before 3.5.30, it rejects a new learner while a voter is
+    /// down.
     fn add_learner(&self, now: Tolerance) -> Result<Tolerance, String> {
         if let Some(learner) = self.members.iter().find(|m| m.role == MemberRole::Learner) {
             return Err(format!("{} is still a learner: promote or remove it first", display_name(learner)));
@@ -204,7 +198,7 @@ impl Roster {
         )
     }
 
-    /// The members once `id` has left; another voter leads then if it did.
+    /// Returns the roster after member `id` is removed. If it was the leader, another voter becomes the leader.
     #[must_use]
     pub fn without(&self, id: MemberId) -> Self {
         let leader = if self.leader == Some(id) { self.next_leader(id).map(|m| m.id) } else { self.leader };
@@ -212,8 +206,8 @@ impl Roster {
         Self { members, leader, add_requires_all_voters: self.add_requires_all_voters }
     }
 
-    /// Whom to remove, in this order, so that `voters` stay: those that are down first, because each of them that goes
-    /// makes a majority easier to have, then from the end of the names, and the leader last.
+    /// Returns the voters to remove, in order, so that `voters` remain. Unhealthy voters come first, because removing
+    /// them makes quorum easier to reach. The others follow in descending name order, with the leader last.
     pub fn surplus_voters(&self, voters: usize) -> Vec<MemberId> {
         let mut candidates: Vec<&MemberState> = self.voters().collect();
         candidates.sort_by(|a, b| b.name.cmp(&a.name));
@@ -221,8 +215,8 @@ impl Roster {
         candidates.iter().take(candidates.len().saturating_sub(voters)).map(|m| m.id).collect()
     }
 
-    /// The voter to lead after `leaving` steps aside: healthy, and not the one that leaves; the first by name, so that
-    /// a plan stays the same while nothing changes.
+    /// Returns a healthy voter other than `leaving` to become the leader. It picks the first by name, so that plans are
+    /// stable.
     pub fn next_leader(&self, leaving: MemberId) -> Option<&MemberState> {
         self.voters().filter(|m| m.healthy && m.id != leaving).min_by(|a, b| a.name.cmp(&b.name))
     }
@@ -244,7 +238,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Members from (votes, healthy), with ids from 1; the first healthy voter leads.
+    /// Builds a roster from `(is_voter, healthy)` pairs, with IDs from 1. The first healthy voter is the leader.
     fn roster(members: &[(bool, bool)]) -> Roster {
         let members: Vec<MemberState> = members
             .iter()
@@ -270,8 +264,8 @@ mod tests {
             .collect()
     }
 
-    /// The members after `change`, done member by member and not by the arithmetic under test. A restarting member is
-    /// down, a new learner has not started.
+    /// Applies `change` member by member, without the arithmetic under test. A restarting member is down, and a new
+    /// learner has not started.
     fn apply_change(before: &Roster, change: &MembershipChange) -> Roster {
         let mut after = before.clone();
         match change {
@@ -335,7 +329,7 @@ mod tests {
             assert_allowed_changes_keep_quorum(&roster(&members));
         }
 
-        /// The other half of the rule: what is safe is not refused.
+        /// The converse: a safe removal is never refused.
         #[test]
         fn safe_voter_removals_are_allowed(
             members in proptest::collection::vec((any::<bool>(), any::<bool>()), 1..=9),
@@ -351,14 +345,15 @@ mod tests {
     }
 
     proptest! {
-        /// Shrinking in that order is never refused half-way, and never leaves less to spare than any other order would.
+        /// Removing voters in this order is never refused halfway, and keeps at least as much fault tolerance as any
+        /// other order.
         #[test]
         fn surplus_voters_can_be_removed_in_order(
             healthy in proptest::collection::vec(any::<bool>(), 2..=9), seed in any::<usize>(),
         ) {
             let total = healthy.len();
             let voters = 1 + seed % (total - 1);
-            // As many more as a majority wants are up.
+            // Make sure that a majority is healthy.
             let mut members: Vec<(bool, bool)> = healthy.into_iter().map(|up| (true, up)).collect();
             members.iter_mut().take(total / 2 + 1).for_each(|m| m.1 = true);
             let mut roster = roster(&members);

@@ -1,22 +1,20 @@
-//! A place in the list of snapshots. Invariant: it is a value by itself, so that a list goes on after a row that was deleted meanwhile.
+//! A pagination cursor for the snapshot list. It is self-contained, so pagination continues even if its row is deleted.
 
 use super::Snapshot;
 use crate::{ids::SnapshotId, time::Timestamp};
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// Right after a snapshot, in the order of the list: newest first, and by id where two were begun in one millisecond. As text, when it was
-/// begun and its id with an underscore between: `1795000000000_sn-…`.
+/// The position after a snapshot. The list is sorted newest first, with ties broken by ID. The text form is the start
+/// time and the ID: `1795000000000_sn-…`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotCursor {
-    /// When the snapshot was begun.
+    /// The snapshot's start time.
     pub at: Timestamp,
-    /// Its id.
     pub id: SnapshotId,
 }
 
 impl SnapshotCursor {
-    /// The place right after `snapshot`.
     pub fn after(snapshot: &Snapshot) -> Self {
         Self { at: snapshot.at, id: snapshot.id.clone() }
     }
@@ -28,7 +26,7 @@ impl fmt::Display for SnapshotCursor {
     }
 }
 
-/// The text is no place in a list of snapshots.
+/// The text is not a valid snapshot cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidCursor;
 

@@ -1,6 +1,6 @@
-//! How the newest good snapshots of a cluster stand; shown on every page of it. Invariant: pure; overdue is a snapshot that a schedule wanted,
-//! an hour after it was to begin at the latest, and none is overdue while one is on its way, unless that got stuck; what etcd would not
-//! restore is not good here.
+//! The backup status of a cluster. A scheduled snapshot is overdue one hour after its latest start time. No snapshot is
+//! overdue while one is in progress, unless that one is stalled. A snapshot that etcd refused to restore counts as
+//! failed.
 
 use super::{Drill, Schedule, Snapshot, SnapshotState};
 use crate::time::Timestamp;
@@ -31,16 +31,16 @@ pub struct BackupHealth {
     pub drills_disabled: bool,
 }
 
-/// How late a snapshot or a drill may be before it is an alarm.
+/// How late a snapshot can be before it is overdue.
 const GRACE_MILLIS: u64 = 3_600_000;
-/// One that is on its way for longer has got stuck, as in a vault whose disk does not answer any more: no other one begins beside it.
+/// A snapshot that takes longer is stalled, for example on an unresponsive disk. It blocks all other snapshots.
 const STALLED_AFTER_MILLIS: u64 = 6 * 3_600_000;
-/// A drill goes through a whole database, perhaps after others.
+/// A drill reads a whole database and may have to wait for other drills.
 const DRILL_GRACE_MILLIS: u64 = 6 * 3_600_000;
 
 impl BackupHealth {
-    /// Of a cluster with these schedules, by its newest good snapshot, its newest one whatever became of it, its newest drill
-    /// that ended well, and the newest one that ended.
+    /// Derives the status from a cluster's schedules, its latest successful snapshot, its latest attempt, its latest
+    /// successful drill and its latest finished drill.
     pub fn new(
         schedules: &[Schedule],
         good: Option<&Snapshot>,
@@ -54,8 +54,8 @@ impl BackupHealth {
         let in_progress =
             newest.is_some_and(|snapshot| snapshot.state == SnapshotState::Taking && !is_stalled(snapshot));
         let last_good = good.map(|snapshot| snapshot.at);
-        // What was due is `last_at` where it was begun and came to nothing, and `next_at` where it was not begun at all: that one
-        // begins up to its jitter later.
+        // A run is due at `last_at` if it started and failed, and at `next_at` if it never started. Jitter can delay
+        // the start.
         let due = enabled().flat_map(|schedule| {
             let jitter = u64::from(schedule.settings.jitter_seconds) * 1000;
             [(schedule.last_at, 0), (schedule.next_at, jitter)]
@@ -67,7 +67,7 @@ impl BackupHealth {
         let drills_off = with_drills().next().is_some() && with_drills().all(|schedule| schedule.drills_disabled);
         let late = enabled().filter(|schedule| !schedule.drills_disabled).filter_map(|schedule| schedule.next_drill_at);
         let has_failed = |snapshot: &&Snapshot| snapshot.state == SnapshotState::Failed || snapshot.rejected_by_etcd;
-        // One that could not even read its snapshot says nothing any more where none can.
+        // While drills are disabled, ignore a drill that could not read its snapshot.
         let is_relevant = |drill: &&Drill| !drills_off || drill.content.is_some();
         Self {
             last_good,
@@ -81,7 +81,7 @@ impl BackupHealth {
         }
     }
 
-    /// Whether a person has to look.
+    /// Whether a snapshot or drill has failed or is overdue.
     pub fn needs_attention(&self) -> bool {
         self.overdue_since.is_some()
             || !self.problem.is_empty()

@@ -1,5 +1,5 @@
-//! A snapshot that is open like a cluster, read-only. Invariant: its keys are read by an id that nothing else ever had, and that
-//! goes with it; who may open one may read everything in it.
+//! A snapshot that is opened for read-only browsing, like a cluster. It gets a new cluster ID that is valid only while
+//! it is open. A user who may open a snapshot may read all of its keys.
 
 use crate::{
     ids::{ClusterId, SnapshotId},

@@ -1,4 +1,5 @@
-//! What restores and rescues are asked for. Invariant: what is typed to confirm is not part of these; a plan fills in every default.
+//! Parameters of restores and quorum recovery. They do not include the typed confirmation, and a plan fills in all
+//! defaults.
 
 use crate::{
     ids::{ClusterId, HostId, SnapshotId},
@@ -28,10 +29,10 @@ pub enum RevisionBump {
     Disabled,
 }
 
-/// The most that revisions are raised by: etcd's are signed numbers of 64 bits, and some room must be left.
+/// Revisions are signed 64-bit numbers, and half of the range is left for future writes.
 const MAX_BUMP: u64 = i64::MAX.unsigned_abs() / 2;
 impl RevisionBump {
-    /// How many revisions are added; none if none are.
+    /// Returns the number of revisions to add, if the bump is a fixed number.
     pub fn number(self) -> Option<JsonU64> {
         match self {
             Self::Revisions { number } => Some(number),
@@ -39,7 +40,6 @@ impl RevisionBump {
         }
     }
 
-    /// Why it cannot be done, in words; none if it can.
     pub fn validation_error(self) -> Option<String> {
         let number = self.number()?.0;
         match number {

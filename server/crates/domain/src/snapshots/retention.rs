@@ -1,5 +1,5 @@
-//! Which snapshots of a schedule are kept. Invariant: pure; the newest good one and protected ones are always kept, and one that
-//! any rule wants is kept. Periods are those of UTC, so that two consoles reckon the same.
+//! Snapshot retention. A snapshot is kept if it is the newest intact one, is protected, or matches any rule. Periods
+//! are in UTC, so that all consoles calculate the same result.
 
 use crate::{ids::SnapshotId, time::Timestamp};
 use serde::{Deserialize, Serialize};
@@ -29,26 +29,25 @@ impl Default for Retention {
     }
 }
 
-/// What retention looks at.
+/// The fields of a snapshot that retention uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionCandidate {
-    /// The snapshot.
     pub id: SnapshotId,
-    /// When it was begun.
+    /// The snapshot's start time.
     pub at: Timestamp,
-    /// Whether it stays whatever the rules say.
+    /// A protected snapshot is never deleted.
     pub protected: bool,
 }
 
 const DAY_MILLIS: i64 = 86_400_000;
-/// 1970-01-01 was a Thursday: three days after a Monday.
+/// 1970-01-01 was a Thursday, three days after a Monday.
 const WEEK_OFFSET_MILLIS: i64 = 3 * DAY_MILLIS;
 
-/// Which period a moment is in.
+/// Maps a timestamp to the number of its period.
 type Period = fn(Timestamp) -> i64;
 
 impl Retention {
-    /// Which of these good snapshots go at `now`; their order does not matter.
+    /// Returns the snapshots to delete at `now`. `snapshots` are the intact snapshots, in any order.
     pub fn expired(&self, snapshots: &[RetentionCandidate], now: Timestamp) -> Vec<SnapshotId> {
         let mut newest_first: Vec<&RetentionCandidate> = snapshots.iter().collect();
         newest_first.sort_by_key(|snapshot| std::cmp::Reverse((snapshot.at, snapshot.id.clone())));

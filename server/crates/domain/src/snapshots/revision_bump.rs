@@ -1,17 +1,20 @@
-//! How far a restore raises revisions. Invariant: pure; the answer is never less than what the console saw written since the
-//! snapshot, because a revision that clients have seen must not come again with another content.
+//! Calculates the revision bump of a restore. The bump is never less than the number of revisions that the console
+//! observed since the snapshot, because a revision that clients have seen must not be reused.
 
 use crate::{json_u64::JsonU64, time::Timestamp};
 
-/// At least so many: they cost nothing, and what nobody saw written in a minute is less.
+/// A bump costs nothing, and this is more than a cluster can write unobserved in one minute.
 const MIN_BUMP: u64 = 1_000_000;
-/// Where nothing is known of the cluster since the snapshot: a week at 1500 writes a second (OpenShift's number).
+/// Used if nothing is known since the snapshot: one week at 1500 writes per second, as in OpenShift.
 const FALLBACK_BUMP: u64 = 1_000_000_000;
 
-/// By how many revisions to raise a cluster that is restored at `now` from a snapshot of `revision`, by what was seen of its
-/// revision over time (`marks`, oldest first): what was written since, with a fifth more, for the time after the newest mark
-/// at the fastest pace that was ever seen. `live` is where it is now, as far as somebody can tell: a member that was left behind
-/// tells less than was seen before, which looks like a history that began anew, so both are reckoned and the larger one counts.
+/// Calculates the revision bump for restoring a snapshot of `revision` at `now`.
+///
+/// `marks` are the observed revisions, oldest first. The bump is the revisions observed since the snapshot, plus the
+/// highest observed write rate for the time after the newest mark, plus 20%.
+///
+/// `live` is the current revision, if a member reports one. A lagging member reports less than the marks, which looks
+/// like a new history. The bump is therefore calculated with and without `live`, and the larger result is used.
 pub fn calculate_bump(
     marks: &[(Timestamp, JsonU64)],
     live: Option<JsonU64>,
@@ -20,7 +23,8 @@ pub fn calculate_bump(
 ) -> JsonU64 {
     let Some(live) = live else { return bump_from_marks(marks, revision, now) };
     let with_live = [marks, &[(now, live)]].concat();
-    // A newer snapshot than the newest mark, of which there is one a minute, tells nothing of another history.
+    // Marks are recorded once a minute, so a snapshot that is newer than the last mark does not indicate another
+    // history.
     let without_live =
         marks.last().filter(|(_, newest)| *newest >= revision).map(|_| bump_from_marks(marks, revision, now));
     bump_from_marks(&with_live, revision, now).max(without_live.unwrap_or_default())
@@ -36,14 +40,14 @@ fn bump_from_marks(marks: &[(Timestamp, JsonU64)], revision: JsonU64, now: Times
     JsonU64(with_margin.clamp(MIN_BUMP, i64::MAX.unsigned_abs() / 2))
 }
 
-/// The marks that go with the newest one. A restore that raised revisions less, or another cluster's history, leaves marks that go
-/// down: only what came after counts.
+/// Returns the marks since the revision last decreased. A decrease means a restore with a smaller bump, or the history
+/// of another cluster.
 pub fn current_history(marks: &[(Timestamp, JsonU64)]) -> &[(Timestamp, JsonU64)] {
     let start = marks.windows(2).rposition(|pair| pair[1].1 < pair[0].1).map_or(0, |at| at + 1);
     marks.get(start..).unwrap_or_default()
 }
 
-/// The most revisions in a minute between two marks.
+/// Returns the highest write rate between two consecutive marks, in revisions per minute.
 fn peak_write_rate(marks: &[(Timestamp, JsonU64)]) -> u128 {
     let rate = |pair: &[(Timestamp, JsonU64)]| {
         let millis = u128::from(pair[1].0.since(pair[0].0).max(1));
@@ -66,7 +70,7 @@ mod tests {
     #[test]
     fn bump_covers_observed_writes_and_the_peak_rate_plus_a_margin() {
         let history = marks(&[(0, 1000), (1, 10_001_000), (2, 10_002_000)]);
-        // Seen 10 001 000; ten minutes unseen at 10 000 000 a minute.
+        // 10 001 000 observed revisions, plus ten unobserved minutes at 10 000 000 per minute.
         let bump = calculate_bump(&history, None, JsonU64(1000), Timestamp(12 * MINUTE));
         assert_eq!(bump, JsonU64((10_001_000 + 100_000_000) * 6 / 5));
         assert_eq!(calculate_bump(&history, None, JsonU64(1000), Timestamp(2 * MINUTE)), JsonU64(10_001_000 * 6 / 5));

@@ -1,4 +1,4 @@
-//! When snapshots are taken by themselves. What a cron line means is reckoned in `core`, where the calendar is.
+//! Snapshot schedules. `core` evaluates the cron expressions.
 
 use super::Retention;
 use crate::{

@@ -1,5 +1,5 @@
-//! What is left of a cluster that lost its quorum, which of it knows most, and whether a majority can come back without a rescue.
-//! Invariant: pure; data that could not be read is never taken for none. What each way out would lose is reckoned in `ways`.
+//! The surviving members of a cluster that has lost quorum: their data, their ranking, and whether a majority can
+//! restart without a quorum recovery. Data that cannot be read is never treated as absent.
 
 use super::RecoverySource;
 use crate::{
@@ -97,17 +97,18 @@ pub struct SurvivingData {
 }
 
 impl SurvivingData {
-    /// Whether an etcd can open it, log and all.
+    /// Whether etcd can open both the database and the WAL.
     pub fn is_usable(&self) -> bool {
         self.log_end != WalState::Damaged && self.last.is_some() && self.db_problem.is_empty()
     }
 
-    /// The highest index known to be committed. etcd records the commit index lazily, so the database can be ahead of it.
+    /// The highest index known to be committed. etcd records the commit index lazily, so the database can be ahead of
+    /// it.
     pub fn committed(&self) -> Option<JsonU64> {
         self.commit.max(self.consistent_index)
     }
 
-    /// About the revision that it reaches with its log; never less than that, because no entry of the log makes more than one.
+    /// Returns an upper bound for the revision after replaying the WAL. Each entry creates at most one revision.
     pub fn estimated_revision(&self) -> Option<JsonU64> {
         let last_index = self.commit.or(self.last.map(|last| last.index));
         let unapplied = match (last_index, self.consistent_index) {
@@ -150,22 +151,23 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Whether the console is on its host.
+    /// Whether the console can reach the member's host.
     pub fn is_reachable(&self) -> bool {
         !matches!(self.state, SurvivorState::Unreachable | SurvivorState::Unknown)
     }
 
-    /// Why its data could not be read though its host is reached: it may know anything. None if it was read, or there is none.
+    /// Returns the error if the host is reachable but its data could not be read. Such a member may have any amount of
+    /// data.
     pub fn read_error(&self) -> Option<&str> {
         let failed = self.is_reachable() && self.data.is_none() && !self.problem.is_empty();
         failed.then_some(self.problem.as_str())
     }
 
-    /// Whether its etcd could take part again without anybody's rescue: it runs, or has only to be started, or its disk to be mounted.
-    /// Data that could not be read may be good: that is seen once etcd is started.
+    /// Whether the member could rejoin without a quorum recovery: it is running, or only needs to be started or to have
+    /// its disk mounted. Unreadable data may still be valid, which starting etcd shows.
     pub fn can_rejoin(&self) -> bool {
         match self.state {
-            // How its etcd fares without the disk says nothing of what is on it.
+            // etcd's state without the disk says nothing about the data on the disk.
             SurvivorState::Running | SurvivorState::Stopped | SurvivorState::Failed if !self.unmounted.is_empty() => {
                 true
             }
@@ -176,12 +178,12 @@ impl Survivor {
         }
     }
 
-    /// Whether a person goes on without what is on its disk; `hosts` are all that this was said of.
+    /// Whether the user excluded this member because its disk is not mounted. `hosts` are the excluded hosts.
     pub fn is_excluded(&self, hosts: &[HostId]) -> bool {
         !self.unmounted.is_empty() && self.host.as_ref().is_some_and(|host| hosts.contains(host))
     }
 
-    /// What is not known of it, in words, though its host is reached.
+    /// Describes why the member's data is unknown although its host is reachable.
     fn unknown_data_reason(&self) -> Option<String> {
         if let Some(error) = self.read_error() {
             return Some(format!("The data of {} could not be read ({error})", self.member));
@@ -252,7 +254,7 @@ pub struct SurvivorSummary {
     pub options: Vec<RecoveryOption>,
 }
 
-/// Puts the one that knows most first: by the last entry of its log, then by what its database has of it.
+/// Sorts members with the most up-to-date first: by usable data, then last WAL entry, then applied index.
 pub fn rank_survivors(members: &mut [Survivor]) {
     let freshness = |member: &Survivor| {
         let data = member.data.as_ref();
@@ -262,8 +264,8 @@ pub fn rank_survivors(members: &mut [Survivor]) {
     members.sort_by(|a, b| freshness(b).cmp(&freshness(a)).then_with(|| a.member.cmp(&b.member)));
 }
 
-/// What brings a majority back, in words; none if nothing that is reached does. Hosts that are `left_out` for want of their disk do not
-/// count.
+/// Returns advice for restoring a majority without a quorum recovery, or `None` if the reachable members cannot form
+/// one. Hosts that are `excluded` because of a missing disk do not count.
 pub fn restart_advice(members: &[Survivor], membership: &MembershipDifference, excluded: &[HostId]) -> Option<String> {
     let inventory_voters = members.iter().filter(|member| !membership.non_voters.contains(&member.member));
     let voters = inventory_voters.clone().count() + membership.other_voters.len();
@@ -303,8 +305,8 @@ pub fn restart_advice(members: &[Survivor], membership: &MembershipDifference, e
     })
 }
 
-/// What to do where disks are not mounted; none where all are. Mounting comes first: an etcd that starts on the bare directory has
-/// forgotten what it confirmed, and votes all the same.
+/// Returns advice if any data disk is not mounted. The disk must be mounted first: an etcd that starts on the empty
+/// directory has lost its committed entries but still votes.
 fn mount_advice(available: &[&Survivor], count_text: &str) -> Option<String> {
     let is_unmounted = |member: &&&Survivor| !member.unmounted.is_empty();
     let mounts: Vec<String> =

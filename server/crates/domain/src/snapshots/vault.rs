@@ -1,4 +1,4 @@
-//! Where snapshots are kept.
+//! Backup storage (vaults): locations, settings and validation.
 
 use crate::{ids::VaultId, json_u64::JsonU64, problem::FieldError, time::Timestamp};
 use serde::{Deserialize, Serialize};
@@ -66,8 +66,8 @@ impl VaultLocation {
         matches!(self, Self::S3 { credentials: S3Credentials::AwsChain, .. })
     }
 
-    /// The field at which this place and another are one, or one within the other, so that each would take what is the other's for
-    /// its own; none if they are apart. Folders are compared as they are given: whoever knows the disk gives them without links.
+    /// Returns the conflicting field if two locations are the same or nested, so that each would treat the other's
+    /// files as its own. Directories are compared as text; the caller must resolve symbolic links.
     pub fn overlaps(&self, other: &Self) -> Option<&'static str> {
         match (self, other) {
             (Self::Local { directory }, Self::Local { directory: other }) => {
@@ -85,7 +85,7 @@ impl VaultLocation {
     }
 }
 
-/// Whether one of two paths is the other or leads to it.
+/// Whether two paths are equal or one contains the other.
 fn is_nested(path: &str, other: &str) -> bool {
     let parts =
         |text: &str| text.split('/').filter(|part| !matches!(*part, "" | ".")).map(str::to_owned).collect::<Vec<_>>();
@@ -93,7 +93,7 @@ fn is_nested(path: &str, other: &str) -> bool {
     path.starts_with(&other) || other.starts_with(&path)
 }
 
-/// A store by its endpoint. AWS has one name for a bucket, whatever its region.
+/// Returns the host of an S3 endpoint, or an empty string for AWS, whose bucket names are the same in all regions.
 fn endpoint_host(endpoint: &str) -> String {
     let text = endpoint.trim().trim_end_matches('/').to_ascii_lowercase();
     let host = text.trim_start_matches("https://").trim_start_matches("http://");
@@ -148,7 +148,7 @@ pub struct NewVault {
 }
 
 impl NewVault {
-    /// What is wrong with it, field by field; empty for a good one. Whether the place can be used is tried on saving.
+    /// Validates the fields. Access to the location is tested when it is saved.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut reject =

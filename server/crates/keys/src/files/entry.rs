@@ -1,4 +1,4 @@
-//! One record as it stands in a file. Invariant: text where it comes back as it is, base64 where it would not.
+//! The serialized form of one record. A value is written as text if it round-trips unchanged, otherwise as base64.
 
 use super::{ImportError, KeyRecord};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -28,7 +28,7 @@ pub(super) struct RecordEntry<'a> {
 }
 
 impl<'a> RecordEntry<'a> {
-    /// Of a record; values that `plain` refuses go as base64.
+    /// Values that are not UTF-8, or that `is_plain` rejects, are written as base64.
     pub(super) fn from_record(record: &'a KeyRecord, is_plain: fn(&str) -> bool) -> Self {
         let text = std::str::from_utf8(&record.value).ok().filter(|text| is_plain(text));
         let number = |value: Option<JsonU64>| value.map(|value| Cow::Owned(value.to_string()));
@@ -81,7 +81,7 @@ pub(super) struct EtcdctlKv {
 }
 
 impl EtcdctlKv {
-    /// Of a record; what is not known of it is 0.
+    /// Unknown revisions and leases become 0.
     pub(super) fn from_record(record: &KeyRecord) -> Self {
         let number = |value: Option<JsonU64>| value.unwrap_or_default().0;
         Self {

@@ -1,13 +1,9 @@
-//! Whether a value is what somebody says it is, before it is saved. Invariant: what is said names a place and never repeats
-//! anything of the value.
+//! Validates the syntax of a value before it is saved. Error messages give a position and never quote the value.
 
 use super::{json, yaml};
 use quorate_domain::{keys::Syntax, problem::FieldError};
 
-/// Whether `value` is JSON or YAML.
-///
-/// # Errors
-/// What is wrong, with line and column, for the field `value`.
+/// Checks that `value` has the given syntax. An error is attached to the field `value` and gives the line and column.
 pub fn check(value: &[u8], syntax: Syntax) -> Result<(), FieldError> {
     let name = match syntax {
         Syntax::Any => return Ok(()),
@@ -24,12 +20,11 @@ pub fn check(value: &[u8], syntax: Syntax) -> Result<(), FieldError> {
     }
 }
 
-/// Place and reason of what is no JSON.
 fn json_error_message(error: &serde_json::Error) -> String {
     format!("line {}, column {}: {}", error.line(), error.column(), json_reason(error))
 }
 
-/// The reason alone. serde_json's own words for syntax are fixed sentences; they do not hold what was read.
+/// Returns the reason without the position. serde_json's syntax errors are fixed strings that contain no input.
 fn json_reason(error: &serde_json::Error) -> String {
     let message = error.to_string();
     let message = message.split(" at line ").next().unwrap_or_default();
@@ -56,7 +51,6 @@ fn json_reason(error: &serde_json::Error) -> String {
     }
 }
 
-/// Place and reason of what is no YAML.
 fn yaml_error_message(error: &granit_parser::ScanError) -> String {
     format!("line {}, column {}: {}", error.marker().line(), error.marker().col() + 1, yaml::reason(error))
 }

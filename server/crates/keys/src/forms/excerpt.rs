@@ -1,16 +1,15 @@
-//! A value on one line, for a list. Invariant: the line holds no control, no line break and nothing that changes the
-//! direction of what is beside it.
+//! Single-line excerpts of values for lists. An excerpt contains no control characters, line breaks or bidirectional
+//! overrides.
 
 use super::plain_text;
 use quorate_domain::keys::is_invisible;
 use std::ops::Range;
 
-/// Characters of an excerpt.
 const MAX_EXCERPT_CHARS: usize = 120;
-/// Bytes before the place that an excerpt is of.
+/// How many bytes before the match an excerpt includes.
 const CONTEXT_BYTES: usize = 40;
 
-/// The surroundings of `found` on one line of at most 120 characters; bytes that are no text are replaced.
+/// Returns the text around `matched` as one line of at most 120 characters. Invalid UTF-8 is replaced.
 pub fn excerpt(value: &[u8], matched: Range<usize>) -> String {
     let start = char_start(value, matched.start.min(value.len()).saturating_sub(CONTEXT_BYTES));
     // A character has at most four bytes.
@@ -20,12 +19,12 @@ pub fn excerpt(value: &[u8], matched: Range<usize>) -> String {
     truncate_line(prefix, &text, MAX_EXCERPT_CHARS, end < value.len())
 }
 
-/// The beginning of a value on one line of at most `most` characters; empty if it is no text.
+/// Returns the start of a value as one line of at most `max_chars` characters, or an empty string if it is not text.
 pub fn preview(value: &[u8], max_chars: usize) -> String {
     plain_text(value).map(|text| truncate_line("", text, max_chars, false)).unwrap_or_default()
 }
 
-/// `lead` and as much of `text` as fits into `most` characters, with an ellipsis where there is more.
+/// Returns `prefix` and as much of `text` as fits in `max_chars`, with an ellipsis if there is more.
 fn truncate_line(prefix: &str, text: &str, max_chars: usize, has_more: bool) -> String {
     let available = max_chars.saturating_sub(prefix.chars().count());
     let has_more = has_more || text.chars().nth(available).is_some();
@@ -38,7 +37,7 @@ fn truncate_line(prefix: &str, text: &str, max_chars: usize, has_more: bool) -> 
     line
 }
 
-/// What stands for a character in a line: ends of lines and tabs become a space, what cannot be seen the replacement.
+/// Replaces line breaks and tabs with a space, and invisible characters with U+FFFD.
 fn printable(c: char) -> char {
     match c {
         '\n' | '\r' | '\t' => ' ',
@@ -47,7 +46,7 @@ fn printable(c: char) -> char {
     }
 }
 
-/// `at`, or the beginning of the character that it lies in.
+/// Returns the start of the UTF-8 character that contains `offset`.
 fn char_start(bytes: &[u8], offset: usize) -> usize {
     let is_continuation = |offset: &usize| bytes.get(*offset).is_some_and(|byte| byte & 0xc0 == 0x80);
     (offset.saturating_sub(3)..=offset).rev().find(|offset| !is_continuation(offset)).unwrap_or(offset)

@@ -1,24 +1,21 @@
-//! What is inside of a packed value. Invariant: however small a value is packed, what comes out is bounded.
+//! Decompresses gzip values, with a limit on the output size.
 
 use flate2::read::MultiGzDecoder;
 use std::{borrow::Cow, io::Read};
 
-/// The most bytes that are unpacked.
 const MAX_DECOMPRESSED_BYTES: u64 = 4 * 1024 * 1024;
-/// RFC 1952: the two bytes of a gzip member, and the only method there is.
+/// The two gzip ID bytes and the only compression method (RFC 1952).
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 
-/// A value without its packing.
 pub(crate) struct Decompressed<'a> {
-    /// What is inside, or the value itself.
+    /// The decompressed bytes, or the value itself if it is not gzip.
     pub bytes: Cow<'a, [u8]>,
-    /// It was packed with gzip.
     pub gzip: bool,
-    /// There is more inside than was unpacked.
+    /// Whether the decompressed data exceeded the limit.
     pub truncated: bool,
 }
 
-/// Opens gzip, up to 4 MiB. What looks like gzip and is broken stays as it is.
+/// Decompresses up to 4 MiB of a gzip value. Any other value, including invalid gzip, is returned unchanged.
 pub(crate) fn decompress(value: &[u8]) -> Decompressed<'_> {
     if value.starts_with(&MAGIC) {
         let mut bytes = Vec::new();

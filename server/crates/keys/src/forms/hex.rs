@@ -2,17 +2,16 @@
 
 use std::fmt::Write as _;
 
-/// Bytes of a row.
 const BYTES_PER_ROW: usize = 16;
-/// Characters of a row with its end.
+/// The length of a formatted row, including the line break.
 const ROW_WIDTH: usize = 79;
 
-/// As many whole rows of `bytes` as make at most `most` bytes of text.
+/// Returns the longest run of complete rows whose dump fits in `max_bytes`.
 pub(crate) fn prefix_for(bytes: &[u8], max_bytes: usize) -> &[u8] {
     &bytes[..bytes.len().min(max_bytes / ROW_WIDTH * BYTES_PER_ROW)]
 }
 
-/// Offset, sixteen bytes and their ASCII on every line.
+/// Formats each line as an offset, sixteen bytes and their ASCII.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len().div_ceil(BYTES_PER_ROW) * ROW_WIDTH);
     for (row, offset) in bytes.chunks(BYTES_PER_ROW).zip((0..).step_by(BYTES_PER_ROW)) {

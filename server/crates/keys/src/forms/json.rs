@@ -1,28 +1,23 @@
-//! JSON as it is written. Invariant: tokens are moved, never rewritten, so numbers, order and repeated fields stay; nothing
-//! here recurses. Whether text is JSON says serde_json; the scanner goes over text that passed it, and over any other
-//! without harm.
+//! Tokenizes and indents JSON without rewriting tokens, so numbers, field order and duplicate fields are preserved.
+//! Nothing here recurses. serde_json validates the text; the tokenizer is also safe on invalid input.
 
 use serde::de::IgnoredAny;
 
 /// Deeper documents are shown as text.
 const MAX_DEPTH: usize = 512;
 
-/// One token of JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Token<'a> {
     /// `{` or `[`.
     Open(char),
     /// `}` or `]`.
     Close(char),
-    /// `:`.
     Colon,
-    /// `,`.
     Comma,
     /// A string with its quotes, a number, `true`, `false`, `null`.
     Scalar(&'a str),
 }
 
-/// The tokens of JSON.
 pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     let mut position = 0;
     std::iter::from_fn(move || {
@@ -50,7 +45,7 @@ pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     })
 }
 
-/// The place after the quote that ends the string which begins at `start`.
+/// Returns the offset after the closing quote of the string that starts at `start`.
 fn string_end(bytes: &[u8], start: usize) -> usize {
     let mut position = start + 1;
     while let Some(byte) = bytes.get(position) {
@@ -63,17 +58,14 @@ fn string_end(bytes: &[u8], start: usize) -> usize {
     bytes.len()
 }
 
-/// Whether text is a JSON object or array that can be shown as such.
+/// Whether `text` is a JSON object or array that is shallow enough to display as JSON.
 pub(crate) fn is_document(text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && parse(text).is_ok() && depth(text) <= MAX_DEPTH
 }
 
-/// Whether text is JSON; numbers of any size are.
-///
-/// # Errors
-/// Where it is none, as serde_json has it.
+/// Checks that `text` is valid JSON. Numbers of any size are accepted.
 pub(crate) fn parse(text: &str) -> Result<(), serde_json::Error> {
-    // serde_json goes over ignored values without recursion, so depth is no limit here.
+    // serde_json skips ignored values without recursion, so there is no depth limit.
     serde_json::from_str::<IgnoredAny>(text).map(|_| ())
 }
 
@@ -90,7 +82,7 @@ fn depth(text: &str) -> usize {
     max_depth
 }
 
-/// JSON with one field or item a line, and whether something is missing because it would be longer than `most` bytes.
+/// Formats JSON with one field or item per line. Also returns whether the output was truncated to `max_bytes`.
 pub(crate) fn indented(text: &str, max_bytes: usize) -> (String, bool) {
     let mut out = String::with_capacity(text.len().min(max_bytes));
     let mut depth = 0usize;

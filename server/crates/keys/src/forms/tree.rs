@@ -1,5 +1,5 @@
-//! JSON as the lines of a tree. Invariant: the lines are those of the document in its order, at most so many and of at most
-//! so many bytes; what something holds is counted to its end even where its lines are left out.
+//! Converts JSON to the lines of a tree view, in document order and limited in count and size. The children of a
+//! collection are counted in full even if their lines are omitted.
 
 use super::{
     json::{Token, tokens},
@@ -7,20 +7,18 @@ use super::{
 };
 use quorate_domain::keys::TreeLine;
 
-/// Bytes of a name or a scalar that a line shows.
+/// How many bytes of a name or scalar are shown.
 const MAX_TEXT_BYTES: usize = 2000;
 
-/// An object or array that is being gone through.
+/// An object or array whose end has not been reached.
 struct OpenCollection {
-    /// Its line, where it has one.
+    /// The index of its line, unless that line was omitted.
     line: Option<usize>,
-    /// It has fields, not items.
     is_object: bool,
-    /// Fields or items so far.
+    /// The number of fields or items so far.
     count: u64,
 }
 
-/// The tree while it grows.
 struct TreeBuilder<'a> {
     lines: Vec<TreeLine>,
     open: Vec<OpenCollection>,
@@ -31,7 +29,7 @@ struct TreeBuilder<'a> {
     truncated: bool,
 }
 
-/// The lines of JSON, at most `most_lines` and about `most` bytes, and whether something is missing.
+/// Returns at most `max_lines` lines with about `max_bytes` of text, and whether anything was truncated.
 pub(super) fn lines(text: &str, max_lines: usize, max_bytes: usize) -> (Vec<TreeLine>, bool) {
     let mut tree = TreeBuilder {
         lines: Vec::new(),
@@ -65,7 +63,7 @@ impl<'a> TreeBuilder<'a> {
         }
     }
 
-    /// A line for a value, and its place; none when there is no room for it.
+    /// Adds a line for a value and returns its index, or `None` if a limit is reached.
     fn add(&mut self, value: &str, opens: bool) -> Option<usize> {
         let depth = u32::try_from(self.open.len()).unwrap_or(u32::MAX);
         let field = self.name.take();

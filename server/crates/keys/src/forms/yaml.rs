@@ -21,7 +21,8 @@ pub(crate) fn reason(error: &ScanError) -> String {
     }
 }
 
-/// Whether to show a value as YAML: a map or a list of several lines. A sentence is valid YAML too, but is shown as text.
+/// Whether to show a value as YAML: a map or a list of several lines. A sentence is valid YAML too, but is shown as
+/// text.
 pub(crate) fn is_document(text: &str) -> bool {
     if text.len() > PREVIEW_BYTES {
         return false;

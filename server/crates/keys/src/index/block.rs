@@ -1,29 +1,28 @@
-//! Some hundred keys in a row, as bytes. Invariant: a block is written once and read whole; reading gives back exactly
-//! what was written. A key is written as what it shares with the one before it and what comes after that; numbers are
-//! varints, and the revision that made a key is written as its distance from the one that changed it.
+//! Encodes a few hundred consecutive keys as an immutable block, which is always decoded in full.
+//!
+//! Each key is stored as the length of the prefix that it shares with the previous key, followed by its suffix. Numbers
+//! are varints, and the create revision is stored as its distance from the mod revision.
 
 use prost::encoding::{decode_varint, encode_varint};
 use std::ops::Range;
 
-/// What is known of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct IndexedMeta {
     pub mod_revision: u64,
     pub create_revision: u64,
     pub version: u64,
-    /// 0 for none.
+    /// 0 if the key has no lease.
     pub lease: u64,
-    /// Bytes of its value, where they are known.
+    /// The size of the value in bytes, if known.
     pub size: Option<u64>,
 }
 
-/// The bytes of a block.
 pub struct Block {
     data: Box<[u8]>,
     count: usize,
 }
 
-/// A block that was read: keys lie end to end.
+/// A decoded block. The keys are concatenated in `bytes`.
 #[derive(Default)]
 pub struct DecodedKeys {
     bytes: Vec<u8>,
@@ -36,12 +35,13 @@ impl DecodedKeys {
         self.ends.len()
     }
 
-    /// Bytes of all keys.
+    /// The total size of all keys.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Parts of about as many keys each, of at most `count` keys and `bytes` bytes; one key can have more.
+    /// Splits the keys into ranges of similar length, each with at most `max_keys` keys and `max_bytes` bytes. A single
+    /// key may exceed `max_bytes`.
     pub fn split_ranges(&self, max_keys: usize, max_bytes: usize) -> Vec<Range<usize>> {
         let pieces = self.len().div_ceil(max_keys.max(1));
         let mut parts = Vec::with_capacity(pieces);
@@ -83,7 +83,7 @@ impl DecodedKeys {
         self.metas[index]
     }
 
-    /// Where the first key is that is not before `key`; `len` where there is none.
+    /// Returns the index of the first key that is not less than `key`, or `len` if there is none.
     pub fn lower_bound(&self, key: &[u8]) -> usize {
         let (mut from, mut to) = (0, self.len());
         while from < to {
@@ -95,7 +95,7 @@ impl DecodedKeys {
 }
 
 impl Block {
-    /// Writes a part of `keys`.
+    /// Encodes the range `part` of `keys`.
     pub fn encode(keys: &DecodedKeys, part: Range<usize>) -> Self {
         let mut data = Vec::with_capacity(part.len() * 32);
         let mut previous: &[u8] = &[];
@@ -115,7 +115,7 @@ impl Block {
         Self { data: data.into_boxed_slice(), count: part.len() }
     }
 
-    /// Reads all of it into `keys`, behind what is there.
+    /// Decodes the block and appends it to `keys`.
     pub fn decode(&self, keys: &mut DecodedKeys) {
         let mut data = &*self.data;
         let mut previous_start = keys.bytes.len();
@@ -139,7 +139,7 @@ impl Block {
         }
     }
 
-    /// Its first key, which shares nothing with another.
+    /// Returns the first key, which is stored without prefix compression.
     pub fn first(&self) -> &[u8] {
         let mut data = &*self.data;
         let _shared = read_length(&mut data);
@@ -156,7 +156,6 @@ impl Block {
     }
 }
 
-/// A number that [`Block::encode`] wrote.
 fn read_varint(data: &mut &[u8]) -> u64 {
     decode_varint(data).unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Changes to an index. Invariant: each block is read and written at most once for a batch that hits it; a key only ever
-//! goes to a newer revision, and what is told of a revision before the index's own was applied before.
+//! Applies watch events to an index. Each affected block is decoded and encoded at most once per batch. A key only
+//! moves to a newer revision, and events before the index's revision are ignored as already applied.
 
 use super::{
     BLOCK_KEYS, KeyIndex, MAX_BLOCK_BYTES, MAX_BLOCK_KEYS, MIN_BLOCK_KEYS,
@@ -14,12 +14,12 @@ use quorate_etcd::WatchedEvent;
 pub(crate) struct IndexChange {
     pub key: Vec<u8>,
     revision: u64,
-    /// What the key is now; none when it is gone.
+    /// The key's new metadata, or `None` if it was deleted.
     meta: Option<IndexedMeta>,
 }
 
 impl IndexChange {
-    /// Bytes of memory that it takes.
+    /// The memory use in bytes.
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.key.capacity() + super::ALLOCATION_OVERHEAD
     }
@@ -34,16 +34,16 @@ impl From<&WatchedEvent> for IndexChange {
 }
 
 impl KeyIndex {
-    /// Takes over what a watch told, of which it heard at `at`.
+    /// Applies watch events that were received at `at`.
     pub fn apply(&mut self, events: &[WatchedEvent], at: Timestamp) {
         self.apply_changes(events.iter().map(IndexChange::from).collect(), at);
     }
 
-    /// The same without values; `changes` are in the order of their revisions.
+    /// Like [`Self::apply`], for changes without values. `changes` must be ordered by revision.
     pub(crate) fn apply_changes(&mut self, mut changes: Vec<IndexChange>, at: Timestamp) {
         let Some(last) = changes.last().map(|change| change.revision) else { return };
         changes.retain(|change| change.revision >= self.revision);
-        // Stable, so that of several changes of a key the last one stays the last.
+        // The sort is stable, so the changes to one key stay in order.
         changes.sort_by(|a, b| a.key.cmp(&b.key));
         self.rewrite(
             &changes,
@@ -57,7 +57,7 @@ impl KeyIndex {
         self.times.record(last, at);
     }
 
-    /// Notes sizes of values, each with the `mod_revision` that it is of; in the order of keys.
+    /// Stores value sizes, given as key, mod revision and size, sorted by key.
     pub(crate) fn set_sizes(&mut self, sizes: &[(Key, u64, u64)]) {
         self.rewrite(
             sizes,
@@ -69,7 +69,7 @@ impl KeyIndex {
         );
     }
 
-    /// Goes through `changes`, which are in the order of keys, block by block.
+    /// Applies `changes`, which are sorted by key, block by block.
     fn rewrite<C>(
         &mut self,
         changes: &[C],
@@ -97,10 +97,10 @@ impl KeyIndex {
         }
     }
 
-    /// Puts `keys` in the place of a block.
+    /// Replaces a block with `keys`.
     fn replace(&mut self, block: usize, keys: &mut DecodedKeys) {
         let mut to = (block + 1).min(self.blocks.len());
-        // A small block joins its neighbour, so that blocks stay few where keys go.
+        // Merge a small block with the next one, so that deletions do not leave many tiny blocks.
         if keys.len() < MIN_BLOCK_KEYS
             && let Some(next) = self.blocks.get(to)
         {
@@ -116,7 +116,7 @@ impl KeyIndex {
     }
 }
 
-/// Writes into `new` what becomes of `old`; whether anything does.
+/// Applies `changes` to `old` and writes the result to `new`. Returns whether anything changed.
 fn merge<C>(
     old: &DecodedKeys,
     changes: &[C],

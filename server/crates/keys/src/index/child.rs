@@ -1,20 +1,20 @@
-//! What lies below a prefix: folders and keys. Invariant: the index and the pager read keys by this one rule, and the name
-//! of an entry says by itself whether it is a folder, so that a page can begin after it.
+//! Splits the keys under a prefix into folders and keys. The index and the pager share this rule. An entry's name alone
+//! shows whether it is a folder, so a page can resume after it.
 
 use memchr::memmem;
 use quorate_domain::keys::Key;
 
-/// What a key is to somebody who looks at a prefix of it.
+/// How a key appears in the listing of a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Child<'a> {
-    /// It lies in the folder of this name, the separator included.
+    /// The key is inside this folder. The name includes the separator.
     Folder(&'a [u8]),
-    /// It is shown itself.
+    /// The key is listed directly.
     Key,
 }
 
-/// What `key` is below `prefix`: up to and with the next separator a folder, otherwise itself. At the very top a separator
-/// at the beginning does not end the first name, so that `/service/a` lies in `/service/`.
+/// Classifies `key` under `prefix`: its folder is everything up to and including the next separator. At the root, a
+/// leading separator does not end the first name, so `/service/a` is in `/service/`.
 pub(crate) fn child<'a>(key: &'a [u8], prefix: &[u8], separator: &[u8]) -> Child<'a> {
     if separator.is_empty() {
         return Child::Key;
@@ -29,7 +29,7 @@ pub(crate) fn child<'a>(key: &'a [u8], prefix: &[u8], separator: &[u8]) -> Child
     }
 }
 
-/// The first key that may follow an entry; none when nothing can.
+/// Returns the smallest key that can follow an entry, or `None` if no key can.
 pub(crate) fn skip_after(name: &Key, prefix: &[u8], separator: &[u8]) -> Option<Vec<u8>> {
     match child(name.as_bytes(), prefix, separator) {
         Child::Folder(_) => name.prefix_end().map(|end| end.0),

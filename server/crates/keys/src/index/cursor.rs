@@ -1,34 +1,33 @@
-//! Going through the keys of an index. Invariant: a walk stands on a key, or behind the last one; it reads each block at
-//! most once for neighbours, so that going on within a block costs a comparison.
+//! A cursor over the keys of an index. It is positioned on a key or past the last key. The current block stays decoded,
+//! so moving within it is cheap.
 
 use super::{
     KeyIndex,
     block::{DecodedKeys, IndexedMeta},
 };
 
-/// A place in an index: a block, and how many keys of it lie before. Behind the last key it is the number of blocks and 0.
+/// A block and an offset within it. Past the last key, it is the number of blocks and 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IndexPosition {
     block: usize,
     offset: usize,
 }
 
-/// A walk.
 pub struct IndexCursor<'a> {
     index: &'a KeyIndex,
     position: IndexPosition,
-    /// The block that was read last.
+    /// The keys of `decoded_block`.
     keys: DecodedKeys,
     decoded_block: Option<usize>,
 }
 
 impl KeyIndex {
-    /// The block that has `key`, or would have it.
+    /// Returns the block that contains `key`, or would contain it.
     pub(super) fn block_of(&self, key: &[u8]) -> usize {
         self.blocks.partition_point(|block| block.first() <= key).saturating_sub(1)
     }
 
-    /// How many keys lie in between; 0 when `to` lies before `from`.
+    /// Counts the keys in `from..to`. Returns 0 if `to` is before `from`.
     pub(super) fn count_between(&self, from: IndexPosition, to: IndexPosition) -> u64 {
         if to <= from {
             return 0;
@@ -37,7 +36,7 @@ impl KeyIndex {
         (in_full_blocks + to.offset - from.offset) as u64
     }
 
-    /// How many keys there are from `from` on and before `end`.
+    /// Counts the keys in `from..end`.
     pub(super) fn count(&self, from: &[u8], end: Option<&[u8]>) -> u64 {
         let mut cursor = IndexCursor::new(self);
         cursor.seek(from);
@@ -69,7 +68,7 @@ impl<'a> IndexCursor<'a> {
         }
     }
 
-    /// Goes to the first key that is not before `key`.
+    /// Moves to the first key that is not less than `key`.
     pub fn seek(&mut self, key: &[u8]) {
         let block = self.index.block_of(key);
         self.load_block(block);
@@ -77,7 +76,7 @@ impl<'a> IndexCursor<'a> {
         self.move_to(IndexPosition { block, offset });
     }
 
-    /// Goes to where a range ends.
+    /// Moves to the end of a range. `None` means past the last key.
     pub fn seek_end(&mut self, end: Option<&[u8]>) {
         match end {
             Some(end) => self.seek(end),
@@ -85,7 +84,7 @@ impl<'a> IndexCursor<'a> {
         }
     }
 
-    /// Goes to the key before this place; false where there is none.
+    /// Moves to the previous key. Returns false if there is none.
     pub fn step_back(&mut self) -> bool {
         let IndexPosition { block, offset } = self.position;
         let previous = match (block, offset) {
@@ -98,7 +97,7 @@ impl<'a> IndexCursor<'a> {
         true
     }
 
-    /// Goes to the next key.
+    /// Moves to the next key.
     pub fn step(&mut self) {
         self.move_to(IndexPosition { offset: self.position.offset + 1, ..self.position });
     }
@@ -111,7 +110,6 @@ impl<'a> IndexCursor<'a> {
         self.load_block(self.position.block);
     }
 
-    /// The key on which it stands.
     pub fn current(&self) -> Option<(&[u8], IndexedMeta)> {
         let IndexPosition { block, offset } = self.position;
         (self.decoded_block == Some(block) && block < self.index.blocks.len())

@@ -1,5 +1,5 @@
-//! A page of the keys and folders below a prefix. Invariant: a page costs its entries and not the keys below them: a folder
-//! is stepped over, and its keys are counted by blocks. What is not visible is neither shown nor counted.
+//! Lists a page of the keys and folders under a prefix. The cost depends on the number of entries: folders are skipped,
+//! and their keys are counted per block. Keys that are not visible are neither listed nor counted.
 
 use super::{Child, KeyIndex, child, cursor::IndexCursor, skip_after};
 use crate::visible::{KeyRange, VisibleKeys, clip};
@@ -8,7 +8,6 @@ use quorate_domain::{
     keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE},
 };
 
-/// A page being filled.
 struct PageBuilder<'a> {
     index: &'a KeyIndex,
     query: &'a KeyQuery,
@@ -19,7 +18,8 @@ struct PageBuilder<'a> {
 }
 
 impl KeyIndex {
-    /// The entries below the prefix, `after` of the next page, and how many visible keys there are below the prefix.
+    /// Returns the entries under the prefix, the cursor for the next page, and the number of visible keys under the
+    /// prefix.
     pub fn page(&self, query: &KeyQuery, visible: &VisibleKeys) -> (Vec<KeyEntry>, Option<Key>, u64) {
         let ranges = visible.ranges_under(query.prefix.as_bytes());
         let total = self.count_in(&ranges);
@@ -39,7 +39,7 @@ impl KeyIndex {
 }
 
 impl PageBuilder<'_> {
-    /// Fills the page; whether there is more.
+    /// Fills the page in ascending order. Returns whether there are more entries.
     fn fill_ascending(&mut self) -> bool {
         let KeyQuery { prefix, separator, after, .. } = self.query;
         let (prefix, separator) = (prefix.as_bytes(), separator.as_bytes());
@@ -71,7 +71,7 @@ impl PageBuilder<'_> {
                         from = folder_end.0;
                         self.cursor.seek(&from);
                         if is_before_end(&from, end.as_deref()) {
-                            // All of it is visible, and both its ends were just found.
+                            // The whole folder is visible, and both of its ends are already known.
                             let keys = Some(JsonU64(self.index.count_between(first, self.cursor.position())));
                             self.entries.push(KeyEntry { name, meta: None, keys });
                         } else {
@@ -84,10 +84,10 @@ impl PageBuilder<'_> {
         false
     }
 
-    /// The same from the last name to the first.
+    /// Fills the page in descending order. Returns whether there are more entries.
     fn fill_descending(&mut self) -> bool {
         let KeyQuery { prefix, separator, after, .. } = self.query;
-        // Whether it is a key or a folder: all before it begins before its name.
+        // For both keys and folders, all earlier entries sort before the entry's name.
         let mut to = after.as_ref().map(|after| after.0.clone());
         for range in self.ranges.iter().rev() {
             while let Some((start, end)) = clip(range, &[], to.as_deref()) {
@@ -118,7 +118,7 @@ impl PageBuilder<'_> {
         false
     }
 
-    /// Adds a folder with what is visible of it.
+    /// Adds a folder with the count of its visible keys.
     fn push_folder(&mut self, name: Key) {
         let end = name.prefix_end();
         let parts =

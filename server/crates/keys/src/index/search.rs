@@ -1,5 +1,5 @@
-//! Searching an index. Invariant: one question looks at keys in order and says where it stopped, so that the next one goes
-//! on there; each looks at one block at least, so a search ends however often it is stopped.
+//! Searches an index. Each call scans keys in order and returns a cursor for the next call. A call scans at least one
+//! block, so a search finishes however often it is interrupted.
 
 use super::{ChangedSince, KeyIndex, MAX_BLOCK_KEYS, block::IndexedMeta, cursor::IndexCursor};
 use crate::{
@@ -11,23 +11,19 @@ use quorate_domain::{
     keys::{Hit, Key, KeySearch, SearchPage},
 };
 
-/// Hits of one answer where nothing is said.
 const DEFAULT_HIT_LIMIT: u32 = 100;
-/// The most hits of one answer.
 const MAX_HIT_LIMIT: u32 = 1000;
 
-/// What is wanted of a key beside its name.
+/// The conditions of a search on a key's metadata.
 pub(crate) struct MetaFilter {
     lease: Option<u64>,
-    /// Changed by this revision or a later one.
     min_mod_revision: Option<u64>,
     size_range: Option<(u64, u64)>,
-    /// Keys that may be meant, whose sizes are not known.
+    /// The number of keys that might match but whose value size is unknown.
     unsized_keys: u64,
 }
 
 impl MetaFilter {
-    /// Of a search; `changed` is the first revision that is wanted.
     pub fn new(search: &KeySearch, min_mod_revision: Option<u64>) -> Self {
         let (min, max) = (search.min_size, search.max_size);
         let sizes = (min.is_some() || max.is_some())
@@ -35,7 +31,7 @@ impl MetaFilter {
         Self { lease: search.lease.map(|lease| lease.0), min_mod_revision, size_range: sizes, unsized_keys: 0 }
     }
 
-    /// Whether all but the name is as wanted.
+    /// Whether the metadata matches. Also counts keys of unknown size.
     pub fn matches(&mut self, meta: IndexedMeta) -> bool {
         let lease_and_revision_match = self.lease.is_none_or(|lease| meta.lease == lease)
             && self.min_mod_revision.is_none_or(|revision| meta.mod_revision >= revision);
@@ -50,7 +46,7 @@ impl MetaFilter {
             }
     }
 
-    /// The sentence about sizes that are missing; empty for none.
+    /// Returns a note about keys of unknown size, or an empty string.
     pub fn note(&self) -> String {
         match self.unsized_keys {
             0 => String::new(),
@@ -60,14 +56,13 @@ impl MetaFilter {
     }
 }
 
-/// The most hits of an answer to `search`.
 pub(crate) fn hit_limit(search: &KeySearch) -> usize {
     (if search.limit == 0 { DEFAULT_HIT_LIMIT } else { search.limit.min(MAX_HIT_LIMIT) }) as usize
 }
 
 impl KeyIndex {
-    /// Looks for keys from `after` on until there are enough hits, `stop` says so (it is asked every few hundred keys), or
-    /// all was looked at. Values are not looked at.
+    /// Searches key names from `after` until the hit limit is reached, `stop` returns true or all keys are scanned.
+    /// `stop` is called every few hundred keys.
     pub fn search(
         &self,
         search: &KeySearch,
@@ -81,11 +76,11 @@ impl KeyIndex {
     }
 }
 
-/// A search that is made in parts, between which the index may change.
+/// A search that runs in several steps. The index may change between steps.
 pub(crate) struct IncrementalSearch<'a> {
     search: &'a KeySearch,
     filter: MetaFilter,
-    /// After which key it goes on.
+    /// The search resumes after this key.
     after: Option<Key>,
     hits: Vec<Hit>,
     scanned: u64,
@@ -100,7 +95,8 @@ impl<'a> IncrementalSearch<'a> {
         Self { search, filter, after, hits: Vec::new(), scanned: 0, total: 0, changed: None }
     }
 
-    /// Goes on until there are enough hits, `stop` says so, or all was looked at; whether there is no more to do.
+    /// Continues until the hit limit is reached, `stop` returns true or all keys are scanned. Returns whether the
+    /// search is finished.
     pub fn resume(
         &mut self,
         index: &KeyIndex,
@@ -141,7 +137,7 @@ impl<'a> IncrementalSearch<'a> {
         true
     }
 
-    /// What was found so far.
+    /// Returns the results so far.
     pub fn into_page(self) -> SearchPage {
         let note = join_notes([self.changed.map(|changed| changed.note).unwrap_or_default(), self.filter.note()]);
         let (scanned, total) = (JsonU64(self.scanned), Some(JsonU64(self.total)));
@@ -149,7 +145,6 @@ impl<'a> IncrementalSearch<'a> {
     }
 }
 
-/// Sentences as one text.
 pub(crate) fn join_notes(notes: [String; 2]) -> String {
     notes.into_iter().filter(|note| !note.is_empty()).collect::<Vec<_>>().join(" ")
 }

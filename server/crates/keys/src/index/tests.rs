@@ -1,4 +1,4 @@
-//! The index held against the simplest thing that could be right: a sorted map, gone through key by key.
+//! Compares the index with a simple model: a sorted map that is scanned key by key.
 
 use super::*;
 use crate::{Matcher, VisibleKeys};
@@ -32,7 +32,7 @@ fn delete(model: &mut Model, key: &[u8], revision: i64) -> WatchedEvent {
     WatchedEvent { pair, deleted: true, previous: None }
 }
 
-/// Every key with what is known of it, page by page.
+/// Lists every key with its metadata, page by page.
 fn list_all(index: &KeyIndex) -> Vec<KeyEntry> {
     pages(index, &KeyQuery { limit: 7, ..query("", "") }, &VisibleKeys::all())
 }
@@ -70,7 +70,7 @@ fn indexed_entries(index: &KeyIndex) -> Vec<(Vec<u8>, KeyMeta)> {
     list_all(index).into_iter().map(|entry| (entry.name.0, entry.meta.expect("flat"))).collect()
 }
 
-/// Blocks as they must be.
+/// Asserts the invariants of the blocks.
 fn assert_invariants(index: &KeyIndex) {
     let mut keys = DecodedKeys::default();
     for block in &index.blocks {
@@ -82,7 +82,7 @@ fn assert_invariants(index: &KeyIndex) {
     assert!((1..keys.len()).all(|i| keys.key(i - 1) < keys.key(i)));
 }
 
-/// What entries a folder has, by reading every key.
+/// Calculates a listing by scanning every key.
 fn naive_listing(model: &Model, query: &KeyQuery, visible: &VisibleKeys) -> Vec<(Vec<u8>, Option<u64>)> {
     let mut entries: Vec<(Vec<u8>, Option<u64>)> = Vec::new();
     for key in model.keys().filter(|key| query.prefix.is_prefix_of(key) && visible.contains(key)) {
@@ -115,7 +115,7 @@ fn index_with(keys: impl IntoIterator<Item = Vec<u8>>) -> (KeyIndex, Model) {
     (index, model)
 }
 
-/// `count` keys as machines name them.
+/// Generates `count` keys with machine-generated names.
 fn generated_keys(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|i| format!("/registry/things/{:03}/item-{i:016x}", i % 500).into_bytes()).collect()
 }
@@ -135,13 +135,13 @@ proptest! {
         }).collect();
         for (batch_number, part) in events.chunks(batch).enumerate() {
             index.apply(part, Timestamp(5));
-            // A watch that is taken up again tells the last revision once more.
+            // A resumed watch repeats its last revision.
             index.apply(&events[batch_number * batch + part.len() - 1..batch_number * batch + part.len()], Timestamp(9));
         }
         assert_invariants(&index);
         let mut expected_entries = expected(&model, None);
         for (_, meta) in &mut expected_entries {
-            // Of what was only listed neither the time nor the size is known.
+            // A key that was only listed has no known time or size.
             let was_watched = meta.mod_revision.0 > 1;
             meta.changed_at = was_watched.then_some(Timestamp(5));
             meta.size = meta.size.filter(|_| was_watched);

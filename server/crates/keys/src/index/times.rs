@@ -1,46 +1,48 @@
-//! When revisions came. Invariant: marks rise in time, never fall in revision, and say of a revision the latest moment at which it can have
-//! come, give or take a second; so what changed since a moment is never left out, and where much more than that is given, it is said.
-//! There are at most `MARKS_MAX`, and old ones grow coarser before new ones do.
+//! Maps revisions to times.
+//!
+//! Marks ascend in time and never descend in revision. A mark gives the latest time, within a second, at which a
+//! revision can have been written. A search for recent changes therefore misses none, and has a note if it may include
+//! many more. There are at most `MAX_MARKS`, and old marks are thinned out first.
 
 use quorate_domain::{Timestamp, json_u64::JsonU64, snapshots::current_history};
 
-/// At most so many marks are kept: about 300 KiB.
+/// About 300 KiB.
 const MAX_MARKS: usize = 20_000;
-/// What came within so many milliseconds shares a mark.
+/// Revisions received within this time share a mark.
 const MIN_MARK_GAP_MILLIS: u64 = 1000;
-/// Marks further apart than this are told: the console notes one a minute.
+/// A longer gap between marks causes a note. The console normally records one mark per minute.
 const MAX_NORMAL_GAP_MILLIS: u64 = 120_000;
 
-/// Which keys count as changed since a moment.
+/// The filter for keys that changed since a given time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedSince {
-    /// The first revision that counts.
+    /// The first revision that matches.
     pub first_revision: u64,
-    /// What a reader should know; empty for nothing.
+    /// A caveat for the user, or empty.
     pub note: String,
 }
 
-/// The same as [`Times::changed`] at `now`, for whoever has no index but what was `noted`, oldest first.
+/// Like [`RevisionTimes::changed_since`] at `now`, but without an index. `history` is ordered oldest first.
 pub fn changed_since(history: &[(Timestamp, JsonU64)], moment: Timestamp, now: Timestamp) -> ChangedSince {
     let times =
         history.last().map_or_else(RevisionTimes::default, |(_, last)| RevisionTimes::new(history, last.0, now));
     times.changed_since(moment)
 }
 
-/// Marks in time.
 #[derive(Default)]
 pub struct RevisionTimes {
     since: Option<Timestamp>,
-    /// What is not after it came before `since`.
+    /// Revisions up to this one were written before `since`.
     base_revision: u64,
-    /// From here on changes are heard of as they come.
+    /// When the watch started. Later changes are timed as they arrive.
     watched_since: Timestamp,
-    /// Revisions up to the first of each, and after that of the mark before, came at this moment.
+    /// Each mark gives the time of the revisions after the previous mark, up to its own revision.
     marks: Vec<(u64, Timestamp)>,
 }
 
 impl RevisionTimes {
-    /// Begins at `now`, when `last` was the last revision. What was `noted`, oldest first, says how far the cluster had come before.
+    /// Starts at `now`, when `last` is the current revision. `history` has the cluster's earlier revisions, oldest
+    /// first.
     pub fn new(history: &[(Timestamp, JsonU64)], last: u64, now: Timestamp) -> Self {
         let mut marks: Vec<(Timestamp, JsonU64)> = history.iter().copied().filter(|(at, _)| *at < now).collect();
         marks.push((now, JsonU64(last)));
@@ -53,7 +55,7 @@ impl RevisionTimes {
         self.since
     }
 
-    /// All revisions up to this one were heard of by now.
+    /// Records that all revisions up to `revision` were received by `at`.
     pub fn record(&mut self, revision: u64, at: Timestamp) {
         let (last, time) = self.marks.last().copied().unwrap_or((self.base_revision, Timestamp(i64::MIN)));
         if revision <= last || self.since.is_none() {
@@ -68,7 +70,7 @@ impl RevisionTimes {
         }
     }
 
-    /// Leaves every second mark of the older half out; the revisions of one that goes are then said to have come with the next.
+    /// Drops every second mark in the older half. The revisions of a dropped mark get the time of the next mark.
     fn thin_out(&mut self) {
         let half = self.marks.len() / 2;
         let mut position = 0;
@@ -78,7 +80,7 @@ impl RevisionTimes {
         });
     }
 
-    /// When a revision came, at the latest.
+    /// Returns the latest time at which a revision can have been written.
     pub fn time_of(&self, revision: u64) -> Option<Timestamp> {
         if revision <= self.base_revision {
             return None;
@@ -86,7 +88,7 @@ impl RevisionTimes {
         self.marks.get(self.marks.partition_point(|(last, _)| *last < revision)).map(|(_, at)| *at)
     }
 
-    /// Which keys changed at `moment` or later.
+    /// Returns the filter for keys that changed at or after `moment`.
     pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
         let Some(since) = self.since else {
             return ChangedSince { first_revision: u64::MAX, note: "Modification times are not available.".to_owned() };
@@ -95,7 +97,7 @@ impl RevisionTimes {
         let (last, at) = next.checked_sub(1).map_or((self.base_revision, since), |before| self.marks[before]);
         let note = match self.marks.get(next) {
             _ if moment < since => format!("Modification times are available since {}.", since.to_utc_text()),
-            // Nobody looked in between, and something came.
+            // Keys changed during a long gap in the recorded history.
             Some((later, until))
                 if moment <= self.watched_since && *later > last && until.since(at) > MAX_NORMAL_GAP_MILLIS =>
             {

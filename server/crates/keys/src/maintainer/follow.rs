@@ -1,5 +1,5 @@
-//! Following a cluster. Invariant: changes are applied in the order in which they were told, off the runtime; a member that
-//! says nothing for long is asked how far it is, and given up when it does not answer.
+//! Keeps an index up to date from a watch. Changes are applied in order, on a blocking thread. A quiet watch gets a
+//! progress request, and is abandoned if the member does not respond.
 
 use super::{IndexSource, SharedIndex, list::task_failure, task::IndexFailure};
 use crate::index::IndexChange;
@@ -11,14 +11,13 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-/// A watch that told nothing for so long is asked.
+/// How long a watch may be quiet before progress is requested.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(30);
-/// What comes within this is applied at once: blocks are then written once for many changes.
+/// Events within this time are applied together, so that each block is rewritten once for many changes.
 const BATCH_WINDOW: Duration = Duration::from_millis(10);
-/// At most so many changes are applied at once.
 const MAX_BATCH_CHANGES: usize = 4096;
 
-/// Follows until that ends.
+/// Applies watch events until the watch fails.
 pub(super) async fn follow(
     mut watch: KeyWatch,
     source: &dyn IndexSource,
@@ -50,7 +49,6 @@ pub(super) async fn follow(
     }
 }
 
-/// What came, as it is applied.
 struct ChangeBatch {
     revision: i64,
     changes: Vec<IndexChange>,
@@ -63,7 +61,7 @@ impl ChangeBatch {
     }
 }
 
-/// The first news and those right behind it, and how the watch ended if it did.
+/// Batches `first` with the responses that follow immediately. Also returns the error if the watch failed.
 async fn collect_batch(watch: &mut KeyWatch, first: WatchBatch) -> (ChangeBatch, Option<IndexFailure>) {
     let mut batch = ChangeBatch { revision: 0, changes: Vec::new() };
     batch.add(&first);
@@ -94,7 +92,7 @@ async fn apply(shared: Arc<SharedIndex>, batch: ChangeBatch, at: Timestamp) -> R
 }
 
 impl SharedIndex {
-    /// The index is followed again from the revision that it shows.
+    /// Marks the index as live again at its current revision.
     fn mark_resumed(&self) -> Result<(), IndexFailure> {
         let mut guard = self.write();
         let JsonU64(revision) = guard.state.revision;

@@ -1,6 +1,8 @@
-//! Listing all keys of a cluster. Invariant: what is listed is the cluster at one revision, and changes after it are heard
-//! of from the first page on, so that none is missed; they wait, without values, in bounded memory. Only the first page makes etcd
-//! count all keys, which says how many are to come; how far the others reach is `window`'s.
+//! Builds an index by listing all keys of a cluster at one revision.
+//!
+//! A watch starts after the first page, so that no later change is missed. Its events are buffered, without values and
+//! with a memory limit. Only the first page makes etcd count all keys, which gives the expected total. Later pages are
+//! limited to a key window.
 
 use super::{
     IndexSlot, IndexSource, SharedIndex,
@@ -16,18 +18,18 @@ use quorate_etcd::{
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// Keys of the first page, before their size is known.
+/// The number of keys in the first page, when key sizes are still unknown.
 const FIRST_PAGE_KEYS: usize = 1000;
-/// Keys of any page. etcd goes through so many in some milliseconds, and those who write wait no longer.
+/// etcd scans this many keys in a few milliseconds, which bounds the delay for writers.
 const MAX_PAGE_KEYS: usize = 8000;
-/// Pages of keys alone. They grow by no more than this, in case the keys to come are longer.
+/// The size of keys-only pages. Growth is limited, because later keys may be longer.
 const PAGE_SIZE: PageSize = PageSize { bytes: 8 << 20, max_growth: 16, max_keys: MAX_PAGE_KEYS };
-/// What etcd may read for a page: also for one of keys alone it reads the values, and throws them away.
+/// How much etcd may read for one page. It reads and discards the values even for a keys-only request.
 const MAX_READ_BYTES: u64 = 64 << 20;
-/// Changes that wait until all is listed may take so much memory.
+/// The memory limit for changes that are buffered during the listing.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 
-/// Changes that came while keys were listed.
+/// Changes that arrived during the listing.
 #[derive(Default)]
 struct BufferedChanges {
     changes: Vec<(Vec<IndexChange>, Timestamp)>,
@@ -48,14 +50,15 @@ impl BufferedChanges {
     }
 }
 
-/// Lists all keys into a new index, which takes the old one's place when it is whole; the watch goes on from there.
+/// Lists all keys into a new index, which replaces the old index once it is complete. Returns the watch to continue
+/// with.
 pub(super) async fn build(
     client: &MemberClient,
     source: &dyn IndexSource,
     shared: &Arc<SharedIndex>,
 ) -> Result<KeyWatch, IndexFailure> {
     let first = Range { end: RangeEnd::Last, limit: FIRST_PAGE_KEYS as i64, keys_only: true, ..Range::default() };
-    // Before the first answer: what is noted while that is made may be further than it.
+    // Read the history before the first page, because a later entry could be ahead of that page's revision.
     let history = source.revision_history().await;
     let omits_leases = client.omits_leases(REQUEST_TIMEOUT).await;
     let mut reply = list(client, &first, omits_leases).await?;
@@ -71,7 +74,7 @@ pub(super) async fn build(
         window.adapt(&reply, limit);
         limit = size.next_limit(&reply.pairs, limit);
         end = window.end(&from);
-        // This member has answered at the revision before, so that it need not ask the others about it again.
+        // This member has already served the revision, so a serializable read is sufficient.
         let next = Range { from, end: end.clone(), limit: limit as i64, revision, serializable: true, ..first.clone() };
         let request = await_page(list(client, &next, omits_leases), &mut watch, &mut buffered, source);
         let (inserted, next_reply) = tokio::join!(insert(index, reply), request);
@@ -98,7 +101,7 @@ async fn list(client: &MemberClient, range: &Range, omits_leases: bool) -> Resul
     Ok(reply)
 }
 
-/// The next page; what the watch tells meanwhile waits.
+/// Awaits the next page and buffers the watch events that arrive in the meantime.
 async fn await_page(
     request: impl Future<Output = Result<RangeReply, EtcdError>>,
     watch: &mut KeyWatch,
@@ -121,7 +124,8 @@ fn listing_error(error: EtcdError) -> IndexFailure {
     }
 }
 
-/// The most keys of a page, by what a key takes in the database; that of the first where the member does not tell.
+/// Returns the page limit based on the average stored size of a key, or the first page's limit if the member does not
+/// report its size.
 async fn max_page_keys(client: &MemberClient, keys: u64) -> usize {
     let Ok(reply) = client.status(REQUEST_TIMEOUT).await else { return FIRST_PAGE_KEYS };
     let JsonU64(stored) = reply.status.db_size_in_use;
@@ -129,7 +133,7 @@ async fn max_page_keys(client: &MemberClient, keys: u64) -> usize {
     usize::try_from(MAX_READ_BYTES / bytes_per_key.max(1)).unwrap_or(usize::MAX).clamp(FIRST_PAGE_KEYS, MAX_PAGE_KEYS)
 }
 
-/// Off the runtime: a page can be some hundred thousand keys.
+/// Runs on a blocking thread, because a page can be large.
 async fn insert(mut index: KeyIndex, reply: RangeReply) -> Result<KeyIndex, IndexFailure> {
     let appended = spawn_blocking(move || {
         index.append(&reply.pairs);
@@ -143,12 +147,12 @@ pub(super) fn task_failure(error: tokio::task::JoinError) -> IndexFailure {
 }
 
 impl SharedIndex {
-    /// So much is listed.
+    /// Reserves memory for the partially built index and reports the progress.
     fn report_progress(&self, new: &KeyIndex, expected: u64) -> Result<(), IndexFailure> {
         let mut guard = self.write();
         let mut reserved = guard.reserve_memory(new.bytes());
         if reserved.is_err() && guard.index.take().is_some() {
-            // The old one makes room for the one that is right.
+            // Drop the outdated index to free memory for the new one.
             reserved = guard.reserve_memory(new.bytes());
         }
         reserved.map_err(|error| {
@@ -167,7 +171,7 @@ impl SharedIndex {
         Ok(())
     }
 
-    /// Puts a new index in the place of the old one.
+    /// Replaces the old index.
     fn replace(&self, new: KeyIndex, cluster_id: u64) -> Result<(), IndexFailure> {
         let revision = new.revision();
         let mut guard = self.write();
@@ -182,7 +186,7 @@ impl SharedIndex {
 }
 
 impl IndexSlot {
-    /// The index is what the cluster was at `revision`.
+    /// Marks the index as up to date at `revision`.
     pub(super) fn mark_live(&mut self, revision: u64) -> Result<(), IndexFailure> {
         self.reserve_memory(0).map_err(|error| {
             let (needed, keys) = self.index.as_ref().map_or((0, 0), |index| (index.bytes(), index.len() as u64));

@@ -1,6 +1,7 @@
-//! The life of an index: listed, followed, taken up again after a break, listed again where that cannot be. Invariant: an
-//! index is taken up again only where it is the same cluster, and etcd says that it has as many keys at that revision and
-//! the same ones at both ends; otherwise a new one is listed beside it, and the old one can be read until then.
+//! The task that builds an index, follows its watch, and resumes or rebuilds it after a failure.
+//!
+//! An index is resumed only if the cluster ID is unchanged and etcd reports the same key count and the same first and
+//! last key at the index's revision. Otherwise a new index is built, and the old one stays readable until then.
 
 use super::{IndexSlot, IndexSource, SharedIndex, follow, list};
 use crate::index::meta_of;
@@ -9,23 +10,23 @@ use quorate_etcd::{EtcdError, KeyWatch, MemberClient, Range, RangeEnd, WatchEnd,
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Between two tries to find a member that answers.
+/// The first delay between attempts to reach a member.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// Between two tries where etcd will not say more by itself: the user may not, or there is no room.
+/// The retry interval for conditions that rarely change: missing permissions or insufficient memory.
 const SLOW_RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// One answer of a page or a count; generous, because a member that is busy is none that is gone.
+/// The timeout for one page or count. It is generous, so that a busy member is not treated as unreachable.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why an index is not followed any more.
+/// Why the index stopped being updated.
 pub(super) enum IndexFailure {
-    /// The member or the way to it.
+    /// The member or the connection failed.
     Disconnected(String),
-    /// It cannot be taken up again at the revision that it shows.
+    /// The index cannot be resumed at its revision.
     NeedsRebuild(String),
-    /// The user may not read all keys.
+    /// The etcd user may not read all keys.
     Denied,
-    /// It does not fit; so many bytes would, for so many keys.
+    /// The index exceeds the budget. It would need `needed` bytes for `keys` keys.
     TooLarge { reason: String, needed: usize, keys: u64 },
 }
 
@@ -47,13 +48,13 @@ impl From<WatchEnd> for IndexFailure {
             WatchEnd::Compacted(revision) => Self::NeedsRebuild(format!(
                 "etcd compacted the changes before revision {revision} before they were indexed"
             )),
-            // etcd's word for a watch whose user may not read its range.
+            // This includes etcd's error for a watch on a range that the user may not read.
             WatchEnd::Broken(error) => error.into(),
         }
     }
 }
 
-/// Keeps the index until it is aborted.
+/// Maintains the index until the task is aborted.
 pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedIndex>) {
     let mut backoff = MIN_BACKOFF;
     let mut rebuild = true;
@@ -68,7 +69,7 @@ pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedInd
         };
         if let Some(live_since) = live_since {
             rebuild = false;
-            // One that breaks right away is not asked more often for that.
+            // Keep backing off if the watch failed right away.
             if Instant::elapsed(&live_since) > MAX_BACKOFF {
                 backoff = MIN_BACKOFF;
             }
@@ -100,7 +101,7 @@ pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedInd
     }
 }
 
-/// With one member; `since` is when the index became what the cluster is.
+/// Maintains the index through one member. Sets `live_since` when the index is up to date.
 async fn maintain_with_member(
     client: &MemberClient,
     source: &dyn IndexSource,
@@ -117,7 +118,7 @@ async fn maintain_with_member(
     follow::follow(watch, source, shared).await
 }
 
-/// What the index is of.
+/// The data that shows whether an index still matches the cluster.
 struct IndexIdentity {
     cluster_id: u64,
     revision: u64,
@@ -133,7 +134,7 @@ impl IndexSlot {
     }
 }
 
-/// Takes the watch up again at the revision that is known, if the cluster is still the same.
+/// Resumes the watch at the index's revision, if the cluster still matches the index.
 async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWatch, IndexFailure> {
     let revision = i64::try_from(identity.revision).unwrap_or(i64::MAX);
     let range = Range { end: RangeEnd::Last, revision, count_only: true, ..Range::default() };
@@ -170,33 +171,34 @@ async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWat
     Ok(client.watch(&all_keys_from(revision), REQUEST_TIMEOUT).await?)
 }
 
-/// How many keys there are now; none when nobody says.
+/// Returns the current number of keys, or `None` if the request fails.
 async fn count_keys(source: &dyn IndexSource) -> Option<u64> {
     let range = Range { end: RangeEnd::Last, count_only: true, ..Range::default() };
     let client = source.client().await.ok()?;
     client.range(&range, REQUEST_TIMEOUT).await.ok().map(|reply| reply.count)
 }
 
-/// Bytes for `now` keys, when `keys` take `needed`.
+/// Estimates the memory for `current_keys` keys, given that `keys` keys need `needed` bytes.
 fn scaled_bytes(needed: usize, keys: u64, current_keys: u64) -> usize {
     let bytes = needed as u128 * u128::from(current_keys) / u128::from(keys.max(1));
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Every change from `start` on.
+/// A watch of all keys from revision `start`.
 pub(super) fn all_keys_from(start: i64) -> WatchRange {
     WatchRange { end: RangeEnd::Last, start, ..WatchRange::default() }
 }
 
 impl SharedIndex {
-    /// The index, if there is one, is of an earlier moment.
+    /// Marks the index, if there is one, as outdated.
     fn mark_behind(&self, reason: String) {
         let mut guard = self.write();
         guard.state.phase = if guard.index.is_some() { IndexPhase::Behind } else { IndexPhase::Building };
         guard.state.reason = reason;
     }
 
-    /// Waits until an index would fit: there is more room, or there are fewer keys than those `keys` that take `needed` bytes.
+    /// Waits until an index would fit, because memory was freed or keys were deleted. `needed` is the size for `keys`
+    /// keys.
     async fn wait_for_memory(&self, source: &dyn IndexSource, needed: usize, keys: u64) {
         loop {
             sleep(SLOW_RETRY_INTERVAL).await;

@@ -1,6 +1,6 @@
-//! A page of folders, read from etcd, which has none. Invariant: a folder in which an answer ends is stepped over, so that a
-//! page costs some twenty answers however many keys its folders hold; a folder has a count only where all its keys were
-//! seen.
+//! Groups keys from etcd into a page of folders. If a response ends inside a folder, the rest of that folder is
+//! skipped, so a page takes at most about twenty requests regardless of folder sizes. A folder has a count only if all
+//! of its keys were read.
 
 use super::{PartialPage, range_client::RangeClient};
 use crate::{
@@ -13,15 +13,11 @@ use quorate_domain::{
 };
 use quorate_etcd::{EtcdError, Pair};
 
-/// Keys of one answer, where there may be folders to step over.
+/// The request limit while there may be folders to skip.
 const KEYS_PER_REQUEST: usize = 200;
-/// Answers of one page.
 const MAX_REQUESTS_PER_PAGE: usize = 20;
 
 /// Fills `page` from `ranges`.
-///
-/// # Errors
-/// [`EtcdError`] of any request.
 pub async fn fill(
     range_client: &mut RangeClient<'_>,
     ranges: &[KeyRange],
@@ -34,7 +30,7 @@ pub async fn fill(
     for range in ranges {
         let mut unread = clip(range, &from, None);
         if unread.as_ref().is_none_or(|(start, _)| *start != range.0) {
-            // Some of it was stepped over, and was not counted.
+            // Part of the range was skipped and not counted.
             page.keys = None;
         }
         let mut is_first_request = true;
@@ -42,7 +38,7 @@ pub async fn fill(
             if !page.entries.is_empty() && (requests == MAX_REQUESTS_PER_PAGE || range_client.is_past_soft_deadline()) {
                 page.more = true;
                 page.keys = page.keys.filter(|_| !is_first_request && is_last(range, ranges));
-                // Keys of the last folder may lie in what is not asked for any more.
+                // The last folder may have more keys in the unread part.
                 if let Some(last) = page.entries.last_mut() {
                     last.keys = None;
                 }
@@ -67,14 +63,14 @@ pub async fn fill(
             let dense = (page.entries.len() - entries_before) * 2 > reply.pairs.len();
             let Some(entry) = page.entries.last_mut() else { break };
             if entry.meta.is_none() {
-                // The rest of its keys is stepped over.
+                // The rest of this folder is skipped.
                 entry.keys = None;
             }
             match skip_after(&entry.name, prefix, separator) {
                 Some(next) => from = next,
                 None => return Ok(()),
             }
-            // Where most keys are entries there is nothing to step over, and fewer answers do.
+            // If most keys are entries, there is little to skip, so fewer and larger requests are better.
             request_limit = if dense { KEYS_PER_REQUEST.max(limit - page.entries.len() + 1) } else { KEYS_PER_REQUEST };
             unread = clip(range, &from, None);
         }
@@ -86,7 +82,7 @@ fn is_last(range: &KeyRange, ranges: &[KeyRange]) -> bool {
     ranges.last() == Some(range)
 }
 
-/// Adds a key to its folder, or as an entry of its own; false when there is no room for one.
+/// Adds a key to its folder or as a new entry. Returns false if the page is full.
 fn add_key(page: &mut PartialPage, pair: &Pair, prefix: &[u8], separator: &[u8], limit: usize) -> bool {
     let name = match child(&pair.key, prefix, separator) {
         Child::Folder(name) => Some(name),

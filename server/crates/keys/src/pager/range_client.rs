@@ -1,18 +1,17 @@
-//! Asking one member for ranges that belong together. Invariant: all answers are of one revision; where etcd has compacted
-//! it away, those from then on are of the newest, and that is said.
+//! Sends a series of range requests to one member at one revision. If etcd has compacted that revision, later requests
+//! use the latest revision and a note reports the switch.
 
 use crate::visible::KeyRange;
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd, RangeReply};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Asks, at one revision, until a moment.
 pub struct RangeClient<'a> {
     client: &'a MemberClient,
     revision: i64,
-    /// Why it is another revision than that of the first answer.
+    /// Why the revision changed after the first response.
     switch_reason: Option<&'static str>,
-    /// No answer is begun after this, when there is one already.
+    /// After this time, no further request is started once there are results.
     soft_deadline: Instant,
     deadline: Instant,
     /// Known after the first keys-only range.
@@ -20,7 +19,7 @@ pub struct RangeClient<'a> {
 }
 
 impl<'a> RangeClient<'a> {
-    /// At `revision`, or for 0 at that of the first answer.
+    /// Reads at `revision`, or at the revision of the first response if it is 0.
     pub fn new(client: &'a MemberClient, revision: i64, timeout: Duration) -> Self {
         let now = Instant::now();
         Self {
@@ -33,39 +32,32 @@ impl<'a> RangeClient<'a> {
         }
     }
 
-    /// The revision of the answers; 0 without one.
+    /// The revision of the responses, or 0 before the first.
     pub fn revision(&self) -> u64 {
         u64::try_from(self.revision).unwrap_or_default()
     }
 
-    /// Whether another answer might not come in time: half of it is over.
+    /// Whether half of the time has passed, so that another response might not arrive in time.
     pub fn is_past_soft_deadline(&self) -> bool {
         self.soft_deadline <= Instant::now()
     }
 
-    /// The moment from which on it is.
     pub fn soft_deadline(&self) -> Instant {
         self.soft_deadline
     }
 
-    /// What a reader should know; empty for nothing.
+    /// Returns a note for the user if the revision changed, otherwise an empty string.
     pub fn note(&self) -> String {
         let describe = |reason| format!("{reason}. This and later pages show revision {}.", self.revision);
         self.switch_reason.map(describe).unwrap_or_default()
     }
 
-    /// At most `limit` keys of a range, without values.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Reads at most `limit` keys of a range, without values.
     pub async fn keys(&mut self, range: &KeyRange, limit: usize) -> Result<RangeReply, EtcdError> {
         self.range(range, limit, true).await
     }
 
-    /// At most `limit` keys of a range.
-    ///
-    /// # Errors
-    /// [`EtcdError`].
+    /// Reads at most `limit` keys of a range.
     pub async fn range(&mut self, range: &KeyRange, limit: usize, keys_only: bool) -> Result<RangeReply, EtcdError> {
         let mut request = Range {
             from: range.0.clone(),
@@ -102,7 +94,7 @@ impl<'a> RangeClient<'a> {
     }
 }
 
-/// Why the cluster does not have the revision (any more), for whoever reads pages of it; none if that is not what is wrong.
+/// Returns the user-facing reason if the error means that the revision is unavailable.
 fn revision_unavailable_reason(error: &EtcdError) -> Option<&'static str> {
     if error.is_compacted() {
         return Some("etcd has compacted the revision of the first page");

@@ -1,6 +1,5 @@
-//! Reading ranges of keys or values from end to end, a budget at a time. Invariant: answers stay near one size (`stride`), because
-//! the limit of each follows from the bytes of those before; a reading stops at its budget or its moment, and says after
-//! which key it goes on.
+//! Scans ranges of keys or values in etcd, one budget at a time. Each request's limit is derived from earlier
+//! responses, so responses stay near a target size. A scan stops at its byte budget or deadline and returns a cursor.
 
 use super::range_client::RangeClient;
 use crate::{
@@ -19,12 +18,11 @@ use quorate_etcd::{
 use std::{sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::Instant};
 
-/// Answers of names.
 const KEYS_ONLY_PAGE: PageSize = PageSize { bytes: 8 << 20, max_growth: 4, max_keys: 20_000 };
-/// With values fewer: large ones may follow many small ones.
+/// Fewer keys per page, because large values may follow many small ones.
 const VALUES_PAGE: PageSize = PageSize { max_keys: 1000, ..KEYS_ONLY_PAGE };
 
-/// A reading of ranges in order.
+/// Reads ranges in key order.
 struct RangeScan<'a> {
     client: RangeClient<'a>,
     pager: RangePager,
@@ -49,7 +47,7 @@ impl<'a> RangeScan<'a> {
         }
     }
 
-    /// The next keys; none when all were read.
+    /// Returns the next pairs, or `None` at the end.
     async fn next(&mut self) -> Result<Option<Vec<Pair>>, EtcdError> {
         while let Some(range) = self.pager.next() {
             match self.client.range(&range, self.pager.limit, self.keys_only).await {
@@ -70,11 +68,8 @@ impl<'a> RangeScan<'a> {
     }
 }
 
-/// Looks in keys and values, from `after` on, until there are enough hits, `budget_bytes` were read, or `deadline` is over. `changed` says
-/// what counts as changed since the moment that the search names.
-///
-/// # Errors
-/// [`EtcdError`] of any of the requests.
+/// Searches keys and values from `after`, until the hit limit, `budget_bytes` or `deadline` is reached. `changed` is
+/// the filter for the search's `changed_since`.
 pub async fn search_values(
     client: &MemberClient,
     search: &KeySearch,
@@ -93,10 +88,7 @@ pub async fn search_values(
     .await
 }
 
-/// Looks in keys alone, where there is no index.
-///
-/// # Errors
-/// As [`search_values`].
+/// Searches key names without an index.
 pub async fn search_keys(
     client: &MemberClient,
     search: &KeySearch,
@@ -104,14 +96,14 @@ pub async fn search_keys(
     (visible, changed): (&VisibleKeys, Option<ChangedSince>),
     deadline: Duration,
 ) -> Result<SearchPage, EtcdError> {
-    // What does not start with what each hit starts with need not be read.
+    // Only keys with the pattern's literal prefix can match.
     let candidates = VisibleKeys::from_prefixes([Key(matcher.literal_prefix().to_vec())]);
     let matcher = matcher.clone();
     let match_excerpt = move |pair: &Pair| matcher.matches_key(&pair.key).then(String::new);
     run_search(client, search, &visible.intersect(&candidates), changed, None, deadline, match_excerpt).await
 }
 
-/// `budget_bytes` of keys and values; none to read keys alone. `found` says the excerpt of a hit.
+/// Runs a search. Without `budget_bytes`, only keys are read. `match_excerpt` returns the excerpt of a matching pair.
 async fn run_search(
     client: &MemberClient,
     search: &KeySearch,
@@ -156,7 +148,7 @@ async fn run_search(
     Ok(SearchPage { hits, next, scanned: JsonU64(scanned), bytes_read: JsonU64(bytes_read as u64), total: None, note })
 }
 
-/// What is kept of what was read.
+/// Collects the hits of a search.
 struct HitCollector {
     filter: MetaFilter,
     limit: usize,
@@ -172,7 +164,7 @@ impl HitCollector {
         Self { filter, limit, with_values, soft_deadline, hits: Vec::new(), scanned: 0, bytes_read: 0 }
     }
 
-    /// Looks at `pairs`, at one at least; how many it looked at, if it stopped: there are enough hits, or it is late.
+    /// Scans at least one of `pairs`. Returns the number scanned if it stopped at the hit limit or the deadline.
     fn scan(&mut self, pairs: &[Pair], match_excerpt: impl Fn(&Pair) -> Option<String>) -> Option<usize> {
         for (index, pair) in pairs.iter().enumerate() {
             self.scanned += 1;
@@ -182,7 +174,7 @@ impl HitCollector {
             {
                 self.hits.push(Hit { key: Key(pair.key.clone()), meta: meta_of(pair, self.with_values), excerpt });
             }
-            // A pattern can take long for one value, and a clock is read in no time.
+            // Check the clock after every pair, because matching one value can be slow.
             if self.hits.len() >= self.limit || Instant::now() >= self.soft_deadline {
                 return Some(index + 1);
             }
@@ -191,21 +183,18 @@ impl HitCollector {
     }
 }
 
-/// Off the runtime: a pattern may take long. A panic goes on where it was asked for.
+/// Runs `work` on a blocking thread, because matching can be slow. A panic is resumed in the caller.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // Only a runtime that stops gives work up.
+        // The task is cancelled only when the runtime shuts down.
         Err(Err(_)) => std::future::pending().await,
     }
 }
 
-/// The size of each value below `prefix` from `after` on, with the `mod_revision` that it is of, in the order of keys, and
-/// the key after which to go on. Stops when `budget_bytes` of values were read or `deadline` is over.
-///
-/// # Errors
-/// [`EtcdError`] of any of the requests.
+/// Returns the key, mod revision and value size of the keys under `prefix` from `after`, in key order, and a cursor for
+/// the rest. Stops at `budget_bytes` of values or at `deadline`.
 pub async fn scan_sizes(
     client: &MemberClient,
     prefix: &Key,

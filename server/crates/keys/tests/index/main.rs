@@ -1,5 +1,5 @@
-//! The index, its keeper and the pager against real etcd. Invariant: what is expected is always etcd's own answer to one
-//! whole range; nothing here asserts how long a thing took.
+//! Tests the index, its maintainer and the pager against a real etcd. The expected result is always etcd's response to
+//! one full range request. No test asserts timing.
 
 mod support;
 
@@ -23,7 +23,7 @@ fn large_budget() -> Arc<IndexMemoryBudget> {
     Arc::new(IndexMemoryBudget::new(64 << 20, 128 << 20))
 }
 
-/// Waits until the index shows what the cluster has, and holds one against the other.
+/// Waits until the index reaches the cluster's revision, and compares it with etcd.
 async fn assert_matches_etcd(maintainer: &IndexMaintainer, client: &quorate_etcd::MemberClient) {
     let (revision, expected) = read_all_keys(client).await;
     assert!(maintainer.wait_for_revision(revision, SETTLE_TIMEOUT).await, "{:?}", maintainer.state());

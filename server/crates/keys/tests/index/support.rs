@@ -1,5 +1,5 @@
-//! What these tests share: a cluster being written to, members to choose from, and etcd's own answer. Invariant: writers are
-//! random by a seed, and stop before anything is compared.
+//! Test support: a background writer, a switchable member source, and reads directly from etcd. Writers are seeded, and
+//! stop before any comparison.
 
 use async_trait::async_trait;
 use quorate_domain::{
@@ -19,7 +19,7 @@ use std::sync::{
 };
 use tokio::task::JoinHandle;
 
-/// Members of which the first that answers is taken, unless the gate is closed.
+/// Provides the first reachable member, or none while it is closed.
 pub struct TestIndexSource {
     clients: Mutex<Vec<MemberClient>>,
     closed: AtomicBool,
@@ -56,7 +56,7 @@ impl IndexSource for TestIndexSource {
         let clients = self.clients.lock().expect("lock").clone();
         for client in clients {
             let status = client.status(CALL_TIMEOUT).await;
-            // One with users says nothing without a login that may; the keeper hears that itself.
+            // With authentication enabled, status needs a privileged login. The maintainer handles that error itself.
             if status.is_ok_and(|status| status.status.leader.is_some()) || client.endpoint().url.starts_with("https") {
                 return Ok(client);
             }
@@ -69,7 +69,7 @@ impl IndexSource for TestIndexSource {
     }
 }
 
-/// Somebody who writes and deletes without end.
+/// A background task that writes and deletes keys continuously.
 pub struct Churn {
     writes: Arc<AtomicU64>,
     stopped: Arc<AtomicBool>,
@@ -110,7 +110,7 @@ impl Churn {
         Self { writes: write_count, stopped, task }
     }
 
-    /// Waits for so many more writes.
+    /// Waits for `more` further writes.
     pub async fn wait_for_writes(&mut self, more: u64) {
         let target = self.writes.load(Ordering::SeqCst) + more;
         until(SETTLE_TIMEOUT, "writes are done", async || self.writes.load(Ordering::SeqCst) >= target).await;
@@ -122,7 +122,7 @@ impl Churn {
     }
 }
 
-/// Numbers that look random (xorshift).
+/// A xorshift pseudo-random generator.
 struct Random(u64);
 
 impl Random {
@@ -159,7 +159,7 @@ pub async fn put(client: &MemberClient, key: &[u8], value: &[u8]) {
     );
 }
 
-/// Compacts all that is past.
+/// Compacts up to the current revision.
 pub async fn compact(client: &MemberClient) {
     let (revision, _) = read_all_keys(client).await;
     let revision = revision.cast_signed();
@@ -170,7 +170,7 @@ pub async fn compact(client: &MemberClient) {
     compacted.await.expect("compacted");
 }
 
-/// etcd's own answer: the revision, and every key.
+/// Reads the revision and all keys directly from etcd.
 pub async fn read_all_keys(client: &MemberClient) -> (u64, Vec<(Vec<u8>, KeyMeta)>) {
     let reply = client.range(&Range { end: RangeEnd::Last, ..Range::default() }, CALL_TIMEOUT).await.expect("all keys");
     let pairs = reply.pairs.into_iter().map(|pair| {

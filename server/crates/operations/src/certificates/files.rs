@@ -8,20 +8,16 @@ use std::collections::BTreeMap;
 /// The connections that a file is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Between clients and the member.
     Client,
-    /// Between members.
     Peer,
 }
 
 /// A certificate file and its key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPairFiles {
-    /// Where the pair is used.
+    /// The connections that use this pair.
     pub sides: Vec<Side>,
-    /// Absolute path of the certificate.
     pub certificate: String,
-    /// Absolute path of the key.
     pub key: String,
     /// Ownership of the certificate file.
     pub ownership: Ownership,
@@ -32,24 +28,18 @@ pub struct KeyPairFiles {
 /// A file of trusted CAs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrustFile {
-    /// Where it is used.
+    /// The connections that use this file.
     pub sides: Vec<Side>,
-    /// Absolute path.
     pub path: String,
-    /// Ownership.
     pub ownership: Ownership,
-    /// Its certificates in PEM.
     pub pem: String,
-    /// Each of its certificates.
     pub cas: Vec<CertificateInfo>,
 }
 
 /// The distinct TLS files of a member. Both lists are empty without TLS, and with `auto-tls`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Certificates with their keys.
     pub pairs: Vec<KeyPairFiles>,
-    /// Trusted CAs.
     pub trust: Vec<TrustFile>,
 }
 
@@ -71,9 +61,6 @@ done"#;
 
 impl TlsFiles {
     /// Reads the certificates that `config` names, in one round trip.
-    ///
-    /// # Errors
-    /// A file is missing or contains no certificate.
     pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, String> {
         let settings = PAIRS.iter().map(|pair| pair.1).chain(TRUST.iter().map(|trust| trust.1));
         let mut paths: Vec<String> = settings.filter_map(|name| config.path(name)).collect();
@@ -126,7 +113,7 @@ impl TlsFiles {
     }
 }
 
-/// Splits what `READ` prints for one file into its ownership and its certificates.
+/// Splits the output of `READ_SCRIPT` for one file into its ownership and its certificates.
 fn parse(text: &str) -> Option<(Ownership, &str)> {
     let (head, pem) = text.split_once('\n')?;
     let mut fields = head.split_whitespace();

@@ -1,4 +1,5 @@
-//! The path from `ExecStart=` to etcd's arguments: systemd's variable expansion, then wrappers such as `bash -c` and `env`.
+//! The path from `ExecStart=` to etcd's arguments: systemd's variable expansion, then wrappers such as `bash -c` and
+//! `env`.
 
 use super::{
     text::{assignment, file_name, is_variable},

@@ -1,5 +1,6 @@
-//! Changes settings. Each change yields candidate edits, least invasive first. The first candidate that resolves to exactly the
-//! requested settings is used, so precedence and quoting are decided by the same code that reads a configuration.
+//! Changes settings. Each change yields candidate edits, least invasive first. The first candidate that resolves to
+//! exactly the requested settings is used, so precedence and quoting are decided by the same code that reads a
+//! configuration.
 
 use super::{
     ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline, resolve::variable_of, text, unit, yaml,
@@ -110,7 +111,8 @@ impl MemberConfig {
         sources.map(|source| if source.is_flag { 1 } else { -1 }).sum::<i32>() > 0
     }
 
-    /// The editable occurrences of `names`, last first. A packaged `ExecStart=` is copied to the override drop-in for this.
+    /// The editable occurrences of `names`, last first. A packaged `ExecStart=` is copied to the override drop-in for
+    /// this.
     fn occurrences(&self, names: &[&str]) -> Vec<(ConfigFile, inline::Occurrence)> {
         let mut files: Vec<ConfigFile> = self.files.iter().rev().filter(|file| !file.packaged).cloned().collect();
         if self.file(&self.resolved.command_file).is_some_and(|file| file.packaged) {
@@ -126,7 +128,8 @@ impl MemberConfig {
         files.iter().flat_map(in_file).collect()
     }
 
-    /// Assigns a variable where it is assigned now, with the other settings, in an environment file, or in the override drop-in.
+    /// Assigns a variable where it is assigned now, with the other settings, in an environment file, or in the override
+    /// drop-in.
     fn candidates_to_assign(&self, variable: &str, value: &str) -> Vec<Candidate> {
         let current = self.resolved.assigned_in.get(variable).and_then(|path| self.file(path));
         let main = Some(self.main_file()).filter(|main| self.resolved.sources.values().any(|s| s.file == main.path));
@@ -165,7 +168,7 @@ pub(super) fn without_variable(file: &ConfigFile, variable: &str) -> String {
     }
 }
 
-/// The ways to write a flag's value. Which one is right depends on the quotes around the flag.
+/// Returns the possible ways to quote a flag's value. The correct one depends on the quotes around the flag.
 fn quoting_variants(file: &ConfigFile, value: &str) -> impl Iterator<Item = String> {
     let value = if file.is_unit() { value.replace('%', "%%") } else { value.to_owned() };
     let quoted = (!text::is_plain(&value)).then(|| [text::double_quoted(&value), format!("'{value}'")]);

@@ -1,5 +1,5 @@
-//! Environment files, as `EnvironmentFile=` in systemd.exec(5) defines them. They are not shell scripts: there is no `export`,
-//! no variable expansion and no comment after a value.
+//! Environment files, as `EnvironmentFile=` in systemd.exec(5) defines them. They are not shell scripts: there is no
+//! `export`, no variable expansion and no comment after a value.
 
 use super::text::{double_quoted, insert_line, is_comment, is_plain, line_at, splice};
 use std::ops::Range;

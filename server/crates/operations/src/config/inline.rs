@@ -1,5 +1,6 @@
-//! Finds flags in the text of a file: in `ExecStart=`, in a shell command within it, or in a variable such as `DAEMON_ARGS`.
-//! The search ignores the layers of quoting, so a match is only a candidate. `edit` verifies the effect of changing it.
+//! Finds flags in the text of a file: in `ExecStart=`, in a shell command within it, or in a variable such as
+//! `DAEMON_ARGS`. The search ignores the layers of quoting, so a match is only a candidate. `edit` verifies the effect
+//! of changing it.
 
 use super::text::{is_comment, is_variable, line_at, separator, splice};
 use std::ops::Range;

@@ -108,10 +108,8 @@ impl MemberConfig {
         }
     }
 
-    /// The configuration before the operation with `token` changed it. `None` if that operation changed none of the files.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
+    /// The configuration before the operation with `token` changed it. `None` if that operation changed none of the
+    /// files.
     pub async fn before_operation(&self, host: &Host, token: &str) -> Result<Option<Self>, String> {
         // Release 0.1.0 used another directory, and at first named a copy after the link instead of its target.
         let backup_paths = |file: &ConfigFile| {

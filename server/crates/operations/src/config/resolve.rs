@@ -3,7 +3,7 @@
 use super::{ConfigFile, FileRole, MemberConfig, command, env_file, inline, secrets, text, unit, yaml};
 use std::collections::BTreeMap;
 
-/// What the files depend on, as read from the host.
+/// The host properties that resolving the files depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Context {
     pub hostname: String,
@@ -155,7 +155,7 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
                 "EnvironmentFile" => service.environment_files.push(value),
                 "UnsetEnvironment" if value.is_empty() => service.unset.clear(),
                 "UnsetEnvironment" => service.unset.extend(words),
-                // A service has one command, so each one but the first follows a reset.
+                // A service has one command, so each later `ExecStart=` follows a reset.
                 "ExecStart" => {
                     service.command = words.collect();
                     resolved.command = file.text[directive.lines].trim().to_owned();
@@ -170,7 +170,8 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
     service
 }
 
-/// All assignments in order of increasing precedence. Environment files override `Environment=`, wherever they are named.
+/// All assignments in order of increasing precedence. Environment files override `Environment=`, wherever they are
+/// named.
 fn environment(
     service: &Service,
     files: &[ConfigFile],

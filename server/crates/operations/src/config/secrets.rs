@@ -64,7 +64,8 @@ impl MemberConfig {
         lines
     }
 
-    /// For each private value, in order: the start of its line, and the range from the value to the end of its last line.
+    /// For each private value, in order: the start of its line, and the range from the value to the end of its last
+    /// line.
     fn private_values(&self, file: &ConfigFile) -> Vec<(usize, Range<usize>)> {
         if file.role == FileRole::Yaml {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! The model on the layouts of common packages and playbooks.
+//! Tests of reading and editing the layouts of common packages and playbooks.
 
 use super::*;
 use crate::effect::Effect;
@@ -164,7 +164,7 @@ fn private_variables_appear_in_no_action_and_survive_a_write() {
     let debug_text = format!("{:?} {portable:?} {:?}", after.write(&before, "tok"), after.settings());
     assert!(!debug_text.contains("s3cret"), "{debug_text}");
     assert_eq!(before.private_variables(), ["DSN", "ETCDCTL_USER", "ETCD_X_PASSWORD"]);
-    // Twice, as after a crash.
+    // Run the actions twice, as after a crash.
     for action in [after.overwrite(&before), after.overwrite(&before)].concat() {
         match action.effect {
             Effect::PutFile { path: staged, content, .. } if staged.starts_with(&path) => {

@@ -157,7 +157,8 @@ pub(super) fn set_variable(text: &str, name: &str, value: &str) -> String {
     }
 }
 
-/// Removes every assignment of `name`, and each `Environment=` line that would be left empty, because that resets the list.
+/// Removes every assignment of `name`, and each `Environment=` line that would be left empty, because that resets the
+/// list.
 pub(super) fn unset_variable(text: &str, name: &str) -> String {
     let mut text = text.to_owned();
     for directive in environment(&text).into_iter().rev() {

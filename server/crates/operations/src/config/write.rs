@@ -6,8 +6,8 @@ use crate::{
     steps::{ReversibleActions, files, service, undo_dir},
 };
 
-/// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the next line there
-/// that starts with the same text.
+/// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the
+/// next line there that starts with the same text.
 const MERGE_SCRIPT: &str = r#"set -eu
 trap 'rm -f -- "$1.quorate-new" "$1.quorate-edit"' EXIT
 cp --archive -- "$1" "$1.quorate-new"
@@ -23,7 +23,8 @@ pub(super) fn absent_marker(path: &str, token: &str) -> String {
 }
 
 impl MemberConfig {
-    /// Changes the host from `before` to this configuration, and keeps copies for the rollback. Empty if nothing differs.
+    /// Changes the host from `before` to this configuration, and keeps copies for the rollback. Empty if nothing
+    /// differs.
     pub fn write(&self, before: &Self, token: &str) -> ReversibleActions {
         self.changes_from(before, |file| match before.file(&file.path) {
             Some(_) => files::back_up(&file.path, token),
@@ -31,7 +32,8 @@ impl MemberConfig {
         })
     }
 
-    /// A later write in the same operation. It keeps no copy, so it may change only files that [`Self::write`] has changed.
+    /// A later write in the same operation. It keeps no copy, so it may change only files that [`Self::write`] has
+    /// changed.
     pub fn overwrite(&self, previous: &Self) -> Vec<Action> {
         self.changes_from(previous, |_| ReversibleActions::default()).actions
     }

@@ -1,5 +1,5 @@
-//! Matches members to registered hosts. The URLs that a running etcd advertises count first; then the host's own names and
-//! addresses, and what the member's names resolve to.
+//! Matches members to registered hosts: first by the URLs that a running etcd advertises, then by the host's names and
+//! addresses, and last by resolving the member's host names.
 
 use super::{EtcdServer, command_output, installed_servers, processes};
 use crate::{
@@ -18,16 +18,16 @@ use quorate_remote::Command;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
-/// How many unused hosts are searched for a member that no address leads to, and how long each may take.
+/// The maximum number of unused hosts to search for a member whose address matches no host.
 const MAX_SEARCHED_HOSTS: usize = 128;
 const SEARCH_DEADLINE: Duration = Duration::from_secs(8);
 const MATCHED_HOST_DEADLINE: Duration = Duration::from_secs(60);
 const CONCURRENCY: usize = 32;
 
-/// Where a member is.
+/// The host of a member.
 pub(crate) struct MemberLocation {
     pub host: HostSummary,
-    /// Its etcd there; none if the host has no such etcd.
+    /// The member's etcd on that host; `None` if it was not found.
     pub process: Result<Option<EtcdServer>, String>,
 }
 
@@ -103,7 +103,8 @@ impl<'p> Locator<'p> {
         }
     }
 
-    /// The member's etcd on `host`, running or stopped. If the member's address leads to the host, the port identifies it too.
+    /// Finds the member's etcd on `host`, running or stopped. If the member's address belongs to the host
+    /// (`addressed`), a matching port is enough.
     async fn find_on_host(
         &mut self,
         host: &HostSummary,
@@ -134,8 +135,8 @@ async fn inspect(
     (host.id, result)
 }
 
-/// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so these count only if
-/// `local` is set and the member has no others.
+/// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so these
+/// count only if `local` is set and the member has no others.
 fn advertises(process: &EtcdServer, urls: &[String], local: bool) -> bool {
     let local = local && urls.iter().all(|url| is_local_url(url));
     let mut advertised = process.peer_urls.iter().chain(&process.client_urls);

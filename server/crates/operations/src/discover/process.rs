@@ -4,8 +4,8 @@ use crate::config::{FileRole, MemberConfig, process_settings};
 use quorate_domain::{cluster::Layout, names::split_url};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Prints NUL-terminated `key=value` records for each etcd process that listens on a TCP port, unlike `etcd --version`.
-/// Other variables than etcd's stay on the host.
+/// Prints NUL-terminated `key=value` records for each etcd process that listens on a TCP port, which excludes `etcd
+/// --version`. Only etcd's own environment variables leave the host.
 pub(super) const LIST_PROCESSES_SCRIPT: &str = r#"say() { printf '%s=%s\000' "$1" "$2"; }
 for p in /proc/[0-9]*; do
   { read -r name <"$p/comm"; } 2>/dev/null && [ "$name" = etcd ] || continue
@@ -34,7 +34,7 @@ pub(super) struct ProcessInfo {
 }
 
 impl ProcessInfo {
-    /// Reads the output of [`LIST`].
+    /// Parses the output of [`LIST_PROCESSES_SCRIPT`].
     pub fn parse(text: &str) -> Vec<Self> {
         let mut processes: Vec<Self> = Vec::new();
         for (key, value) in text.split('\0').filter_map(|record| record.split_once('=')) {
@@ -62,7 +62,7 @@ impl ProcessInfo {
         process_settings(&self.arguments, &self.variables, yaml)
     }
 
-    /// The absolute path of its YAML file.
+    /// Returns the absolute path of the process's YAML file.
     pub fn config_file(&self) -> Option<String> {
         let path = self.settings(None).remove("config-file").filter(|path| !path.is_empty())?;
         Some(absolute(&self.directory, &path))
@@ -102,10 +102,10 @@ pub(super) fn layout_of(config: &MemberConfig) -> Layout {
 /// An etcd server on a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EtcdServer {
-    /// The TCP ports that it listens on.
+    /// The TCP ports that the server listens on.
     pub ports: BTreeSet<u16>,
     pub layout: Layout,
-    /// The configuration of its unit, if that is understood.
+    /// The configuration of the server's unit, if it could be interpreted.
     pub config: Option<MemberConfig>,
     pub data_dir: String,
     /// Advertised client URLs.
@@ -119,7 +119,7 @@ pub(crate) struct EtcdServer {
 }
 
 impl EtcdServer {
-    /// The server that has these settings and this working directory, with etcd's defaults for the rest.
+    /// Builds a server from its settings and working directory, with etcd's defaults for missing settings.
     pub(super) fn from_settings(settings: &BTreeMap<String, String>, directory: &str) -> Self {
         let get = |name: &str| settings.get(name).map(String::as_str).filter(|value| !value.is_empty());
         let urls = |name: &str, port: u16| match get(name) {

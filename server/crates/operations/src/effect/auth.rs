@@ -3,7 +3,6 @@
 use quorate_domain::SecretId;
 use serde::{Deserialize, Serialize};
 
-/// One change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuthCall {
@@ -11,7 +10,6 @@ pub enum AuthCall {
     StoreLogin {
         /// The credentials, which are created if they do not exist.
         access: SecretId,
-        /// The etcd user.
         user: String,
     },
     /// Copies the login of one cluster's credentials to those of a cluster that is restored from its snapshot.

@@ -27,28 +27,23 @@ pub struct ClusterUpdate {
     /// The console's credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<SecretId>,
-    /// The etcd version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Version>,
 }
 
 impl ClusterUpdate {
-    /// Replaces the members.
     pub fn members(members: Vec<ClusterMemberRecord>) -> Action {
         Effect::UpdateCluster(Self { members: Some(members), ..Self::default() }).into()
     }
 
-    /// Replaces the quota.
     pub fn quota(quota: JsonU64) -> Action {
         Effect::UpdateCluster(Self { quota: Some(quota), ..Self::default() }).into()
     }
 
-    /// Replaces the token.
     pub fn token(token: &str) -> Action {
         Effect::UpdateCluster(Self { token: Some(token.to_owned()), ..Self::default() }).into()
     }
 
-    /// Replaces the etcd version.
     pub fn version(version: Version) -> Action {
         Effect::UpdateCluster(Self { version: Some(version), ..Self::default() }).into()
     }

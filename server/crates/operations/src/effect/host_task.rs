@@ -1,30 +1,25 @@
-//! What a removal leaves open on a host until it is done.
+//! Host cleanup that is pending after a member removal.
 
 use quorate_domain::{HostId, cluster::Layout, host_task::HostTask};
 use serde::{Deserialize, Serialize};
 
-/// A removed member's part on its host: etcd stopped and disabled, its data set aside.
+/// The cleanup of a removed member's host: stop and disable etcd, and move its data aside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostCleanup {
-    /// The host.
     pub host: HostId,
-    /// Its name when the plan was made.
+    /// The host's name at planning time.
     pub host_name: String,
     /// Name of the cluster that the member leaves.
     pub cluster_name: String,
-    /// The member's name.
     pub member: String,
-    /// Its peer URL.
     pub peer_url: String,
-    /// Its data directory.
     pub data_dir: String,
-    /// How its etcd lies there.
     #[serde(default)]
     pub layout: Layout,
-    /// `initial-cluster-token` of the cluster; empty where it is not known.
+    /// The cluster's `initial-cluster-token`; empty if unknown.
     #[serde(default)]
     pub cluster_token: String,
-    /// Names what is set aside.
+    /// Identifies the directory that the data is moved to.
     pub token: String,
 }
 

@@ -1,5 +1,7 @@
-//! Work on many keys, as data. Invariant: it names ranges, revisions and files, never a value; every call passes over what is so
-//! already, so that one that was cut off is begun anew and ends the same.
+//! Bulk key effects.
+//!
+//! They name ranges, revisions and files, but never contain values. Every call is idempotent, so an interrupted call
+//! can be repeated.
 
 use quorate_domain::{
     KeyFileId, OperationId,
@@ -8,26 +10,24 @@ use quorate_domain::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A file of keys as a plan names it: what an operation keeps has its name from the operation, which has none before it starts.
+/// A plan's reference to a key file. Files that the operation creates are named after its ID, which is unknown at
+/// planning time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyFileRef {
-    /// One that was there before.
+    /// A file that already exists.
     #[serde(rename = "kept")]
     Stored(KeyFileId),
-    /// What the operation took from where it copies.
+    /// The keys that the operation read from the copy source.
     #[serde(rename = "taken")]
     Copied,
-    /// What was there before the operation changed it.
+    /// The previous values of the keys that the operation changes.
     #[serde(rename = "before")]
     Backup,
 }
 
 impl KeyFileRef {
-    /// Its id in an operation.
-    ///
-    /// # Errors
-    /// The operation's id is none of this console's; in words.
+    /// Resolves the reference within `operation`.
     pub fn id(&self, operation: &OperationId) -> Result<KeyFileId, String> {
         let suffix = operation.as_str().strip_prefix(OperationId::PREFIX).unwrap_or_default();
         let name = match self {
@@ -38,7 +38,6 @@ impl KeyFileRef {
         name.parse().map_err(|_| format!("cannot derive a file name from operation {operation}"))
     }
 
-    /// As a person reads it.
     pub fn label(&self) -> String {
         match self {
             Self::Stored(id) => format!("file {id}"),
@@ -48,62 +47,54 @@ impl KeyFileRef {
     }
 }
 
-/// One piece of work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeysCall {
-    /// Keys as they were at a revision go into a file.
+    /// Exports the keys with `prefix` at `revision` to a file.
     #[serde(rename = "take")]
     Export {
-        /// Those that start so.
         prefix: Key,
-        /// What they start with in the file, and then without lease and revisions; as they are, if none.
+        /// Replaces the prefix in the file and drops leases and revisions. `None` exports the keys unchanged.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         renamed: Option<Key>,
-        /// The revision.
         revision: JsonU64,
-        /// Which file.
         into: KeyFileRef,
-        /// What it is kept for: `before delete_keys`.
+        /// For example, `before delete_keys`.
         #[serde(rename = "why")]
         purpose: String,
     },
-    /// What there is under the keys of a file goes into the file of before.
+    /// Saves the current values of the keys in `file` to the backup file.
     #[serde(rename = "keep")]
     BackUp {
-        /// The file.
         file: KeyFileRef,
-        /// What it is kept for.
         #[serde(rename = "why")]
         purpose: String,
     },
-    /// The keys of a file are written.
+    /// Writes the keys in `file`.
     Put {
-        /// The file.
         file: KeyFileRef,
-        /// What becomes of those that are there.
+        /// How to treat existing keys.
         mode: ImportMode,
-        /// Those that changed after it stay.
+        /// Keys that changed after this revision are not overwritten.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<JsonU64>,
     },
-    /// The undo of `Put`: keys that are as it left them become what they were before, or go.
+    /// Rolls back `Put`: restores or deletes the keys that have not changed since.
     #[serde(rename = "put_back")]
     UndoPut {
         /// The file that was written.
         file: KeyFileRef,
     },
-    /// The keys of the file of before go, if they are as they were then.
+    /// Deletes the keys in the backup file that have not changed since they were saved.
     Delete {
-        /// As people read it.
+        /// For display only.
         prefix: Key,
     },
-    /// The undo of `Delete`: keys of that file that are not there are made again, but for those whose lease has ended.
+    /// Rolls back `Delete`: recreates the missing keys, except those whose lease has expired.
     Restore,
 }
 
 impl KeysCall {
-    /// What it does, in words.
     pub fn summary(&self) -> String {
         match self {
             Self::Export { prefix, renamed, revision, .. } => {
@@ -147,7 +138,6 @@ impl KeysCall {
     }
 }
 
-/// Keys with a prefix, in words.
 pub(crate) fn describe_prefix(prefix: &Key) -> String {
     if prefix.is_empty() { "all keys".into() } else { format!("the keys with prefix {prefix}") }
 }

@@ -1,59 +1,51 @@
-//! Changes of who is in a cluster and who leads, as data. Invariant: each says by itself what it would change in the
-//! cluster as observed, or that it is done already; whether that is safe is `domain::quorum`'s to say.
+//! Membership and leadership changes as data.
+//!
+//! Each call derives its change from the observed cluster, or reports that it is already applied. `domain::quorum`
+//! decides whether the change is safe.
 
 use crate::observe::Observation;
 use quorate_domain::{MemberId, cluster::MemberRole, quorum::MembershipChange};
 use serde::{Deserialize, Serialize};
 
-/// What etcd does to a learner whose peer URL is updated, before it was mended.
+/// Describes an etcd bug that affects peer URL updates.
 pub(crate) const LEARNER_PROMOTION_BUG: &str =
     "etcd before 3.5.31 and 3.6.12 silently promotes a learner when its peer URL is updated";
 
-/// A member of a cluster as a plan names it. One that is not in the cluster yet has no id: etcd gives it when it is added,
-/// and until then it is known by its peer URL. One that is gives its id, so that a later member at the same URL is never
-/// taken for it.
+/// A plan's reference to a member. A new member has no ID until etcd adds it, so it is matched by peer URL. An existing
+/// member is matched by ID, so that a later member with the same URL is not mistaken for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRef {
-    /// Its name, for people.
     pub name: String,
-    /// Its id, where it had one when the plan was made.
+    /// `None` if the member did not exist at planning time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<MemberId>,
-    /// Its peer URL.
     pub peer_url: String,
-    /// Its client URL, for runbooks.
+    /// Used only in runbooks.
     pub client_url: String,
 }
 
-/// One change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberCall {
-    /// A new member joins as a learner.
     AddLearner(MemberRef),
-    /// A learner gets a vote.
     Promote(MemberRef),
-    /// A member leaves.
     Remove(MemberRef),
-    /// This voter takes the lead.
+    /// Transfers leadership to this voter.
     MoveLeader(MemberRef),
-    /// Another healthy voter takes the lead, if this member has it.
+    /// Transfers leadership to another healthy voter if this member is the leader.
     #[serde(rename = "step_aside")]
     StepDown(MemberRef),
-    /// The others reach a member at another peer URL from then on; it listens there after its next start.
+    /// Replaces the member's peer URLs with `to`. The member listens on the new URL after its next start.
     UpdatePeer {
-        /// The member.
         member: MemberRef,
-        /// Its only peer URL from then on.
         to: String,
-        /// A person declared, by typing the cluster's name, that writes may stop meanwhile, because no voter is to spare.
+        /// The user typed the cluster name to accept a write outage, because the cluster has no failure tolerance.
         #[serde(default)]
         outage: bool,
     },
 }
 
 impl MemberCall {
-    /// Whom it is about.
     pub fn member(&self) -> &MemberRef {
         match self {
             Self::AddLearner(m) | Self::Promote(m) | Self::Remove(m) | Self::MoveLeader(m) | Self::StepDown(m) => m,
@@ -61,16 +53,14 @@ impl MemberCall {
         }
     }
 
-    /// Whether a person accepted that this stops writes for a moment, in a cluster that has no voter to spare at its best.
+    /// Whether the user accepted a short write outage. Applies only to clusters with quorum and at most two voters.
     pub fn outage_accepted(&self, observation: &Observation) -> bool {
         let tolerance = observation.roster.tolerance();
         matches!(self, Self::UpdatePeer { outage: true, .. }) && tolerance.voters <= 2 && tolerance.has_quorum()
     }
 
-    /// What it would change in the cluster as `seen`; none when that is so already.
-    ///
-    /// # Errors
-    /// It makes no sense there, in words.
+    /// Returns the change to make, or `None` if it is already applied. Fails if the call does not apply to the observed
+    /// cluster.
     pub fn change(&self, observation: &Observation) -> Result<Option<MembershipChange>, String> {
         let member = self.member();
         let listed = observation.find(member);
@@ -88,7 +78,7 @@ impl MemberCall {
             (Self::UpdatePeer { .. }, Some(m)) if m.is_learner && !observation.updates_learners_safely() => {
                 return Err(format!("{} is a learner, and {LEARNER_PROMOTION_BUG}", member.name));
             }
-            // While the others look for it in one place and it listens in another, it may be lost to them.
+            // Counts as a restart: the member may be unreachable until it listens on the new URL.
             (Self::UpdatePeer { .. }, Some(m)) => Some(MembershipChange::Restart(m.id)),
             (Self::StepDown(_), Some(m)) if observation.roster.leader != Some(m.id) => None,
             (Self::StepDown(_), Some(m)) => {
@@ -97,7 +87,7 @@ impl MemberCall {
                     observation.roster.members.iter().filter(|m| m.role == MemberRole::Voter).count() == 1;
                 match next {
                     Some(next) => Some(MembershipChange::MoveLeader(next.id)),
-                    // The only voter has nobody to hand the lead to.
+                    // There is no other voter to transfer leadership to.
                     None if is_only_voter => None,
                     None => {
                         return Err(format!(
@@ -110,7 +100,7 @@ impl MemberCall {
         })
     }
 
-    /// As etcdctl says it.
+    /// The equivalent etcdctl arguments.
     pub fn etcdctl_args(&self) -> String {
         let id = |m: &MemberRef| m.id.map_or_else(|| format!("<id of {}>", m.name), |id| id.to_string());
         match self {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub enum Issuer {
     /// A CA of the cluster issues a new one.
     Ca(CaSlot),
-    /// A user uploaded it.
+    /// A certificate that a user uploaded.
     Supplied {
         /// The member name under which it is stored.
         member: String,
@@ -22,20 +22,13 @@ pub enum Issuer {
 #[serde(rename_all = "snake_case")]
 pub enum PkiWork {
     /// Generates a CA unless the slot is filled.
-    CreateCa {
-        /// The slot.
-        slot: CaSlot,
-    },
+    CreateCa { slot: CaSlot },
     /// Empties a slot: the rollback of `CreateCa`.
-    DiscardCa {
-        /// The slot.
-        slot: CaSlot,
-    },
+    DiscardCa { slot: CaSlot },
     /// The next CA, if there is one, replaces the current CA. Uploaded member certificates are discarded.
     ActivateNextCa,
     /// Writes a certificate for server and client authentication, and its key with mode 0600.
     WriteCertificate {
-        /// The source.
         issuer: Issuer,
         /// The Common Name; empty for none.
         common_name: String,
@@ -43,7 +36,6 @@ pub enum PkiWork {
         names: Vec<String>,
         /// Path of the certificate.
         certificate: String,
-        /// Path of the key.
         key: String,
         /// Owner of both files: the user that runs etcd.
         owner: String,
@@ -57,11 +49,8 @@ pub enum PkiWork {
         /// More CA certificates, in PEM.
         #[serde(rename = "also")]
         extra_pem: String,
-        /// Path.
         path: String,
-        /// Owner.
         owner: String,
-        /// Group.
         group: String,
     },
     /// Creates or updates the console's credentials. The login and the Common Name are kept. Once `trust` includes

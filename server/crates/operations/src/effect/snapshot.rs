@@ -1,20 +1,18 @@
-//! What steps do with snapshots, as data. Invariant: a snapshot is named by its id and held against the SHA-256 that was
-//! reviewed; where the vault keeps it is `core`'s business.
+//! Snapshot effects. A snapshot is referenced by ID and verified against the reviewed SHA-256; `core` knows where it is
+//! stored.
 
 use super::ClusterTarget;
 use quorate_domain::{HostId, SnapshotId, json_u64::JsonU64, snapshots::Snapshot};
 use serde::{Deserialize, Serialize};
 
-/// A snapshot as a plan names it.
+/// A plan's reference to a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRef {
-    /// Its id.
     pub id: SnapshotId,
-    /// Name of its file, for people.
+    /// The file name, for display.
     pub name: String,
     /// SHA-256 of the database in hex.
     pub sha256: String,
-    /// Its bytes.
     pub bytes: JsonU64,
 }
 
@@ -25,41 +23,28 @@ impl From<&Snapshot> for SnapshotRef {
     }
 }
 
-/// Work with snapshots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SnapshotWork {
-    /// The console takes one of a member, once an operation and member.
-    Save {
-        /// The cluster.
-        cluster: ClusterTarget,
-        /// The member's name.
-        member: String,
-    },
-    /// The console reads one out of its vault into a file of its own, which this operation's hosts get.
+    /// Saves a snapshot of a member, at most once per operation and member.
+    Save { cluster: ClusterTarget, member: String },
+    /// Downloads a snapshot from its vault to a local file on the console.
     Fetch(SnapshotRef),
-    /// The host of the lane gets it.
+    /// Uploads the fetched snapshot to the lane's host.
     #[serde(rename = "bring")]
-    Upload {
-        /// Which.
-        snapshot: SnapshotRef,
-        /// Path on the host.
-        path: String,
-    },
-    /// The host of the lane gets a file of another host, through the console.
+    Upload { snapshot: SnapshotRef, path: String },
+    /// Copies a file from another host to the lane's host, through the console.
     #[serde(rename = "carry")]
     CopyFromHost {
-        /// The other host.
         from: HostId,
-        /// Its name when the plan was made.
+        /// The source host's name at planning time.
         from_name: String,
-        /// The file there.
+        /// Path on the source host.
         source: String,
         /// Path on the lane's host.
         path: String,
-        /// How long it may take.
         deadline_seconds: u32,
     },
-    /// The console's own file goes. The undo of `Fetch`, and its end.
+    /// Deletes the local file that `Fetch` created, after use or on rollback.
     Release(SnapshotRef),
 }

@@ -4,20 +4,19 @@ use super::MemberTarget;
 use quorate_domain::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
-/// One request. Its cluster lists the members that were healthy when the plan was made.
+/// A maintenance request. The effect's cluster lists the members that were healthy at planning time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SpaceCall {
     /// Compacts the history, and waits until every member has freed its pages.
     Compact {
-        /// The oldest revision that stays; the current one if none.
+        /// The oldest revision to keep; `None` means the current revision.
         revision: Option<JsonU64>,
     },
     /// Defragments one member. The request is sent once.
     Defragment {
-        /// The member.
         member: MemberTarget,
-        /// Its data directory, where free space is checked first. None skips the check.
+        /// The data directory, where free space is checked first. `None` skips the check.
         data_dir: Option<String>,
     },
     /// Fails if a member's database is too close to its quota.

@@ -1,43 +1,41 @@
-//! What becomes of the console's own SSH key, as data. Invariant: no key is named here, neither half of it: which one is the present
-//! one and which were it before is the console's to know when the step runs.
+//! Effects that rotate the console's SSH key. A plan contains no key material; the console resolves the current and
+//! previous keys when the step runs.
 
 use serde::{Deserialize, Serialize};
 
-/// One of the console's own keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SshKeySlot {
-    /// The one that it has now.
     #[serde(rename = "present")]
     Current,
-    /// The one before; where it is taken out, all of before.
+    /// The previous key. For removal, all previous keys.
     #[serde(rename = "before")]
     Previous,
 }
 
-/// A part of the way from one key to the next. What a host refuses, or is not reached for, fails no step: the host goes on being
-/// entered with the key before, and is named.
+/// One stage of a key rotation. A host that is unreachable or rejects the key does not fail the step: it is reported,
+/// and the console keeps using the previous key for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SshKeyWork {
-    /// The console makes itself a new key and keeps the one before for the hosts that know it.
+    /// Generates a new key and keeps the previous one for the hosts that still need it.
     Renew,
-    /// The key before is the console's own again. The undo of the other.
+    /// Rolls back `Renew`: makes the previous key current again.
     #[serde(rename = "return")]
     Revert,
-    /// The login of the lane's host gets a key into its authorized_keys, and is entered with it once.
+    /// Adds a key to `authorized_keys` on the lane's host and tests a login with it.
     #[serde(rename = "let_in")]
     Authorize(SshKeySlot),
-    /// It has a key taken out, once the other one was seen to open it.
+    /// Removes a key from `authorized_keys`, after a successful login with the other key.
     #[serde(rename = "shut_out")]
     Revoke(SshKeySlot),
-    /// Keys of before that no host needs any more are forgotten; the hosts that do are named.
+    /// Deletes the previous keys that no host needs, and lists the hosts that still need one.
     #[serde(rename = "forget")]
     DeleteUnused,
 }
 
 impl SshKeyWork {
-    /// What it does, `host` being the lane's.
+    /// One line for the review page. `host` is the lane's host.
     pub(crate) fn summary(self, host: &str) -> String {
         match self {
             Self::Renew => {

@@ -1,4 +1,4 @@
-//! What an upgrade or a downgrade observes about versions.
+//! Version conditions for upgrades and downgrades.
 
 use super::{ClusterTarget, Condition};
 use quorate_domain::version::Version;
@@ -9,37 +9,27 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 pub enum VersionState {
     /// A member runs a release.
-    Runs {
-        /// The member.
-        member: String,
-        /// The release.
-        version: Version,
-    },
+    Runs { member: String, version: Version },
     /// Every member reports a cluster version.
     Cluster {
-        /// Any release of that line.
+        /// Any release of the expected minor version.
         version: Version,
-        /// The members have also migrated their databases to that line.
+        /// Also requires the storage version to match.
         storage: bool,
     },
-    /// A member can return to an older line, because etcd has not raised the cluster version and is not about to.
+    /// A member can return to an older minor version, because etcd has not raised the cluster version and is not about
+    /// to.
     Reversible {
-        /// The member.
         member: String,
         /// The older release.
         to: Version,
     },
     /// A member's feature gates have these values.
-    Gates {
-        /// The member.
-        member: String,
-        /// Names and values.
-        gates: Vec<(String, bool)>,
-    },
+    Gates { member: String, gates: Vec<(String, bool)> },
 }
 
 impl VersionState {
-    /// This state in `cluster`.
+    /// The condition that `cluster` is in this state.
     pub fn into_condition(self, cluster: &ClusterTarget) -> Condition {
         Condition::Version { cluster: cluster.clone(), state: self }
     }

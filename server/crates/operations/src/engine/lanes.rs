@@ -1,5 +1,7 @@
-//! Runs the lanes of one step, forward or backward. Invariant: every lane ends before the step does, so that no lane works
-//! unseen; whether somebody cancelled is asked of the log, which survives this process, and of nothing else.
+//! Runs or rolls back the lanes of one step.
+//!
+//! A step ends only after all of its lanes have ended. Cancellation is read only from the store, so it survives a
+//! restart.
 
 use super::{Engine, output, step_index};
 use crate::{
@@ -13,11 +15,9 @@ use quorate_domain::{OperationId, operation::OperationState};
 use quorate_store::{NewOutput, OperationRow};
 use std::{fmt, sync::Arc};
 
-/// Why a step did not come to its end.
 pub(super) enum StepError {
-    /// Lanes failed; in words.
     Failed(String),
-    /// Somebody cancelled, and it could stop halfway.
+    /// A user cancelled the operation, and the step stopped midway.
     Cancelled,
 }
 
@@ -31,10 +31,8 @@ impl fmt::Display for StepError {
 }
 
 impl Engine {
-    /// Runs all lanes of a step in parallel.
-    ///
-    /// # Errors
-    /// What failed, of every lane; `Cancelled` when nothing did, and not all was done.
+    /// Runs all lanes of a step in parallel. Returns the errors of all failed lanes, or `Cancelled` if a lane was
+    /// cancelled and none failed.
     pub(super) async fn run_lanes<'a>(
         &self,
         row: &OperationRow,
@@ -46,7 +44,7 @@ impl Engine {
         let inventory = self.0.planner.inventory.clone();
         let sender = writer.sender();
         let sink: OutputSink = Arc::new(move |host, text, progress| {
-            // The writer ends after the lanes; a line that comes later has no reader and may go.
+            // The writer outlives the lanes, so only a late line can be dropped.
             let _ = sender.send(NewOutput {
                 step: step_index(step),
                 host: host.to_owned(),
@@ -95,7 +93,8 @@ impl Engine {
         }
     }
 
-    /// Asks the store, so that it does not matter who wrote the wish, and when. An undo is never cancelled.
+    /// Reads the cancellation state from the store, so it does not matter which process requested it or when. A
+    /// rollback is never cancelled.
     fn cancel_check(&self, id: &OperationId) -> CancelCheck {
         let (store, id) = (self.0.store.clone(), id.clone());
         Arc::new(move || {
@@ -114,7 +113,7 @@ impl Engine {
     }
 }
 
-/// The error with the place in front, unless it names it already.
+/// Prefixes the error with the location's name, unless it already starts with it.
 fn with_location(location: &LaneLocation, error: &OperationError) -> String {
     let text = error.to_string();
     if text.starts_with(location.name()) { text } else { format!("{}: {text}", location.name()) }

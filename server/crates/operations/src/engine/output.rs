@@ -1,5 +1,4 @@
-//! Collects the lines of a step and writes them in batches. Invariant: lines keep their order; a slow store slows the
-//! writer, never the step.
+//! Writes a step's output lines in ordered batches. A slow store delays the writer but never the step.
 
 use crate::context::EngineEvents;
 use quorate_domain::OperationId;
@@ -10,7 +9,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// A task that writes lines until all senders are gone.
+/// A background task that writes lines until all senders are dropped.
 pub(super) struct OutputWriter {
     sender: UnboundedSender<NewOutput>,
     task: JoinHandle<()>,
@@ -48,7 +47,7 @@ async fn write(
     while receiver.recv_many(&mut batch, MAX_BATCH_LINES).await > 0 {
         match store.append_output(&operation, &std::mem::take(&mut batch)).await {
             Ok(written) => events.output(&operation, &written),
-            // Output is a comfort: a full disk must not stop a step that is half done.
+            // Output is not essential: a full disk must not interrupt a running step.
             Err(error) => tracing::warn!(%operation, %error, "cannot save operation output"),
         }
     }

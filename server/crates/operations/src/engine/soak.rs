@@ -1,5 +1,6 @@
-//! After "done": does it hold? And the audit row of a resting state. Invariant: a soak changes nothing on hosts; its
-//! verdict is a badge, nobody waits for it.
+//! The post-operation health check (soak), and the audit record of a paused or finished operation.
+//!
+//! A soak changes nothing on hosts. Its result is informational and blocks nothing.
 
 use super::{Engine, parse_plan};
 use crate::{
@@ -20,7 +21,7 @@ const SOAK_DURATION: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Engine {
-    /// Watches the cluster for 30 s and notes whether all members kept answering.
+    /// Monitors the cluster for 30 seconds and records whether all members stayed healthy.
     pub(super) fn start_soak(&self, row: OperationRow, plan: Plan) {
         let engine = self.clone();
         self.spawn(async move {
@@ -38,7 +39,7 @@ impl Engine {
             cluster: row.cluster.clone(),
             step: plan.steps.len(),
             output: Arc::new(|_, _, _| {}),
-            // There is nothing left to cancel.
+            // A finished operation cannot be cancelled.
             cancelled: Arc::new(|| ready(false).boxed()),
         };
         let executor = StepExecutor { planner: self.0.planner.clone(), task };
@@ -72,7 +73,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Soaks that an ended console left undecided begin again, if the operation ended a short while ago.
+    /// Restarts the soaks that a console restart interrupted, for recently finished operations.
     pub(super) async fn resume_soaks(&self) -> Result<(), OperationError> {
         let cutoff = self.now().plus_millis(-10 * 60 * 1000);
         for row in self.0.store.operations(20, None, None).await? {
@@ -84,7 +85,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The second audit row of an operation: how it came to rest.
+    /// Records in the audit log that an operation paused or finished.
     pub(super) async fn audit_outcome(
         &self,
         tx: &mut Tx,
@@ -107,7 +108,7 @@ impl Engine {
     }
 }
 
-/// A row of the trail is one line, and a short one: the operation's own page has the whole reason.
+/// Shortens text to one line for the audit log. The operation's page shows the full reason.
 fn one_line(text: &str) -> String {
     text.chars().take(400).map(|c| if c == '\n' { ';' } else { c }).filter(|c| !c.is_control()).collect()
 }

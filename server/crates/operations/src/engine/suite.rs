@@ -1,5 +1,7 @@
-//! The engine suite: every kind's plan goes through it. Real store, real log; the hands only note what they are told, so
-//! that a failure here is a fault of the engine or of the plan's shape. Hosts and etcd are the lab tests' business.
+//! Engine tests that run the plan of every operation kind against a real store.
+//!
+//! The executor only records its calls, so a failure here is a bug in the engine or in the plan's structure. The lab
+//! tests cover hosts and etcd.
 
 use super::Engine;
 use crate::{
@@ -29,27 +31,27 @@ mod database;
 mod inventory;
 mod stop;
 
-/// What the hands have done and not taken back: (step, place).
+/// The lanes that were applied and not rolled back, as (step, location name).
 #[derive(Default)]
 struct AppliedLanes {
     lanes: Mutex<BTreeSet<(usize, String)>>,
 }
 
-/// What the hands do at one step, besides noting it.
+/// A fault that the executor injects at the given step.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     None,
-    /// They fail before doing anything.
+    /// Fails before applying the step.
     Fail(usize),
-    /// They do it, and the console dies before it can log so.
+    /// Applies the step, then crashes before the result is logged.
     CrashAfter(usize),
-    /// They take it back, and the console dies before it can log so.
+    /// Rolls back the step, then crashes before the result is logged.
     CrashAfterUndo(usize),
-    /// They wait for the test while the step runs.
+    /// Blocks during the step until the test resumes it.
     Pause(usize),
-    /// They wait for the test in the middle of the step, and then ask whether to go on.
+    /// Blocks during the step, then checks for cancellation.
     PauseThenCheckCancel(usize),
-    /// The same, and the console dies once they were told to stop.
+    /// Like `PauseThenCheckCancel`, but crashes if the operation was cancelled.
     CrashOnCancel(usize),
 }
 
@@ -106,7 +108,7 @@ impl EngineEvents for Listener {
     fn output(&self, _operation: &OperationId, _lines: &[OutputLine]) {}
 }
 
-/// A store with the plan's operation in it, and engines that come and go.
+/// A store with one operation, shared by successive engines.
 struct Fixture {
     plan: Plan,
     store: Store,
@@ -169,13 +171,13 @@ impl Fixture {
         )
     }
 
-    /// Lets a fresh engine (a console that was just started) work until it rests or dies.
+    /// Runs a new engine, as after a restart, until the operation stops or the engine crashes.
     async fn run(&self, fault: Fault, abort_after: Option<u32>) -> OperationState {
-        // What `recover` does for a known kind, in a task that the test can join.
+        // Equivalent to `recover` for a known kind, but in a task that the test can join.
         self.run_confirming(&self.engine(fault, abort_after)).await
     }
 
-    /// Lets each step begin that waits for a person.
+    /// Runs the operation and confirms every step that waits for the user.
     async fn run_confirming(&self, engine: &Engine) -> OperationState {
         loop {
             let state = self.run_until_idle(engine).await;
@@ -189,7 +191,7 @@ impl Fixture {
     async fn run_until_idle(&self, engine: &Engine) -> OperationState {
         let id = self.id.clone();
         let task_engine = engine.clone();
-        // A death is a panic of the driving task; joining it is how the test learns of either end.
+        // A simulated crash is a panic in this task, so joining it covers both outcomes.
         let _outcome = tokio::spawn(async move { task_engine.drive(&id).await }).await;
         self.state().await
     }
@@ -243,12 +245,12 @@ fn test_host(id: &HostId, n: usize) -> HostSummary {
     }
 }
 
-/// Whether what was done is taken back when `step` has begun.
+/// Whether the plan can be rolled back after `step` has started.
 fn can_roll_back(plan: &Plan, step: usize) -> bool {
     plan.point_of_no_return.is_none_or(|p| step < p as usize)
 }
 
-/// The plans of every kind.
+/// A sample plan of every kind.
 fn plans() -> Vec<Plan> {
     use crate::kinds::{
         add_member, adopt_cluster, copy_keys, delete_keys, edit_settings, finish_removal, import_keys, install_cluster,
@@ -297,8 +299,8 @@ fn plans() -> Vec<Plan> {
     plans
 }
 
-/// The plans that get a fault at each step. `make soak` takes every kind; other runs take one that can be rolled back, one
-/// with a point of no return, and one whose steps can stop midway.
+/// The plans that get a fault at each step. `make soak` takes every kind; other runs take one that can be rolled back,
+/// one with a point of no return, and one whose steps can stop midway.
 fn fault_plans() -> Vec<Plan> {
     let all = std::env::var("NEXTEST_PROFILE").is_ok_and(|profile| profile == "soak");
     let chosen = |plan: &Plan| all || ["add_member", "remove_member", "import_keys"].contains(&plan.kind.as_str());
@@ -402,7 +404,7 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
         }
         assert!(fixture.rejects(OperationAction::Retry).await && fixture.rejects(OperationAction::Cancel).await);
         assert_eq!(fixture.store.claims_of_hosts().await.expect("claims").len(), fixture.plan.hosts.len());
-        // The console dies between the press and the beginning.
+        // The console crashes after the confirmation and before the step starts.
         let engine = fixture.engine(Fault::None, None);
         fixture.apply_action(&engine, OperationAction::Proceed).await;
         assert_eq!(

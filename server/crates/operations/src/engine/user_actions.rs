@@ -1,5 +1,6 @@
-//! What people press: proceed, retry, skip, undo, cancel, hand over. Invariant: a choice is an entry of the log like any other, legal
-//! only where `domain::operation` says so; carrying it on is the engine's work.
+//! User actions on an operation: continue, retry, skip, roll back, cancel and finish manually.
+//!
+//! An action is a log entry, and `domain::operation` decides when it is allowed.
 
 use super::{Engine, runnable_plan, step_index};
 use crate::error::OperationError;
@@ -10,11 +11,8 @@ use quorate_domain::{
 use quorate_store::{OperationRow, Tx};
 
 impl Engine {
-    /// Writes a person's choice into the log within `tx`; after the commit call `told` and `resume`. Of an operation that
-    /// this console cannot run only handing over is open.
-    ///
-    /// # Errors
-    /// The choice is not open now, in words.
+    /// Appends a user action to the log within `tx`. After the commit, call `publish_action` and `resume`. An operation
+    /// that this console cannot run can only be finished manually.
     pub async fn apply_action(
         &self,
         tx: &mut Tx,
@@ -58,7 +56,7 @@ impl Engine {
         Ok((entry, progress))
     }
 
-    /// Tells who watches what `steer` wrote, once it is committed: whoever is told reads it.
+    /// Publishes the entry from `apply_action`. Call it after the commit, because subscribers read the store.
     pub fn publish_action(&self, id: &OperationId, entry: &LogEntry, progress: &Progress) {
         self.0.events.progress_changed(id, Some(entry), progress);
     }

@@ -1,4 +1,5 @@
-//! Runs `Effect::Auth`. Each call reads the current state first, so it can be repeated after a crash or a lost response.
+//! Runs `Effect::Auth`. Each call reads the current state first, so it can be repeated after a crash or a lost
+//! response.
 
 use super::StepExecutor;
 use crate::{
@@ -17,7 +18,6 @@ use std::time::{Duration, Instant};
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Why an attempt failed.
 enum AttemptError {
     Temporary(String),
     Final(String),

@@ -1,5 +1,4 @@
-//! The executor's other requests to etcd: agreement and the canary. Invariant: every call names one member and has a
-//! deadline.
+//! Cluster health conditions and the test write. Every request goes to one member and has a deadline.
 
 use super::StepExecutor;
 use crate::{
@@ -11,17 +10,17 @@ use quorate_etcd::{EtcdError, MemberClient};
 use std::{collections::BTreeSet, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// For a member's word on whether it leads: an outage has begun, and nothing but its length depends on the answer.
+/// Short, because the leader check runs during an outage and affects only the outage's length.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl StepExecutor {
-    /// Whether exactly the planned members are in the cluster, have started, and all but `down` follow one leader; the
-    /// error says what is missing.
+    /// Checks that exactly the planned members are in the cluster and have started, and that all except `down` follow
+    /// the same leader.
     pub async fn members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), String> {
         check_membership(cluster, down, &self.planner.observe(cluster).await?)
     }
 
-    /// Whether `member` leads, by its own word: the others may be stopping already.
+    /// Checks whether `member` is the leader. Queries only that member, because the others may already be stopping.
     pub(super) async fn check_leader(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<(), String> {
         let client = self.planner.client(cluster, member).await?;
         let reply = client.status(LEADER_CHECK_TIMEOUT).await.map_err(|error| error.to_string())?;

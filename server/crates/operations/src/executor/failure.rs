@@ -1,7 +1,6 @@
-//! What a command's failure means, in the operator's words. Invariant: pure; where nothing is known, nothing is said, and
-//! what the command printed stands alone. curl's numbers are those of its manual's EXIT CODES.
+//! Explains well-known command failures. The curl codes are from the EXIT CODES section of its manual.
 
-/// Why `argv` ended with `status` after printing `printed`, and what to do; none when that is not known.
+/// Returns the likely cause and remedy of a failed command, or `None` if the failure is not recognized.
 pub(super) fn explain(argv: &[String], status: i32, output: &str) -> Option<&'static str> {
     if output.contains("No space left on device") || output.contains("Disk quota exceeded") {
         return Some("the disk is full: free some space on the host, then retry");

@@ -1,5 +1,7 @@
-//! Long commands: jobs that outlive the connection. Invariant: a job is known by its unit's name and result file, so that a second call
-//! after a crash finds the first one's work; whether it was read or passed over, nothing of one that ended stays on the host.
+//! Runs long commands as jobs that outlive the SSH connection.
+//!
+//! A job is identified by its unit name and result file, so a retry after a crash finds the earlier attempt. Both are
+//! removed once the job has ended, even if its action is skipped.
 
 use super::{StepExecutor, check_exit_status, line_buffer, seconds};
 use crate::{
@@ -10,10 +12,12 @@ use crate::{
 use quorate_remote::{Host, JobSpec, JobState, RemoteError, proxy};
 use std::time::Duration;
 
-/// How long after its deadline a job has ended for sure: it is asked to, and killed ten seconds later.
+/// The time after its deadline by which a job has certainly ended. It is killed ten seconds after the request to
+/// terminate.
 const KILL_GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-/// Whether the job downloads something. Other jobs get no proxy, because etcd's tools would send their requests through it.
+/// Whether the job downloads something. Other jobs get no proxy, because etcd's tools would send their requests through
+/// it.
 fn downloads(run: &Run) -> bool {
     run.argv.iter().any(|arg| ["curl", "apt-get", "dnf"].contains(&arg.as_str()))
 }
@@ -24,7 +28,7 @@ fn redact(host: &Host, run: &Run, output: String) -> String {
 }
 
 impl StepExecutor {
-    /// Begins a job, or finds the one that an earlier call began, and waits for its end.
+    /// Starts a job, or attaches to the job of an earlier attempt, and waits for it to finish.
     pub(super) async fn run_job(
         &self,
         location: &LaneLocation,
@@ -39,8 +43,8 @@ impl StepExecutor {
         let deadline = seconds(run.deadline_seconds);
         let mut state = host.job_state(&unit).await.map_err(host_error)?;
         if matches!(state, JobState::Lost) {
-            // Cut off without a result by a restart of the host. What it does was observed before this action and is
-            // safe to begin anew, so the old trace goes.
+            // A host restart interrupted the job. Its skip condition was checked again and it is safe to repeat, so
+            // clear the old state.
             self.print(location, "the job from a previous attempt was interrupted; restarting it".into());
             host.clear_job(&unit).await.map_err(host_error)?;
             state = JobState::Absent;
@@ -63,7 +67,7 @@ impl StepExecutor {
         check_exit_status(run, command_line, end.status, &output)
     }
 
-    /// What is passed over may have been done by a job whose end nobody read, because the console died: its trace goes.
+    /// Cleans up for a skipped action: its job may have finished while the console was down.
     pub(super) async fn clear_finished_job(
         &self,
         location: &LaneLocation,
@@ -73,15 +77,15 @@ impl StepExecutor {
         let Effect::Run(Run { job: true, .. }) = effect else { return Ok(()) };
         let (name, host) = self.connect_host(location).await?;
         match host.clear_job(&self.job_unit_name(action_index)).await {
-            // The one that is at it still has its trace; nothing waits for it.
+            // A running job keeps its state, and nothing needs to wait for it.
             Ok(()) | Err(RemoteError::JobStillRunning { .. }) => Ok(()),
             Err(source) => Err(OperationError::Host { host: name, source }),
         }
     }
 
-    /// Waits for the jobs of what is about to be taken back. They outlive the connection that their step failed with, and what such a one
-    /// does after the undo nobody takes back: packages that arrive then start an etcd that nobody manages. None is killed, because
-    /// half a package can be neither used nor removed.
+    /// Waits for the jobs of the actions to be rolled back. A job outlives a failed connection and could make changes
+    /// after the rollback; for example, a late package installation would start an unmanaged etcd. Jobs are not killed,
+    /// because a half-installed package can be neither used nor removed.
     pub(super) async fn wait_for_jobs(
         &self,
         location: &LaneLocation,
@@ -119,7 +123,6 @@ impl StepExecutor {
         Ok(())
     }
 
-    /// The name of an action's job.
     fn job_unit_name(&self, action_index: usize) -> String {
         format!("quorate-{}-{}-{action_index}", self.task.operation, self.task.step)
     }

@@ -1,6 +1,8 @@
-//! Work on many keys. Invariant: a change is one transaction of a batch, guarded by what was read right before; after an answer
-//! that was lost the keys are read again and nothing is sent blindly; what is so already is passed over, so that a step that
-//! was cut off, by a crash or by a person, ends the same when it is done again. Values go from etcd to sealed files and back, never into output.
+//! Runs bulk key effects.
+//!
+//! Each batch is one transaction, conditional on the revisions read just before. After a lost response the keys are
+//! read again instead of resending. Completed writes are skipped, so an interrupted step can be repeated. Values move
+//! only between etcd and encrypted files and never appear in output.
 
 mod batch;
 mod file;
@@ -24,14 +26,11 @@ use quorate_keys::{RangeReader, bulk, files::KeyRecord};
 use std::{collections::BTreeMap, time::Duration};
 use tally::Tally;
 
-/// How long etcd may take for a page or a batch.
+/// The timeout for one page or batch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Why work on keys ends before it is done.
 enum BulkError {
-    /// It cannot be done; in words.
     Failed(String),
-    /// Somebody asked for it.
     Cancelled,
 }
 
@@ -50,7 +49,7 @@ impl From<BulkError> for OperationError {
     }
 }
 
-/// One step's work on the keys of a cluster.
+/// The state of one bulk key call.
 struct BulkRun<'a> {
     executor: &'a StepExecutor,
     location: &'a LaneLocation,
@@ -60,10 +59,7 @@ struct BulkRun<'a> {
 }
 
 impl StepExecutor {
-    /// Does a piece of work, or finds that it is done.
-    ///
-    /// # Errors
-    /// A file is not kept any more, etcd refuses, or no member answers for long; `Cancelled` between two batches.
+    /// Runs a bulk key call, skipping completed writes. Can be cancelled between batches.
     pub(super) async fn keys_call(
         &self,
         location: &LaneLocation,
@@ -110,7 +106,7 @@ impl BulkRun<'_> {
         let Some(mut file) = self.create_file(into, purpose).await? else { return Ok(()) };
         let mut reader =
             RangeReader::new(vec![(prefix.0.clone(), prefix.prefix_end().map(|end| end.0))], Some(revision), false);
-        // Of what is kept to be deleted, only what is as it was then goes.
+        // A backup before a deletion needs only the keys that are unchanged since `revision`.
         let only_unchanged = *into == KeyFileRef::Backup;
         while !reader.is_done() {
             self.check_cancelled().await?;
@@ -161,7 +157,7 @@ impl BulkRun<'_> {
 
     async fn undo_put(&mut self, source: &KeyFileRef) -> Result<(), BulkError> {
         let mut records = self.open_file(source).await?;
-        // Nothing was put before all of this was kept.
+        // Nothing was written unless the backup is complete.
         let Some(mut backup) = self.open_if_stored(&KeyFileRef::Backup).await? else { return Ok(()) };
         while let Some(batch) = records.next_batch().await? {
             self.check_cancelled().await?;
@@ -180,7 +176,7 @@ impl BulkRun<'_> {
         let mut records = self.open_file(&KeyFileRef::Backup).await?;
         while let Some(batch) = records.next_batch().await? {
             self.check_cancelled().await?;
-            // What is there is asked only once the guards did not hold: then the answer says it.
+            // No read is needed first: if the comparisons fail, the response contains the current keys.
             let mut pending: Vec<(Vec<u8>, i64)> = batch.iter().map(expected_revision).collect();
             let mut attempt = 0;
             while !pending.is_empty() {
@@ -230,7 +226,7 @@ impl BulkRun<'_> {
         Ok(cursor)
     }
 
-    /// A new file; none when an earlier try kept it whole.
+    /// Creates a file. Returns `None` if an earlier attempt completed it.
     async fn create_file(&mut self, file: &KeyFileRef, purpose: &str) -> Result<Option<KeyFileWriter>, String> {
         let (id, task) = (self.file_id(file)?, &self.executor.task);
         let inventory = &self.executor.planner.inventory;

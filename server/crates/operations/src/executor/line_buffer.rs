@@ -1,8 +1,8 @@
-//! What a job prints, line by line. Invariant: memory is bounded, however much a job prints and however long its lines are.
+//! Splits job output into lines. Memory use is bounded regardless of the amount of output and the line length.
 
 use std::collections::VecDeque;
 
-/// What a job prints, told line by line as it comes; only the last lines are kept.
+/// Emits complete lines as they arrive, and keeps the last few.
 #[derive(Default)]
 pub(super) struct LineBuffer {
     line: Vec<u8>,
@@ -11,10 +11,10 @@ pub(super) struct LineBuffer {
 
 impl LineBuffer {
     const TAIL_LINES: usize = 20;
-    /// A line longer than this is told in pieces.
+    /// Longer lines are split.
     const MAX_LINE_BYTES: usize = 4096;
 
-    /// Takes bytes as they come; `say` hears each line that has its end.
+    /// Appends bytes and calls `emit` for each complete line.
     pub(super) fn push(&mut self, bytes: &[u8], emit: impl Fn(String)) {
         for &byte in bytes {
             match byte {
@@ -36,7 +36,7 @@ impl LineBuffer {
         emit(line);
     }
 
-    /// The last lines, after telling one that has no end.
+    /// Emits any unterminated line and returns the last lines.
     pub(super) fn finish(mut self, emit: impl Fn(String)) -> String {
         if !self.line.is_empty() {
             self.flush_line(&emit);

@@ -1,6 +1,7 @@
-//! Changes of membership and leadership. Invariant: right before each request the cluster is looked at and the rules of
-//! quorum are asked; a request whose answer was lost is never repeated without looking; done is what the confirmed list
-//! shows.
+//! Changes membership and leadership.
+//!
+//! Each request is preceded by a fresh observation and a quorum check, so a request with a lost response is never
+//! repeated blindly. A change is complete when the confirmed member list shows it.
 
 use super::{REPORT_INTERVAL, StepExecutor};
 use crate::{
@@ -12,16 +13,13 @@ use quorate_domain::{MemberId, cluster::MemberRole, quorum::MembershipChange};
 use quorate_etcd::{EtcdError, ListedMember, MemberClient};
 use std::time::{Duration, Instant};
 
-/// What one request may take; adding and removing wait for a majority.
+/// The timeout for one request. Adding and removing a member wait for a majority.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Between a refusal that passes and the next try.
+/// The delay after a transient rejection.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl StepExecutor {
-    /// Carries `call` through, or finds that it is done.
-    ///
-    /// # Errors
-    /// The rules refuse it, etcd does, or it was not seen to have happened in time.
+    /// Applies `call` unless it is already applied.
     pub(super) async fn member_call(
         &self,
         location: &LaneLocation,
@@ -89,12 +87,13 @@ impl StepExecutor {
             (MembershipChange::Restart(id), MemberCall::UpdatePeer { to, .. }) => {
                 client.update_peer_url(*id, to, DEADLINE).await
             }
-            // A restart alone is a command on a host, and no request.
+            // A restart is a host command and needs no etcd request.
             (MembershipChange::Restart(_), _) => Ok(()),
         }
     }
 
-    /// The leader, because it alone promotes and hands over, and knows first; for the removal of the leader another voter.
+    /// Prefers the leader: only it can promote a learner or transfer leadership, and it sees changes first. Uses
+    /// another voter to remove the leader.
     async fn client_for_change(
         &self,
         cluster: &ClusterTarget,
@@ -112,7 +111,7 @@ impl StepExecutor {
         client.map_err(|reason| EtcdError::BadUrl { url: target.client_url, reason })
     }
 
-    /// Whether `member` has nearly all of the leader's log; the error says how much is missing.
+    /// Checks that `member` has nearly caught up with the leader's log. The error reports the lag.
     pub(super) async fn caught_up(
         &self,
         cluster: &ClusterTarget,
@@ -128,7 +127,7 @@ impl StepExecutor {
             let reason = observation.errors.get(&listed.id).map_or("no known leader", String::as_str);
             return Err(format!("{}: {reason}", member.name));
         };
-        // etcd itself passes at nine tenths; asking below that only makes it refuse.
+        // etcd rejects a promotion below 90%.
         if behind <= entries && behind <= total / 10 {
             return Ok(());
         }
@@ -144,13 +143,13 @@ impl StepExecutor {
     }
 }
 
-/// Where a listed member is reached: as planned, or where it says by itself.
+/// The planned address of a listed member, or its advertised address if it is not in the plan.
 fn target_of(cluster: &ClusterTarget, listed: &ListedMember) -> MemberTarget {
     let planned = cluster.members.iter().find(|m| listed.peer_urls.contains(&m.peer_url));
     planned.cloned().unwrap_or_else(|| advertised_target(listed))
 }
 
-/// etcd's refusals that a person has to act on, in words.
+/// Adds advice to the etcd errors that need user action.
 fn explain(call: &MemberCall, error: &EtcdError) -> String {
     let text = error.to_string();
     let name = &call.member().name;

@@ -1,5 +1,7 @@
-//! Snapshots on their way between vault, console and hosts. Invariant: what a host gets has the SHA-256 that was reviewed;
-//! the console's own file is one an operation, however many hosts ask for it at once.
+//! Transfers snapshots between vaults, the console and hosts.
+//!
+//! A host receives only data with the reviewed SHA-256. An operation fetches each snapshot once, however many hosts
+//! need it.
 
 use super::StepExecutor;
 use crate::{
@@ -17,17 +19,13 @@ use std::{
 };
 use tokio::sync::Mutex;
 
-/// Lanes of a step ask at once; the first one fetches, the others find it.
+/// Lanes run in parallel: the first one fetches the file, and the others reuse it.
 static FETCH_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// Left free on the console's disk, where its own database lies.
+/// Space to keep free on the console's disk, which also holds its database.
 const RESERVED_BYTES: u64 = 64 << 20;
 
 impl StepExecutor {
-    /// Carries out `work` at `place`.
-    ///
-    /// # Errors
-    /// In words: the vault, a host, or a digest that is not right.
     pub(super) async fn snapshot_work(
         &self,
         location: &LaneLocation,
@@ -69,7 +67,7 @@ impl StepExecutor {
                 let result = self
                     .copy_between_hosts(&from, source, location, path, &local, super::seconds(*deadline_seconds))
                     .await;
-                // What is left of a try that failed would only be written over.
+                // The file is only temporary, and a retry would overwrite it.
                 let _ = tokio::fs::remove_file(&local).await;
                 result
             }
@@ -82,7 +80,7 @@ impl StepExecutor {
         }
     }
 
-    /// Brings a file of one host to another; held against the first one's own checksum on the way.
+    /// Copies a file between hosts through the console, and verifies it against the source host's checksum.
     async fn copy_between_hosts(
         &self,
         from: &LaneLocation,
@@ -110,7 +108,7 @@ impl StepExecutor {
         let mut on_output = |bytes: &[u8]| {
             digest.update(bytes);
             if write_error.is_none() {
-                // Others write there too, and other hosts may be carried to at the same time.
+                // Check again after each write: other processes and parallel copies share this disk.
                 write_error = file.write_all(bytes).and_then(|()| ensure_free_space(&scratch, 0)).err();
             }
         };
@@ -143,7 +141,7 @@ impl StepExecutor {
         Ok(path)
     }
 
-    /// Whether a member had, at `revision`, what a snapshot had; the error says what differs.
+    /// Checks that a member's keys at `revision` match a snapshot. The error describes the difference.
     pub(super) async fn check_content(
         &self,
         cluster: &ClusterTarget,
@@ -157,7 +155,7 @@ impl StepExecutor {
     }
 }
 
-/// Refuses what would not leave enough of the disk below `folder`.
+/// Fails if writing `bytes` would leave too little free space in `dir`.
 fn ensure_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
     let disk = nix::sys::statvfs::statvfs(dir)?;
     let free = disk.fragment_size().saturating_mul(disk.blocks_available());

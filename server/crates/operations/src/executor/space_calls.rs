@@ -72,7 +72,8 @@ impl StepExecutor {
             let (client, status) = self.client_and_status(cluster, member).await?;
             let deadline = deadline_for(&status);
             if revision.is_none() && status.revision.0 > 1 {
-                // etcd counts freed pages only after later commits, and a full cluster has none but those of a second compaction.
+                // etcd accounts for freed pages only after a later commit. A full cluster accepts no writes, so a
+                // second compaction provides that commit.
                 let previous = JsonU64(status.revision.0 - 1);
                 client.compact(previous, deadline).await.map_err(etcd_error(member, "compact the history"))?;
             }
@@ -118,7 +119,8 @@ impl StepExecutor {
         Ok(())
     }
 
-    /// A member reports its status only after a defragmentation has ended. Its size then shows whether a crash interrupted it.
+    /// A member reports its status only after a defragmentation has ended. Its size then shows whether a crash
+    /// interrupted it.
     async fn after_lost_connection(
         &self,
         cluster: &ClusterTarget,

@@ -11,7 +11,7 @@ use quorate_etcd::{EtcdError, MemberClient, Versions};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The first line that has a storage version.
+/// The first minor version that has a storage version.
 const WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
 
 impl StepExecutor {
@@ -102,7 +102,7 @@ impl StepExecutor {
     }
 }
 
-/// The error of a request that is safe to repeat.
+/// Converts the error of a request that is safe to repeat.
 fn retryable_error(error: EtcdError) -> OperationError {
     if error.is_transient() {
         OperationError::MemberDown(error.to_string())
@@ -125,7 +125,7 @@ fn check_minor_version(reported: Versions, expected: Version, storage: bool) -> 
     }
 }
 
-/// The leader raises the cluster version within seconds after the last member has started on the new line.
+/// The leader raises the cluster version within seconds after the last member has started on the new minor version.
 fn check_reversible(responding: &[Versions], started: bool, to: Version) -> Result<(), String> {
     if let Some(raised) =
         responding.iter().filter_map(|member| member.cluster).find(|v| v.major_minor() > to.major_minor())

@@ -1,4 +1,4 @@
-//! Adds members to a cluster, one after another: each joins as a learner and gets its vote once it has the log.
+//! Adds members one at a time. Each joins as a learner and is promoted when it has caught up.
 
 use crate::{
     context::Planner,

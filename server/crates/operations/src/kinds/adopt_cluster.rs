@@ -1,5 +1,5 @@
-//! Takes a cluster that somebody else installed under management. Invariant: nothing is changed, on hosts or in the cluster;
-//! what could be learned of each member, and what the console will leave alone there, is said before anybody agrees.
+//! Adds an existing cluster to the inventory without changing it or its hosts. The plan reports what is known about
+//! each member and which operations will be unavailable.
 
 mod connect;
 mod inspect;
@@ -160,7 +160,6 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
     checks
 }
 
-/// What is known of one member.
 fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     let name = member.name();
     let mut checks = Vec::new();
@@ -217,7 +216,7 @@ fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     checks
 }
 
-/// What will be possible once the cluster is registered.
+/// Reports which operations will be available after adoption.
 fn available_operation_checks(new: &NewCluster) -> Vec<Check> {
     let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
     let (id, created_at) = (ClusterId::from_random([0; 10]), Timestamp(0));

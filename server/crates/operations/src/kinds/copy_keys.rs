@@ -1,5 +1,5 @@
-//! The keys of another place, in the same cluster or another one, are written here. They are taken at one revision into a
-//! sealed file first; from then on it is an import.
+//! Copies keys from another prefix or cluster. The keys are first exported at one revision to an encrypted file, which
+//! is then imported.
 
 use super::import_keys::{add_forecast, forecast_at, put_steps};
 use crate::{
@@ -20,7 +20,6 @@ use quorate_domain::{
 
 const KIND: OperationKind = OperationKind::CopyKeys;
 
-/// What was found: in the source, and what the copies would do.
 struct CopyPreview {
     source: PrefixScan,
     forecast: Result<ImportForecast, String>,
@@ -79,7 +78,7 @@ fn build_plan(
     };
     let (target, mode) = (ClusterTarget::from(to), params.mode);
     let params_json = serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?;
-    // Titles are for whoever sees this cluster, and may not see the other one.
+    // The title omits the source, because users of this cluster may have no access to it.
     let title = format!("{}: copy keys", to.name);
     let mut plan = bulk::plan(KIND, to, title, params_json);
     plan.steps =

@@ -1,5 +1,4 @@
-//! All keys with a prefix go. They are kept in a sealed file first, so that they can be put back; what was written after the
-//! review stays.
+//! Deletes all keys with a prefix, after a backup to an encrypted file. Keys written after the review are not deleted.
 
 use crate::{
     bulk::{self, PrefixScan},
@@ -17,7 +16,8 @@ pub(super) async fn plan(planner: &Planner, params: DeleteKeysParams) -> Result<
     let record = load_record(planner, &params.cluster).await?;
     let target = ClusterTarget::from(&record);
     let revision = params.revision.map(|revision| revision.0);
-    // What changed since stays in any case: a second person may approve after etcd has compacted that revision away.
+    // Only unchanged keys are deleted, so the plan stays valid if the revision is compacted before a second user
+    // approves it.
     let scan = planner.scan_prefix(&target, &params.prefix, revision, true).await;
     build_plan(&record, params, scan)
 }
@@ -37,7 +37,7 @@ fn build_plan(
     let (target, prefix) = (ClusterTarget::from(record), params.prefix.clone());
     let revision = params.revision.unwrap_or_default();
     let params = serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?;
-    // Titles go to the audit trail, which may have to hide what keys are called.
+    // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
     let mut plan = bulk::plan(KIND, record, format!("{}: delete keys", record.name), params);
     let backup = KeysCall::Export {
         prefix: prefix.clone(),
@@ -87,7 +87,7 @@ pub(crate) mod tests {
         super::build_plan(&record, params, scan).expect("a plan")
     }
 
-    /// Two keys of `/app/` go.
+    /// Deletes two keys under `/app/`.
     pub(crate) fn sample_plan() -> Plan {
         plan_with("/app/", Ok(PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() }))
     }

@@ -1,4 +1,5 @@
-//! Changes settings that all members share. Members restart one at a time, because etcd reads its settings only at startup.
+//! Changes settings that all members share. Members restart one at a time, because etcd reads its settings only at
+//! startup.
 
 use crate::{
     config::{FileRole, MemberConfig, SettingChange},

@@ -1,5 +1,6 @@
-//! Moves a running cluster to mutual TLS on its existing ports, in three rolling passes: serve HTTP and HTTPS, move the peers,
-//! and close HTTP. Before the last pass it waits for the user to move the clients. Every step can be rolled back.
+//! Moves a running cluster to mutual TLS on its existing ports, in three rolling passes: serve HTTP and HTTPS, move the
+//! peers, and close HTTP. Before the last pass it waits for the user to move the clients. Every step can be rolled
+//! back.
 
 mod stages;
 
@@ -92,7 +93,8 @@ impl MigratingMember<'_> {
         self.cluster_member.listed.peer_urls.iter().any(|url| is_plain(url))
     }
 
-    /// The names for its certificate. A peer verifies the source address of a connection, which can be any address of the host.
+    /// The names for its certificate. A peer verifies the source address of a connection, which can be any address of
+    /// the host.
     fn names(&self) -> Vec<String> {
         let (node, listed) = (self.node, &self.cluster_member.listed);
         let listeners = ["listen-client-urls", "listen-peer-urls"].map(|name| urls(&node.config, name)).concat();
@@ -123,7 +125,8 @@ impl MigratingMember<'_> {
         Some(Check::new(name, self.node.name(), Verdict::Fail, message, advice))
     }
 
-    /// An existing certificate must come from the console's CA if new certificates replace it or must work together with it.
+    /// An existing certificate must come from the console's CA if new certificates replace it or must work together
+    /// with it.
     fn ca_check(&self, survey: &TlsSurvey) -> Option<Check> {
         let (files, config) = (&self.node.files, &self.node.config);
         let paths = files.pairs.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
@@ -145,7 +148,7 @@ impl MigratingMember<'_> {
     }
 }
 
-/// The steps so far, and the members as those steps leave them.
+/// The steps planned so far, and the state of the members after those steps.
 struct Migration<'a> {
     survey: &'a TlsSurvey,
     token: &'a str,

@@ -1,6 +1,7 @@
-//! What a removal left open: its member's host did not answer then, and is back now. Its etcd is stopped and disabled, its
-//! data set aside. Invariant: only what lies there of the removed member is touched; an etcd that may be anybody else's, or
-//! in the cluster again, is for a person to decide about.
+//! Finishes a member removal whose host was unreachable at the time: stops and disables etcd, and moves its data aside.
+//!
+//! Only the removed member's installation is changed. An etcd that may belong to another cluster, or has rejoined this
+//! one, is left for the user to decide.
 
 use super::restore_in_place::settings;
 use crate::{
@@ -30,29 +31,26 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 const KIND: OperationKind = OperationKind::FinishRemoval;
 
-/// What lies on the host.
 struct LeftoverState {
-    /// Its configuration; none if systemd does not know the unit.
+    /// `None` if systemd does not know the unit.
     config: Option<MemberConfig>,
-    /// The data directory holds `member/`.
+    /// The data directory contains `member/`.
     has_data: bool,
-    /// Its unit is active: etcd tells systemd so once it follows a leader, which one that was removed never does again.
+    /// The unit is active. etcd reports readiness only once it follows a leader, which a removed member never does.
     serving: bool,
-    /// An operation that did not end keeps its etcd from starting.
+    /// An unfinished operation holds the unit.
     held: bool,
-    /// Tokens beside the task's own that the cluster's members had before they went on without this one.
+    /// Earlier tokens of the cluster, in addition to the one in the task.
     earlier_tokens: Vec<String>,
 }
 
-/// What the cluster says of the removed member.
 enum MembershipStatus {
-    /// Not a member.
     NotMember,
-    /// A member with its peer URL.
+    /// The cluster has a member with the same peer URL again.
     Rejoined,
-    /// Its members are not confirmed, and why.
+    /// The member list could not be confirmed.
     Unknown(String),
-    /// The console does not manage the cluster any more.
+    /// The console no longer manages the cluster.
     Unmanaged,
 }
 
@@ -70,7 +68,7 @@ pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Resu
         }
         Err(reason) => (task, Err(reason)),
     };
-    // A rescue that got stuck may have given its token to some, and another one have gone on without them.
+    // A paused quorum recovery may have written its token to some hosts, which a later recovery then excluded.
     if let Ok(state) = &mut state
         && task.fences_member
     {
@@ -95,7 +93,7 @@ fn build_plan(
     let mut retirement = Retirement { unit, data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.actions();
     if let Ok(state) = state {
         retirement.actions = [unchanged_config_guards(unit, state), retirement.actions].concat();
-        // It is disabled and without data: what held it would only be in the way of a new member.
+        // The unit is now disabled and has no data, so the hold would only block a new member.
         retirement.actions.extend(state.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
     }
     let retirement =
@@ -106,7 +104,7 @@ fn build_plan(
         kind_version: KIND.traits().version,
         title: format!("{}: finish the removal of {}{host_suffix}", task.cluster_name, task.member),
         params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        // It is about a host only: a cluster must not wait for somebody who left it.
+        // Claim only the host, so that operations on the cluster do not wait for a former member.
         cluster: None,
         cluster_name: String::new(),
         hosts: vec![host.id.clone()],
@@ -125,7 +123,7 @@ fn build_plan(
             "The data is moved aside on the host, not deleted. Binaries and configuration are kept.".into(),
             format!("A user confirmed the removal of {} from {}.", task.member, task.cluster_name),
         ],
-        // Nobody wants a removed member to run again.
+        // A removed member must never be started again, so there is no rollback.
         point_of_no_return: Some(0),
         expected_seconds: 5,
         class: KIND.traits().class,
@@ -144,7 +142,6 @@ async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: Hos
     Ok(HostTask { layout, data_dir, ..task })
 }
 
-/// Looks at the host. What cannot be seen is an error in words.
 async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<LeftoverState, String> {
     let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
     let load = run(&connection, &["systemctl", "show", "--property=LoadState", &task.layout.unit]).await?;
@@ -170,7 +167,7 @@ async fn run(host: &Host, argv: &[&str]) -> Result<(i32, String), String> {
     Ok((output.status, output.text().into_owned()))
 }
 
-/// Asks the cluster whether the member came back to it by another way than the console.
+/// Checks whether the member has rejoined the cluster outside the console.
 async fn membership_status(planner: &Planner, task: &HostTask) -> Result<MembershipStatus, PlanError> {
     let Some(record) = planner.inventory.cluster(&task.cluster).await? else { return Ok(MembershipStatus::Unmanaged) };
     Ok(match planner.observe(&ClusterTarget::from(&record)).await {
@@ -192,7 +189,7 @@ impl MembershipStatus {
                 format!("{cluster} has a member with peer URL {peer_url} again"),
                 "Leave the member running and discard this task",
             ),
-            // The rescued cluster may be down still; who is behind it must not wait for that.
+            // The recovered cluster may still be down, and fencing must not wait for it.
             Self::Unknown(_) if task.fences_member => {
                 (Verdict::Pass, format!("a user excluded {member} from {cluster} during quorum recovery"), "")
             }
@@ -230,12 +227,13 @@ fn free_host_check(host: &HostSummary) -> Check {
     Check::new("free_host", &host.name, verdict, message, advice)
 }
 
-/// Whether what lies there is the removed member's.
+/// Checks that the etcd installation on the host is the removed member's.
 fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverState, String>) -> Check {
     let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
     let check = |verdict, message: String| Check::new("whose_etcd", &host.name, verdict, message, advice);
     let Ok(state) = state else { return check(Verdict::Fail, "cannot inspect the host".into()) };
-    // With others that are back it can have the old quorum: that is what a fence is for. Its configuration says whose it is.
+    // After a quorum recovery, excluded members can regain their old quorum and serve requests. They must still be
+    // fenced, so the configuration decides.
     if state.serving && !task.fences_member {
         return check(
             Verdict::Fail,
@@ -274,7 +272,7 @@ fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverSt
     )
 }
 
-/// Goes on only while the configuration says what it said at the review: a retry can be days later.
+/// Guards that the configuration is unchanged since the review, because a retry can happen days later.
 fn unchanged_config_guards(unit: &str, state: &LeftoverState) -> Vec<Action> {
     let guard = |subject: &str, condition: Condition| {
         let otherwise = format!(

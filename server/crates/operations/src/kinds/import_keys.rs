@@ -1,4 +1,4 @@
-//! The keys of a kept file are written. What was there before is kept in another sealed file first.
+//! Imports the keys of a stored file, after backing up the existing values to an encrypted file.
 
 use crate::{
     bulk::{self, ImportForecast, RecordOrigin},
@@ -51,7 +51,7 @@ fn build_plan(
     Ok(plan)
 }
 
-/// What a put would do to `target` as it was at `revision`; as it is now if none is told, and then that one is.
+/// Forecasts the import against `revision`. If that is `None`, uses the current revision and stores it in `revision`.
 pub(super) async fn forecast_at(
     planner: &Planner,
     target: &ClusterTarget,
@@ -67,7 +67,7 @@ pub(super) async fn forecast_at(
     planner.forecast(target, origin, mode, Some(pinned.0)).await
 }
 
-/// What is there under the keys of `file` is kept, then they are written.
+/// The steps that back up the existing keys and then write `file`.
 pub(super) fn put_steps(
     kind: OperationKind,
     target: &ClusterTarget,
@@ -83,7 +83,7 @@ pub(super) fn put_steps(
     ]
 }
 
-/// Tells what the put would do.
+/// Adds the forecast's checks, warnings and notes to the plan.
 pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, String>) {
     match forecast {
         Ok(forecast) => {
@@ -116,7 +116,7 @@ pub(crate) mod tests {
         super::build_plan(&record, &params, forecast).expect("a plan")
     }
 
-    /// Two keys come in.
+    /// Imports two keys.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(Ok(ImportForecast { records: 2, scanned: 2, adds: 1, changes: 1, ..ImportForecast::default() }))
     }

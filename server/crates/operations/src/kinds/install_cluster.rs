@@ -1,7 +1,7 @@
-//! Installs etcd on fresh hosts and brings up a new cluster, with the guide's result on the hosts.
+//! Installs etcd on new hosts and starts a cluster.
 //!
-//! Invariant: a running etcd and a data directory with `member/` are failed checks and never touched; undo puts back
-//! what the survey found. Facts come from `survey`, the steps from `steps`; only the order and the words are here.
+//! A running etcd or an existing `member/` directory fails a check and is never changed. A rollback restores the state
+//! that the survey found.
 
 use crate::{
     certificates,
@@ -55,7 +55,7 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     })
 }
 
-/// Fresh hosts as they were found, with parameters that are complete.
+/// The inspected hosts and the completed parameters.
 pub(super) struct InstallInspection {
     pub params: InstallParams,
     pub hosts: Vec<HostSummary>,
@@ -63,10 +63,7 @@ pub(super) struct InstallInspection {
     pub release: ResolvedRelease,
 }
 
-/// Looks at the hosts and completes the parameters.
-///
-/// # Errors
-/// Parameters that cannot be right, or the store failed.
+/// Inspects the hosts and completes the parameters.
 pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<InstallInspection, PlanError> {
     let errors = params.validate();
     if !errors.is_empty() {
@@ -102,7 +99,7 @@ fn title(params: &InstallParams) -> String {
     format!("Install {}: {members}, etcd {}", params.name, params.version)
 }
 
-/// Fills in every default and generated value, then validates the whole once more.
+/// Fills in defaults and generated values, then validates the parameters again.
 fn complete_params(
     planner: &Planner,
     mut params: InstallParams,
@@ -216,12 +213,12 @@ pub(crate) mod tests {
         }
     }
 
-    /// The plan of an install on three fresh hosts, as a survey of such hosts leads to.
+    /// An install on three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_from(Scheme::Http, BinarySource::Download, None)
     }
 
-    /// The same out of Debian's packages.
+    /// The same install from Debian packages.
     pub(crate) fn packaged_plan() -> Plan {
         let package =
             |name: &str| Package { name: name.into(), installed: None, held: false, offered: vec!["3.5.16-4".into()] };

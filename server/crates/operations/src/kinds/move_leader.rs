@@ -1,4 +1,4 @@
-//! Another voter takes the lead. Harmless, and taken back by moving it again.
+//! Transfers leadership to another voter. Rollback transfers it back.
 
 use crate::{
     context::Planner,
@@ -17,7 +17,7 @@ pub(super) async fn plan(planner: &Planner, params: MemberParams) -> Result<Plan
 }
 
 fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Plan, PlanError> {
-    // A single voter has nobody to hand over to: asked of itself, the rules say so.
+    // With a single voter, propose the leader itself, so that the quorum check explains the problem.
     let proposed = context.roster.leader.map(|leader| context.roster.next_leader(leader).map_or(leader, |m| m.id));
     params.member = params.member.or(proposed);
     let Some(to) = params.member else { return super::base_plan(KIND, context, "Transfer leadership".into(), &params) };
@@ -57,7 +57,7 @@ pub(crate) mod tests {
     use crate::membership::sample;
     use quorate_domain::{MemberId, plan::Verdict};
 
-    /// The lead of three members moves.
+    /// A leadership transfer among three members.
     pub(crate) fn sample_plan() -> Plan {
         let context = sample::context(3, &[]);
         let params = MemberParams { cluster: context.record.id.clone(), member: None };

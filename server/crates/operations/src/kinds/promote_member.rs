@@ -1,4 +1,4 @@
-//! A learner gets a vote, once it has nearly all of the leader's log.
+//! Promotes a learner once it has nearly caught up with the leader.
 
 use crate::{
     context::Planner,
@@ -40,7 +40,7 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
     let learners: Vec<String> = context.learner_names().into_iter().filter(|name| *name != member_ref.name).collect();
     plan.steps = vec![
         membership::catch_up_step(&target, &member_ref),
-        // Taking a vote away again means to remove the member, which is a plan of its own.
+        // There is no rollback: a voter can only be removed, which is a separate operation.
         membership::call_step(
             "promote",
             &format!("Promote {} to a voting member", member_ref.name),

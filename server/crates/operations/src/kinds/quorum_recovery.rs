@@ -1,7 +1,11 @@
-//! A cluster that lost its quorum begins again from what is left: a survivor's data and log, its database, or a snapshot. Invariant:
-//! refused while a majority can come back by itself; a host that is not reached, or has not mounted its disk, is gone on without only
-//! once a person says so, and is given up only with the step that lets clients in; no live data directory and no member's configuration ever
-//! holds `force-new-cluster`. Facts come from `look`, the order from `steps`; new members are then restored as any (`restore_in_place`).
+//! Quorum recovery: restarts a cluster from a survivor's database and WAL, from its database alone, or from a snapshot.
+//!
+//! - It is refused while a majority can come back without it.
+//! - A host that is unreachable or has an unmounted disk is excluded only if the user confirms it, and only when the
+//!   cluster is opened to clients.
+//! - `force-new-cluster` never touches a live data directory or a member's configuration.
+//!
+//! The restore steps are shared with `restore_in_place`.
 
 use super::restore_in_place::{
     MemberRestore, RestorePlanBuilder,
@@ -77,10 +81,10 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     build_plan(&record, &params, &source, &report, &inputs)
 }
 
-/// What belongs to the way that was chosen.
+/// The snapshot or release that the chosen recovery source needs.
 struct SourceInputs {
     snapshot: Option<Snapshot>,
-    /// What the throw-away etcd runs; what is installed if none.
+    /// The release for the temporary etcd; `None` uses the installed etcd.
     release: Option<Release>,
 }
 
@@ -120,15 +124,15 @@ impl SurvivorReport {
     }
 }
 
-/// What becomes of a member.
+/// A member's role in the recovery.
 enum MemberDisposition<'a> {
-    /// It goes on.
+    /// Part of the recovered cluster.
     Included(&'a MemberHost, &'a HostInspection),
-    /// Its host is reached, and it cannot take part: why.
+    /// The host is reachable, but the member cannot take part for the given reason.
     Excluded(&'a MemberHost, String),
-    /// Its host is not reached, or its etcd cannot be stopped: why.
+    /// The host is unreachable, or its etcd cannot be stopped.
     Unfenced(&'a MemberHost, String),
-    /// Nobody knows its host, so nobody can stop it there.
+    /// The host is not registered, so the console cannot stop its etcd.
     Unknown,
 }
 
@@ -259,7 +263,7 @@ fn build_plan(
             stop_seconds: STOP_WITHOUT_QUORUM_SECONDS,
             content: inputs.snapshot.as_ref().and_then(|snapshot| snapshot.content.as_ref()),
             token: &params.token,
-            // Of a survivor's data it is only known once that was opened.
+            // For a survivor's data, the revision is known only after the data is opened.
             revision: inputs.snapshot.as_ref().and_then(|snapshot| restoring::initial_revision(snapshot, params.bump)),
             responding_voters: &[],
             down: None,
@@ -334,12 +338,12 @@ fn data_source<'a>(
                     };
                     DataSource::DatabaseAndWal { host: host.clone(), temp_etcd }
                 }
-                // A failed check says so.
+                // A failed check already reports this case.
                 None => DataSource::Database { host: host.clone() },
             }
         }
         (RecoverySource::Database { host }, None) => DataSource::Database { host: host.clone() },
-        // Its snapshot is looked up before: there is no such plan.
+        // Unreachable, because the snapshot is loaded before planning.
         (RecoverySource::Snapshot { .. }, None) => DataSource::Database { host: HostId::from_random([0; 10]) },
     }
 }
@@ -356,7 +360,7 @@ fn excluded_member<'a>(
         host: &member_host.host,
         prior_state: PriorUnitState::new(
             report.held.contains(&member_host.host.id),
-            // Without its disk it has forgotten what it confirmed: undo starts no such etcd.
+            // Without its disk, the member has lost the entries that it acknowledged, so a rollback must not start it.
             matches!(survivor.state, SurvivorState::Running | SurvivorState::Failed) && survivor.unmounted.is_empty(),
         ),
         has_data: survivor.data.is_some(),
@@ -379,7 +383,7 @@ fn fence_task(
         peer_url: member.peer_url.clone(),
         data_dir: member.data_dir.clone(),
         layout: member.layout.clone(),
-        // What its configuration says there, not what the rescued cluster has from now on.
+        // The token in the host's configuration, not the recovered cluster's new token.
         cluster_token: record.token.clone(),
         token: params.token.clone(),
     }

@@ -1,4 +1,5 @@
-//! Ends a NOSPACE alarm: compacts, defragments every member, checks the headroom, disarms the alarm and verifies a write.
+//! Ends a NOSPACE alarm: compacts, defragments every member, checks the headroom, disarms the alarm and verifies a
+//! write.
 
 use crate::{
     context::Planner,

@@ -1,5 +1,5 @@
-//! A member leaves: another leads, etcd removes it, its etcd is stopped and its data set aside, the others' configuration
-//! follows. In this order, because a removal that etcd refuses must not cost a running member.
+//! Removes a member: transfers leadership, removes it from etcd, stops it, moves its data aside and updates the other
+//! members' configuration. The member is stopped only after etcd has accepted the removal.
 
 use super::restore_in_place::settings::wal_dir;
 use crate::{
@@ -44,7 +44,7 @@ fn build_plan(context: &PlanningContext, params: &RemoveMemberParams, clients: &
     Ok(plan_removal(plan, context, &[member], &params.token, clients))
 }
 
-/// Fills in a plan by which `leaving` leave, one after another in this order; `clients` says who is connected to them.
+/// Completes a plan that removes the `leaving` members in order. `clients` are warnings about their connected clients.
 pub(super) fn plan_removal(
     mut plan: Plan,
     context: &PlanningContext,
@@ -79,7 +79,7 @@ pub(super) fn plan_removal(
     plan
 }
 
-/// What the rules say to each removal, as those before leave the cluster, and who is left after all of them.
+/// The quorum check of each removal, assuming that the earlier ones are done, and the roster after all of them.
 pub(super) fn quorum_checks(
     context: &PlanningContext,
     leaving: &[&ClusterMember],
@@ -96,16 +96,16 @@ pub(super) fn quorum_checks(
     (checks, roster)
 }
 
-/// Steps that take members out and lay their hosts to rest.
+/// The steps that remove members and retire their hosts.
 pub(super) struct Removal {
     pub steps: Vec<Step>,
     pub hosts: Vec<quorate_domain::HostId>,
-    /// Among `steps`: the first request that etcd does not take back.
+    /// The index of the first removal request, which cannot be rolled back.
     pub point_of_no_return: u32,
 }
 
-/// Removes each of `leaving` (the leader hands over before), notes it, and lays to rest the hosts that are reached; what
-/// is to be done on the others stays open until they are back.
+/// Removes each member, transferring leadership first if necessary. Then updates the inventory and retires the
+/// reachable hosts. Unreachable hosts get a cleanup task.
 pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], token: &str) -> Removal {
     let target = context.target();
     let mut steps = Vec::new();
@@ -134,7 +134,8 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
         matching.filter_map(|member| host_cleanup(context, member, token)).collect()
     };
     let mut inventory_updates: Vec<Action> = vec![ClusterUpdate::members(context.records_without(&leaving_ids))];
-    // A host that is reached can die now: whoever hands the operation over then must not leave behind what nobody remembers.
+    // A reachable host can still fail now. The task ensures that its cleanup happens even if the operation is finished
+    // manually.
     inventory_updates.extend(cleanups(true).into_iter().map(|cleanup| Action::from(Effect::CreateHostTask(cleanup))));
     let record_actions = ReversibleActions { actions: inventory_updates, undo: Vec::new() };
     let names: Vec<String> = leaving.iter().map(|member| member.name()).collect();
@@ -159,7 +160,7 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
     Removal { steps, hosts, point_of_no_return }
 }
 
-/// A removed member exits by itself, and its unit would revive it for ever.
+/// A removed member exits by itself, but its unit would restart it indefinitely.
 fn retire_lane(context: &PlanningContext, member: &ClusterMember, token: &str) -> Option<Lane> {
     let record = member.retirable_record()?;
     let unit = &record.layout.unit;
@@ -169,7 +170,7 @@ fn retire_lane(context: &PlanningContext, member: &ClusterMember, token: &str) -
     Some(Lane { diagnose: vec![service::journal(unit)], ..Lane::new(member.location()?, work) })
 }
 
-/// What is to be done on its host, now or once that is back; none when nobody knows its host.
+/// The cleanup for a member's host. `None` if the host is unknown or the member cannot be retired.
 fn host_cleanup(context: &PlanningContext, member: &ClusterMember, token: &str) -> Option<HostCleanup> {
     let record = member.record.as_ref().filter(|record| record.check_can_retire().is_ok())?;
     let host = member.host.as_ref()?;
@@ -186,7 +187,7 @@ fn host_cleanup(context: &PlanningContext, member: &ClusterMember, token: &str) 
     })
 }
 
-/// Whether its host can be laid to rest.
+/// Warns if the member's host cannot be cleaned up now.
 fn host_check(member: &ClusterMember) -> Option<Check> {
     let still_removed = "The member is still removed from the cluster";
     let (reason, advice) =
@@ -221,7 +222,7 @@ fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[St
     warnings
 }
 
-/// A sentence about who is connected to each of `leaving`, where somebody is.
+/// A warning for each leaving member that has connected clients.
 pub(super) async fn client_warnings(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<String> {
     let connections = join_all(leaving.iter().map(|member| connected_clients(context, member))).await;
     let warning = |(member, clients): (&&ClusterMember, Vec<String>)| {
@@ -231,7 +232,7 @@ pub(super) async fn client_warnings(context: &PlanningContext, leaving: &[&Clust
     leaving.iter().zip(connections).filter_map(warning).collect()
 }
 
-/// Who is connected to the client port of a member, other than members: `address (2 connections)`.
+/// The connections to a member's client port from non-members, as `address (2 connections)`.
 async fn connected_clients(context: &PlanningContext, member: &ClusterMember) -> Vec<String> {
     let Some(host) = &member.connection else { return Vec::new() };
     let Ok((_, port)) = split_url(&member.member_ref().client_url) else { return Vec::new() };
@@ -243,7 +244,7 @@ async fn connected_clients(context: &PlanningContext, member: &ClusterMember) ->
     parse_connections(&output.text(), &member_addresses)
 }
 
-/// Reads `ss -Htn`: received, sent, local address and port, far address and port.
+/// Parses `ss -Htn`: receive queue, send queue, local address and port, peer address and port.
 fn parse_connections(text: &str, members: &[String]) -> Vec<String> {
     let mut count: BTreeMap<&str, usize> = BTreeMap::new();
     for line in text.lines() {
@@ -284,7 +285,7 @@ pub(crate) mod tests {
         build_plan(context, &params, &["Connected to it: 10.1.1.9 (2)".into()]).expect("a plan")
     }
 
-    /// The leader of three leaves.
+    /// Removes the leader of three members.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[]), 1)
     }

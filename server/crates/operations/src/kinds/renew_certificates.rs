@@ -1,5 +1,5 @@
-//! Replaces the members' certificates and the console's own, without a restart. It needs only SSH, so it also works after the
-//! certificates have expired.
+//! Replaces the members' certificates and the console's own, without a restart. It needs only SSH, so it also works
+//! after the certificates have expired.
 
 use super::tls::{Node, TlsSurvey, console_step, replace_pair, write_and_verify_lane};
 use crate::{
@@ -101,7 +101,7 @@ fn members_staying_down(survey: &TlsSurvey) -> Vec<String> {
     survey.context.down_names().into_iter().filter(|name| !expired(name)).collect()
 }
 
-/// The source of a replacement that everyone who verifies `pair` accepts.
+/// The source of a replacement certificate that every verifier of `pair` accepts.
 fn issuer(survey: &TlsSurvey, node: &Node, pair: &KeyPairFiles) -> Result<Issuer, Check> {
     let failed = |message: String, advice: &str| Check::new("certificate", node.name(), Verdict::Fail, message, advice);
     if let Some(file) = node.expired_trust(survey.now) {

@@ -1,5 +1,5 @@
-//! Writes the files of members as they should be: settings, unit, drop-in, owner, enabled. Nothing is restarted: a member reads
-//! its configuration when it starts, so a rolling restart is a plan of its own.
+//! Repairs configuration drift: settings, unit, drop-in, ownership and start at boot. Nothing is restarted, so the
+//! changes take effect after a separate rolling restart.
 
 use crate::{
     context::Planner,
@@ -101,7 +101,7 @@ pub(crate) mod tests {
     use crate::{config::MemberConfig, drift::ServiceState, membership::sample};
     use quorate_domain::config::ObservedFile;
 
-    /// Three members, of which `edit` changes the third's configuration.
+    /// Three members; `edit` changes the configuration of the third.
     fn inspection(edit: impl Fn(&str) -> String) -> DriftInspection {
         let mut context = sample::context(3, &[]);
         let peers = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2380,lab3=http://10.77.0.13:2380";

@@ -1,6 +1,7 @@
-//! Replaces a member that is dead, or whose data etcd found corrupt: it is removed first, together with any dead voter that would keep
-//! etcd from adding one, and a new one joins on the same or another host. In this order, because etcd counts a dead voter as long as it
-//! is a member (etcd FAQ, "Should I add a member before removing an unhealthy member?").
+//! Replaces a dead or corrupt member with a new one on the same or another host.
+//!
+//! The old member is removed first, along with any dead voter that would block the addition, because a dead voter still
+//! counts toward quorum (etcd FAQ, "Should I add a member before removing an unhealthy member?").
 
 use super::remove_member;
 use crate::{
@@ -60,7 +61,7 @@ fn build_plan(
     let replacement = if same_host { "on the same host".to_owned() } else { format!("with {}", new.name) };
     let title = format!("{}: replace {} {replacement}", context.record.name, member.name());
     let mut plan = super::base_plan(KIND, context, title, params)?;
-    // etcd changes members under this alarm, and nothing else mends its cause.
+    // etcd accepts membership changes under a CORRUPT alarm, and replacing the member removes its cause.
     let corrupt = membership::all_alarms_match(context, |a| a.name == "CORRUPT" && a.member == member.listed.id);
     plan.checks
         .extend(leaving.iter().map(|other| dead_member_check(other, corrupt && other.listed.id == member.listed.id)));
@@ -104,7 +105,7 @@ fn build_plan(
         true => membership::agreement_step(&target, &down),
         false => membership::verify_step(&target, &down, &context.learner_names(), &params.token),
     });
-    // Its own host may be among those of the members already.
+    // The new host may already be listed as the host of a member.
     let new = joining.hosts().iter().filter(|h| !plan.logins.iter().any(|(host_id, _)| *host_id == h.id));
     plan.logins.extend(new.map(login).collect::<Vec<_>>());
     plan.confirm = Some(context.record.name.clone());
@@ -112,7 +113,7 @@ fn build_plan(
     Ok(plan)
 }
 
-/// The member itself, and before 3.5.30 every other voter that is down.
+/// The members to remove: the dead one and, before etcd 3.5.30, every other voter that is down.
 fn members_to_remove<'s>(context: &'s PlanningContext, dead: &'s ClusterMember) -> Vec<&'s ClusterMember> {
     let blocks_addition = |member: &&ClusterMember| {
         context.roster.add_requires_all_voters
@@ -123,8 +124,7 @@ fn members_to_remove<'s>(context: &'s PlanningContext, dead: &'s ClusterMember) 
     std::iter::once(dead).chain(context.members.iter().filter(blocks_addition)).collect()
 }
 
-/// What speaks for its death: it does not answer as a member, and its host does not, or says that etcd does not run. One whose data etcd
-/// found `corrupt` goes alive.
+/// Checks that the member is really dead. A running member may be replaced only if etcd reports its data as corrupt.
 fn dead_member_check(member: &ClusterMember, corrupt: bool) -> Check {
     let (verdict, message, advice) = match (member.state.healthy, &member.host_access) {
         (true, _) if corrupt => (
@@ -148,7 +148,7 @@ fn dead_member_check(member: &ClusterMember, corrupt: bool) -> Check {
     Check::new("death", member.name(), verdict, message, advice)
 }
 
-/// The rules asked for each removal after the one before it, and for the learner at the end.
+/// The quorum checks for each removal in order, and for adding the learner.
 fn quorum_checks(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<Check> {
     let advice = "Bring the other members back online first";
     let (mut checks, remaining) = remove_member::quorum_checks(context, leaving, advice);
@@ -181,7 +181,7 @@ pub(crate) mod tests {
         build_plan(context, &params, member, &leaving, &joining).expect("a plan")
     }
 
-    /// The third of three is dead and a fourth host takes its place.
+    /// Replaces the dead third member with one on a fourth host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[3]), 2, 4)
     }

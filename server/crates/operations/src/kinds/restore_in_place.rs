@@ -1,6 +1,7 @@
-//! All members of a cluster begin again with one snapshot, on their own hosts and under a new token. A declared outage: the name is
-//! typed, old data is set aside, clients are let in only once a person says so, and until then undo brings all of it back.
-//! Facts come from `look`, the order from `steps`; what restores share is in `restoring`.
+//! Restores a snapshot on all members of a cluster, on their own hosts and with a new token.
+//!
+//! This is an outage that the user must confirm. The old data is moved aside, and a rollback restores it until the user
+//! opens the cluster to clients.
 
 use crate::{
     context::Planner,
@@ -45,7 +46,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreInPlaceParams) ->
     build_plan(&record, &params, &snapshot, &live, &member_hosts, &unregistered)
 }
 
-/// `elsewhere`: names of members on hosts that the console does not know.
+/// `unregistered` names the members whose hosts are not registered.
 fn build_plan(
     record: &ClusterRecord,
     params: &RestoreInPlaceParams,
@@ -153,7 +154,7 @@ pub(super) fn unregistered_host_check(name: &str) -> Check {
     Check::new("contact", name, Verdict::Fail, message, advice)
 }
 
-/// The members are those that the console expects: a restore makes a cluster of exactly these.
+/// Checks that the member list matches the inventory, because the restored cluster has exactly the inventory's members.
 pub(super) fn members_check(record: &ClusterRecord, live: &LiveStatus) -> Check {
     let names: Vec<&str> = record.members.iter().map(|m| m.name.as_str()).collect();
     let (verdict, message, advice) = match &live.observation {

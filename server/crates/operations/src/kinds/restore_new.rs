@@ -1,5 +1,5 @@
-//! A new cluster on other hosts whose members all begin with a snapshot. Shares everything with an install but the beginning: data
-//! is there before the first start, and each member is held against the snapshot before the console takes the cluster over.
+//! Restores a snapshot into a new cluster on other hosts. This is an install, except that the data is in place before
+//! the first start and every member is verified against the snapshot before registration.
 
 use super::{install_cluster, restore_in_place::content_guard};
 use crate::{
@@ -55,13 +55,13 @@ async fn source_login<'c>(
     planner.inventory.credentials(id).await.ok()?.login().is_some().then_some(id)
 }
 
-/// Of a host that is not reached another check says so.
+/// `None` for an unreachable host, which another check reports.
 async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
     let free = surveyed.connection.as_ref()?.staging_free().await.ok();
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
-/// Errors of the install's parameters belong at its fields.
+/// Prefixes the field names of validation errors.
 fn prefix_fields(prefix: &str, error: PlanError) -> PlanError {
     match error {
         PlanError::Invalid(mut fields) => {
@@ -127,7 +127,7 @@ fn build_plan(
     })
 }
 
-/// Two clusters with one peer URL or token take each other's members for their own.
+/// Clusters that share a peer URL or token would mistake each other's members for their own.
 fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecord]) -> Check {
     let shares = |other: &&ClusterRecord| {
         other.token == install.token
@@ -142,7 +142,8 @@ fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[Cl
     }
 }
 
-/// A release has etcdutl, and what was installed before is checked when the plan is made; only packages may come without.
+/// Only packages can lack etcdutl. Release archives contain it, and an existing installation is checked at planning
+/// time.
 fn etcdutl_guard(source: &BinarySource, etcdutl: &str) -> ReversibleActions {
     let guard = Effect::Guard {
         condition: Condition::exists(etcdutl),
@@ -265,7 +266,7 @@ pub(crate) mod tests {
         build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
     }
 
-    /// Three fresh hosts.
+    /// Three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&[])
     }

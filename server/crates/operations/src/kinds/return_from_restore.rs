@@ -1,5 +1,5 @@
-//! What a restore in place set aside comes back, after clients were let in: all that was written since is set aside in its turn, and
-//! undo brings that back. The other way round of `restore_in_place`, by the same holds and with the same words.
+//! Reverts an in-place restore after the cluster was opened to clients. The data that the restore moved aside is moved
+//! back, and the current data is moved aside in turn.
 
 use super::restore_in_place::{
     inspect::{self, HostInspection, LiveStatus, MemberHost},
@@ -30,12 +30,12 @@ const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
 const URL_SETTINGS: [&str; 2] = ["initial-advertise-peer-urls", "advertise-client-urls"];
 
-/// What the restore kept on a host beside the data.
+/// The files that the restore saved on a host, apart from the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SavedState {
     /// The configuration before the restore.
     config: Option<MemberConfig>,
-    /// The revision that the restore began at.
+    /// The restore's initial revision.
     revision: Option<u64>,
 }
 
@@ -78,7 +78,7 @@ async fn read_saved_state(planner: &Planner, member_host: &MemberHost, restore_t
     SavedState { config, revision }
 }
 
-/// One member with all that its lanes need.
+/// The inputs for one member's lanes.
 struct MemberRevert<'a> {
     member_host: &'a MemberHost,
     inspection: &'a HostInspection,
@@ -105,7 +105,7 @@ fn build_plan(
         .collect();
     let revision = saved.iter().filter_map(|saved| saved.revision).max();
     let steps = steps(record, params, live, &reverts);
-    // Clients are let in by the start; what they write from then on must not be taken back in silence.
+    // Clients can write once the members start, and a rollback would silently lose those writes.
     let start_index = steps.iter().position(|step| step.key == "start").and_then(|index| u32::try_from(index).ok());
     Ok(Plan {
         kind: KIND.name().into(),
@@ -167,8 +167,9 @@ fn host_check(member_host: &MemberHost, saved: &SavedState) -> Check {
     }
 }
 
-/// What a rescue set aside is of a cluster that had lost its quorum: it would not serve again. Fewer members say nothing: a file that
-/// somebody else wrote may name only those who were there when its own one joined.
+/// Fails if the saved configuration lists more members than the cluster has. Such data was moved aside by a quorum
+/// recovery and could not regain quorum. A shorter list is fine: it may name only the members that existed when this
+/// one joined.
 fn member_count_check(record: &ClusterRecord, saved: &SavedState) -> Option<Check> {
     let members = saved.config.as_ref()?.get("initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
@@ -219,7 +220,7 @@ fn steps(
     };
     let mut steps = Vec::new();
     if !live.responding_voters.is_empty() {
-        // The undo comes last: what was restored is back, and is seen to be.
+        // This rollback runs last and verifies that the restored cluster is back.
         let wait_for_cluster = live.observation.is_ok().then(|| membership::wait_for_agreement(&target, &[]));
         let actions = ReversibleActions {
             actions: live.responding_voters.iter().map(save).collect(),
@@ -314,7 +315,7 @@ pub(crate) mod tests {
         build_plan(&record, &params, &live, &member_hosts, &saved, &[]).expect("a plan")
     }
 
-    /// Three members return.
+    /// Reverts the restore of three members.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(|_, _| {})
     }

@@ -1,5 +1,5 @@
-//! Restarts members one at a time, the leader last and after it has handed over, each once the others keep quorum without
-//! it. With one or two voters that stops writes, so it is said and the name is typed.
+//! Restarts members one at a time, each only if the others keep quorum. The leader is last and transfers leadership
+//! first. With one or two voters this stops writes, so the user must confirm it.
 
 use crate::{
     context::Planner,

@@ -1,5 +1,6 @@
-//! Replaces the cluster's CA. The members first trust both CAs, which takes a restart. Clients can then switch their CA file and
-//! their certificate in one change, so the operation waits once. Afterwards the members get new certificates and drop the old CA.
+//! Replaces the cluster's CA. The members first trust both CAs, which takes a restart. Clients can then switch their CA
+//! file and their certificate in one change, so the operation waits once. Afterwards the members get new certificates
+//! and drop the old CA.
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair, write_and_verify_lane};
 use crate::{

@@ -1,7 +1,8 @@
-//! The console's own SSH key is changed for another on every host that is entered with it. Invariant: at every moment each host is
-//! entered with a key that it knows: the new one is used where it was seen to open, the old one goes out there and only there, and
-//! stays with the console as long as one host needs it. No host is claimed, because nothing of the login but one line is touched: whatever works on
-//! one goes on. How each part is done is `core::ssh_keys`'.
+//! Rotates the console's SSH key on every host that uses it. `core::ssh_keys` implements the stages.
+//!
+//! The console always keeps a working key for each host: the previous key is removed only where the new one has been
+//! tested, and is stored while any host needs it. No host is claimed, because only one line of `authorized_keys`
+//! changes.
 
 use crate::{
     context::Planner,
@@ -23,22 +24,19 @@ use quorate_domain::{
 use quorate_remote::{Command, strip_host_prefix};
 use std::time::Duration;
 
-/// A host that is there answers much sooner.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// So many hosts are tried at once.
 const MAX_CONCURRENT_LOGINS: usize = 32;
-/// So many keys of before may be needed yet when another one is made: sshd gives up on whoever offers many (MaxAuthTries).
+/// The number of previous keys that may still be in use when a rotation starts. sshd disconnects a client that offers
+/// too many keys (`MaxAuthTries`).
 const MAX_PREVIOUS_KEYS: usize = 1;
-/// What to do about hosts that are left behind.
 const FINISH_LATER_ADVICE: &str =
     "This host keeps the previous key. When it is reachable, finish the rotation under Settings, SSH keys";
 
 const KIND: OperationKind = OperationKind::RotateSshKey;
 
-/// A host that is entered with one of the console's own keys.
+/// The result of a test login on a host that uses one of the console's keys.
 struct LoginProbe {
     host: HostSummary,
-    /// Why it is not entered now.
     error: Option<String>,
 }
 
@@ -60,14 +58,13 @@ pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Resul
     build_plan(&params, &previous_keys, probes.buffered(MAX_CONCURRENT_LOGINS).collect().await, &other_hosts)
 }
 
-/// Whatever the command comes to, somebody is there to run it or to refuse: an open connection alone may be to a host that is off since.
+/// Runs a command, because a pooled connection can outlive its host. The exit status does not matter.
 async fn test_login(planner: &Planner, host: &HostSummary) -> Result<(), OperationError> {
     let connected = planner.connect(&host.id, &host.name).await?;
     let result = connected.run(Command::new(["true"]).deadline(LOGIN_TIMEOUT)).await;
     result.map(drop).map_err(|source| OperationError::Host { host: host.name.clone(), source })
 }
 
-/// Whether a host is entered with one of the console's own keys.
 fn uses_console_key(host: &HostSummary, previous_keys: &[SshKeyId]) -> bool {
     host.key.as_ref().is_none_or(|key| previous_keys.contains(key))
 }
@@ -99,7 +96,7 @@ fn build_plan(
         cluster: None,
         cluster_name: String::new(),
         hosts: Vec::new(),
-        // What is forgotten does not come back.
+        // A deleted key cannot be restored.
         point_of_no_return: u32::try_from(steps.len()).ok().map(|steps| steps.saturating_sub(1)),
         steps,
         checks,
@@ -188,7 +185,7 @@ pub(crate) mod tests {
         super::build_plan(&RotateSshKeyParams { finish }, &previous_keys, probes, &[]).expect("a plan")
     }
 
-    /// Two hosts that answer and one that is off.
+    /// Two reachable hosts and one unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(false, 0, vec![probe(1, None), probe(2, None), probe(3, Some("lab3: no answer"))])
     }

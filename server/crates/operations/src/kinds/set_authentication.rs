@@ -1,5 +1,5 @@
-//! Enables or disables etcd's authentication. The console stores its login first and creates the matching user in the same step
-//! that enables authentication, so no crash or retry can enable it without a working login.
+//! Enables or disables etcd's authentication. The console stores its login first and creates the matching user in the
+//! same step that enables authentication, so no crash or retry can enable it without a working login.
 
 mod clients;
 
@@ -23,7 +23,7 @@ use quorate_etcd::MemberClient;
 
 const KIND: OperationKind = OperationKind::SetAuthentication;
 
-/// What etcd reports, beyond its members.
+/// The authentication state and the known clients of the cluster.
 #[derive(Default)]
 struct Facts {
     auth: EtcdAuth,
@@ -42,7 +42,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AuthenticationParams) ->
 }
 
 impl Planner {
-    /// A client of the member that leads in `seen`.
+    /// A client for the leader in `observation`.
     pub(crate) async fn leader_client(
         &self,
         cluster: &ClusterTarget,

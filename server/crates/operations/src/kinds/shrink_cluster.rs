@@ -1,5 +1,5 @@
-//! A cluster goes down to fewer voters, in the order that keeps the most fault tolerance at each moment: those that are
-//! down first, the leader last. Each leaves as `remove_member` has it. Growing is `add_member` with several hosts.
+//! Shrinks a cluster by removing voters as `remove_member` does. To preserve failure tolerance, members that are down
+//! leave first and the leader leaves last.
 
 use super::remove_member;
 use crate::{
@@ -37,10 +37,8 @@ fn build_plan(
     Ok(plan)
 }
 
-/// Who leaves, in order; fills in what was left open. Nobody while the cluster confirms no members, which a check says.
-///
-/// # Errors
-/// Not fewer voters than there are, or none at all.
+/// The members to remove, in order. Fills in the default voter count. Empty if there is no confirmed member list, which
+/// a check reports.
 fn members_to_remove<'s>(
     context: &'s PlanningContext,
     params: &mut ShrinkParams,
@@ -50,7 +48,7 @@ fn members_to_remove<'s>(
     }
     let voters = context.voter_count();
     if params.voters == 0 {
-        // The next lower odd number: an even one can lose no more than that.
+        // The next lower odd number, because an even number of voters adds no failure tolerance.
         params.voters = u32::try_from(voters.saturating_sub(2) | 1).unwrap_or(1);
     }
     let target_voters = params.voters as usize;
@@ -74,7 +72,7 @@ pub(crate) mod tests {
         build_plan(context, &params, &leaving, &[])
     }
 
-    /// Five go down to three.
+    /// Shrinks five voters to three.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(5, &[]), 3).expect("a plan")
     }

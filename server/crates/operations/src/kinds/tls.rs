@@ -1,4 +1,5 @@
-//! What `enable_tls`, `renew_certificates` and `rotate_ca` share: the members' TLS files, and the steps that change them.
+//! Shared by `enable_tls`, `renew_certificates` and `rotate_ca`: the members' TLS files, and the steps that change
+//! them.
 
 #[cfg(test)]
 pub(super) mod sample;

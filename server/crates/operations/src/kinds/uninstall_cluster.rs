@@ -1,6 +1,8 @@
-//! Takes a whole cluster off its hosts: stops and disables every etcd, sets the data aside, and forgets the cluster. A declared
-//! outage: the name is typed, no data is deleted, and undo brings it back until TLS keys are deleted. It asks nothing that takes a quorum, because a
-//! cluster without one must be removable too; an etcd that says by itself that it is another cluster's by now is left alone.
+//! Uninstalls a cluster: stops and disables every etcd, moves the data aside, and removes the cluster from the
+//! inventory.
+//!
+//! The user must confirm the outage. No data is deleted, and a rollback is possible until the TLS keys are deleted. No
+//! step needs quorum. An etcd that reports that it now belongs to another cluster is left running.
 
 use super::restore_in_place::settings::wal_dir;
 use crate::{
@@ -28,19 +30,19 @@ use quorate_etcd::{Consistency, MemberList};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// For the way to a member and its answer.
+/// Covers both the connection and the request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const KIND: OperationKind = OperationKind::UninstallCluster;
 
-/// A recorded member and whether its host was reached.
+/// A recorded member and the state of its host.
 struct UninstallHost {
     member: ClusterMemberRecord,
     host: HostSummary,
     host_access: Result<(), String>,
-    /// None if it cannot be read, which does not prevent an uninstall.
+    /// `None` if the configuration cannot be read, which does not prevent an uninstall.
     config: Option<MemberConfig>,
-    /// Who is in the cluster of the etcd there, as that says by itself; none when it does not answer.
+    /// The member list according to the etcd on this host. `None` if it does not respond.
     member_list: Option<MemberList>,
 }
 
@@ -68,7 +70,7 @@ pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Resu
     build_plan(&record, &params, &member_hosts.await, &unregistered)
 }
 
-/// `elsewhere`: names of members on hosts that the console does not know.
+/// `unregistered` names the members whose hosts are not registered.
 fn build_plan(
     record: &ClusterRecord,
     params: &UninstallParams,
@@ -119,7 +121,7 @@ fn build_plan(
     })
 }
 
-/// Who is in the cluster of the etcd on a member's host, in its own opinion.
+/// The member list according to one member, read without quorum.
 async fn local_member_list(
     planner: &Planner,
     target: &ClusterTarget,
@@ -129,7 +131,7 @@ async fn local_member_list(
     client.members(Consistency::Serializable, REQUEST_TIMEOUT).await.ok()
 }
 
-/// How many of `list` the console expects in the cluster, by their addresses: ports and schemes change.
+/// Counts the listed members that are in the inventory. Compares addresses only, because ports and schemes can change.
 fn count_known_members(record: &ClusterRecord, list: &MemberList) -> usize {
     let address = |url: &String| split_url(url).ok().map(|(address, _)| address);
     let known_addresses: Vec<String> = record.members.iter().filter_map(|member| address(&member.peer_url)).collect();
@@ -137,8 +139,8 @@ fn count_known_members(record: &ClusterRecord, list: &MemberList) -> usize {
     list.members.iter().filter(|member| is_known(&member.peer_urls)).count()
 }
 
-/// Who shares a cluster with the etcd at `site`, where that is another one than `record`'s by now: somebody made the host part of it.
-/// One that knows another expected member is this cluster's, or of what a restore that ended halfway left of it.
+/// If the etcd on this host now belongs to another cluster, returns that cluster's member names. An etcd that lists
+/// another known member still belongs to this cluster, possibly after an incomplete restore.
 fn foreign_cluster_members(
     record: &ClusterRecord,
     member_host: &UninstallHost,
@@ -151,7 +153,7 @@ fn foreign_cluster_members(
     }
     let lists = || member_hosts.iter().filter_map(|other| other.member_list.as_ref());
     if lists().filter(|list| list.cluster_id == own_list.cluster_id).count() > 1 {
-        // Another host here is in it as well: peer URLs may have been changed by hand.
+        // Another known host is in the same cluster, so the peer URLs may have been changed manually.
         return None;
     }
     let others = lists().filter(|list| list.cluster_id != own_list.cluster_id);
@@ -165,7 +167,7 @@ fn foreign_cluster_members(
     )
 }
 
-/// Stops it for good; undo puts the data back and starts it.
+/// Retires the member. The rollback moves the data back and starts it.
 fn retire_lane(member_host: &UninstallHost, token: &str) -> Lane {
     let (unit, wal_dir) = (&member_host.member.layout.unit, member_host.config.as_ref().and_then(wal_dir));
     let retirement = Retirement { unit, data_dir: &member_host.member.data_dir, wal_dir: wal_dir.as_deref(), token };
@@ -207,7 +209,7 @@ fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hos
     Check::new("contact", &member_host.host.name, verdict, message, advice)
 }
 
-/// The cluster as it is registered when undo brings it back.
+/// The cluster to register again on rollback.
 fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
     NewCluster {
         name: record.name.clone(),
@@ -228,12 +230,12 @@ pub(crate) mod tests {
     use super::*;
     use crate::{kinds::install_cluster::tests::host, membership::sample};
 
-    /// Three members go, one of which is on a host that is away.
+    /// Uninstalls three members, one of them on an unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for([None, None, None])
     }
 
-    /// The same where the etcds say who is in their clusters.
+    /// The same plan, with the member list that each etcd reports.
     fn plan_for(lists: [Option<MemberList>; 3]) -> Plan {
         let record = sample::context(3, &[]).record;
         let host_access = |n: u8| if n == 3 { Err("no route to the host".to_owned()) } else { Ok(()) };
@@ -287,7 +289,7 @@ pub(crate) mod tests {
     #[test]
     fn etcd_that_joined_another_cluster_keeps_running() {
         let full_list = sample::context(3, &[]).observation.expect("seen").list;
-        // The second of them, alone or with others, in a cluster of its own.
+        // The second member in a different cluster, alone or with others.
         let moved = |others: usize| {
             let other_members =
                 sample::context(9, &[]).members.into_iter().skip(9 - others).map(|member| member.listed);

@@ -1,6 +1,8 @@
-//! A member gets another peer or client URL: etcd is told of the peer URL first, because a request that it refuses must not have
-//! cost a running member; then its configuration is written and it restarts at once, and the others' files follow. In between
-//! requests look for it at both of its places, and an undo takes back the request, the file and the restart, in this order.
+//! Changes a member's peer or client URL.
+//!
+//! The peer URL is updated in etcd first, so that a rejected request leaves the member running. Then the member's
+//! configuration is written, it restarts, and the other members' files are updated. In between, requests try both the
+//! old and the new address. A rollback reverts the request, the file and the restart, in that order.
 
 mod certificate;
 mod preflight_checks;
@@ -37,7 +39,7 @@ pub(super) async fn plan(planner: &Planner, mut params: UpdateUrlsParams) -> Res
     build_plan(&context, &params, preflight)
 }
 
-/// Fills in the URLs that stay, and judges the others.
+/// Fills in the unchanged URLs and validates the new ones.
 fn complete_params(context: &PlanningContext, params: &mut UpdateUrlsParams) -> Result<(), PlanError> {
     let Some(member) = context.find_member("member", params.member)? else { return Ok(()) };
     let MemberRef { peer_url, client_url, .. } = member.member_ref();
@@ -50,7 +52,8 @@ fn complete_params(context: &PlanningContext, params: &mut UpdateUrlsParams) -> 
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
-/// The client URL that the console uses afterwards. For a member that advertises a wildcard address, it follows the peer URL.
+/// The client URL that the console uses afterwards. For a member that advertises a wildcard address, it follows the
+/// peer URL.
 fn new_client_url(member: &ClusterMember, params: &UpdateUrlsParams) -> String {
     let unchanged = member.member_ref().client_url == params.client_url;
     let advertised = if unchanged { &member.listed.client_urls[..] } else { std::slice::from_ref(&params.client_url) };
@@ -109,18 +112,18 @@ fn build_plan(
     Ok(plan)
 }
 
-/// One member on its way from its URLs to others.
+/// The URL change of one member.
 struct UrlChange<'p> {
     member: &'p ClusterMember,
     params: &'p UpdateUrlsParams,
     member_ref: MemberRef,
-    /// Members where they are now.
+    /// The cluster with the old URLs.
     before: ClusterTarget,
-    /// Members where they are in the end.
+    /// The cluster with the new URLs.
     after: ClusterTarget,
-    /// The member at both of its places: requests find it whether or not it was restarted.
+    /// Lists the member at both addresses, so that requests reach it whether or not it has restarted.
     both: ClusterTarget,
-    /// There is no voter to spare, and a person says that this is fine.
+    /// The restart stops writes, which the user must confirm.
     outage: bool,
 }
 
@@ -145,13 +148,14 @@ impl<'p> UrlChange<'p> {
         self.member_ref.client_url != self.params.client_url
     }
 
-    /// `initial-cluster` in the end.
+    /// `initial-cluster` after the change.
     fn initial_cluster(&self, context: &PlanningContext) -> String {
         let new = [(self.member_ref.name.clone(), self.params.peer_url.clone())];
         membership::initial_cluster(context, &[self.member.listed.id], &new)
     }
 
-    /// Who need not answer after the restart: this member does, even if it was down because nobody found it.
+    /// The members that need not respond after the restart. This member must respond, even if its old URL made it
+    /// unreachable.
     fn down_after(&self, context: &PlanningContext) -> Vec<String> {
         context.down_names().into_iter().filter(|name| *name != self.member_ref.name).collect()
     }
@@ -181,10 +185,7 @@ impl<'p> UrlChange<'p> {
         checks
     }
 
-    /// Everything that is done to the member itself.
-    ///
-    /// # Errors
-    /// Its file cannot be written, in words.
+    /// The steps that change the member itself. Fails if its configuration cannot be written.
     fn steps(&self, context: &PlanningContext) -> Result<Vec<Step>, String> {
         self.member.host_access.clone()?;
         let location = self.member.location().ok_or("host not registered")?;
@@ -233,7 +234,7 @@ impl<'p> UrlChange<'p> {
         membership::call_action(target, call)
     }
 
-    /// The leader hands over, and etcd is told.
+    /// Transfers leadership if necessary, then updates the peer URL in etcd.
     fn update_peer_steps(&self, context: &PlanningContext) -> Vec<Step> {
         let (member_ref, mut steps) = (&self.member_ref, Vec::new());
         if context.roster.leader == Some(self.member.listed.id) && context.voter_count() > 1 {
@@ -250,8 +251,8 @@ impl<'p> UrlChange<'p> {
         steps
     }
 
-    /// Writes the file. Undo needs more than the file: etcd lists the old URL again before the member comes back at it, and it
-    /// comes back by a restart only if it was restarted, because a needless one could stop writes.
+    /// Writes the configuration. The rollback also restores the old URL in etcd, and restarts the member only if it was
+    /// restarted before, because a needless restart could stop writes.
     fn write_step(&self, context: &PlanningContext, location: LaneLocation, file: ReversibleActions) -> Step {
         let (marker, not_started) = start_marker(&self.params.token, "write_urls");
         let (restart_marker, never_restarted) = start_marker(&self.params.token, "restart_urls");
@@ -263,7 +264,7 @@ impl<'p> UrlChange<'p> {
         let marker = marker.then(on_rollback(restart_marker.undo));
         let mut restart = membership::restart_actions(&self.before, &context.down_names(), self.member);
         let work = if self.outage {
-            // Nobody is left to confirm anything until the member is back where the others look for it.
+            // There is no quorum until the member is back at the URL that the others know, so restart it first.
             let wait_for_agreement = restart.split_off(1);
             marker
                 .then(on_rollback(if_restarted(wait_for_agreement)))

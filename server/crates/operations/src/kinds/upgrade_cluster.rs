@@ -1,4 +1,5 @@
-//! Upgrades and downgrades. Both stage every release of the path first, then restart one member at a time on each release.
+//! Upgrades and downgrades. Both stage every release of the path first, then restart one member at a time on each
+//! release.
 
 mod nodes;
 mod releases;
@@ -60,7 +61,8 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     Ok(plan)
 }
 
-/// The running version that is furthest from the target. Versions are mixed after an operation that was finished manually.
+/// The running version that is furthest from the target. Versions are mixed after an operation that was finished
+/// manually.
 fn starting_version(kind: OperationKind, nodes: &[Node], target: Version) -> Result<Version, String> {
     let is_upgrade = kind == OperationKind::UpgradeCluster;
     if let Some(node) = nodes.iter().find(|node| if is_upgrade { node.running > target } else { node.running < target })

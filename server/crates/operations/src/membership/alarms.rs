@@ -1,6 +1,7 @@
-//! Alarms, which keep changes from being made, and the few changes that are the way out of one. Invariant: what etcd refuses until an alarm
-//! is cleared is no step of a change that is let through. Under CORRUPT that is every write, and no change of members: those go by raft
-//! alone (`server/etcdserver/apply/corrupt.go`).
+//! Alarms block most changes, except those that resolve the alarm.
+//!
+//! Such a plan must contain no request that etcd rejects during the alarm. Under CORRUPT, etcd rejects all writes but
+//! accepts membership changes, which go through Raft alone (`server/etcdserver/apply/corrupt.go`).
 
 use super::{PlanningContext, wait_for_agreement};
 use crate::{
@@ -15,10 +16,9 @@ use quorate_domain::{
 };
 use quorate_etcd::Alarm;
 
-/// The name of the check.
 pub(crate) const CHECK_NAME: &str = "alarms";
 
-/// What is raised; every member tells all of it.
+/// The active alarms. Every member reports all of them.
 pub(crate) fn raised(observation: &Observation) -> Vec<Alarm> {
     let mut alarms: Vec<Alarm> = observation.statuses.values().flat_map(|status| status.alarms()).collect();
     alarms.sort();
@@ -31,7 +31,7 @@ pub(crate) fn active(context: &PlanningContext) -> Vec<Alarm> {
     context.observation.as_ref().map_or_else(|_| Vec::new(), raised)
 }
 
-/// That none is raised.
+/// A check that fails if any alarm is active.
 pub(super) fn check(observation: &Observation) -> Check {
     let alarms = raised(observation);
     if alarms.is_empty() {
@@ -45,14 +45,14 @@ pub(super) fn check(observation: &Observation) -> Check {
     Check::new(CHECK_NAME, "", Verdict::Fail, descriptions.join(", "), advice)
 }
 
-/// Whether alarms are raised, and all of them are such.
+/// Whether there is at least one alarm and all alarms match `predicate`.
 pub(crate) fn all_alarms_match(context: &PlanningContext, predicate: impl Fn(&Alarm) -> bool) -> bool {
     let alarms = active(context);
     !alarms.is_empty() && alarms.iter().all(predicate)
 }
 
-/// Lets a change through that is the way out of the alarms, and `why` it is. To clear them afterwards is a person's to do; `when` says from
-/// when on.
+/// Downgrades the alarm check to a warning for a change that resolves the alarm. The user must disarm the alarm
+/// afterwards; `when` says at which point.
 pub(crate) fn allow_despite_alarms(plan: &mut Plan, reason: &str, when: &str, endpoints: &str) {
     for check in plan.checks.iter_mut().filter(|check| check.name == CHECK_NAME) {
         check.verdict = Verdict::Warn;
@@ -64,7 +64,7 @@ pub(crate) fn allow_despite_alarms(plan: &mut Plan, reason: &str, when: &str, en
     ));
 }
 
-/// The last step of such a change: a canary is a write, and etcd takes none before the alarm is cleared.
+/// The last step of such a change. It omits the test write, which etcd rejects until the alarm is disarmed.
 pub(crate) fn agreement_step(target: &ClusterTarget, down: &[String]) -> Step {
     let actions = ReversibleActions { actions: vec![wait_for_agreement(target, down)], undo: Vec::new() };
     Step::new("verify", "Wait for all members to agree on a leader", vec![Lane::new(target.location(), actions)])

@@ -1,6 +1,7 @@
-//! `initial-cluster` on the members' hosts, as the guide keeps it. Invariant: only that setting and the state are changed; a
-//! file that is not understood, or a host that is not reached, is said and left alone, because the setting only counts when
-//! a member's data is lost.
+//! Keeps `initial-cluster` and `initial-cluster-state` up to date on the members' hosts.
+//!
+//! An unreadable file or unreachable host is only a warning, because these settings matter only if a member loses its
+//! data.
 
 use super::{ClusterMember, PlanningContext};
 use crate::{
@@ -14,7 +15,7 @@ use quorate_domain::{
     plan::{Check, Verdict},
 };
 
-/// `initial-cluster` for the members that stay and those that come: `name=peer URL` by commas, in the order that people know.
+/// The `initial-cluster` value for the remaining and new members, in inventory order.
 pub(crate) fn initial_cluster(context: &PlanningContext, without: &[MemberId], new: &[(String, String)]) -> String {
     let old = context.remaining(without).map(|member| (member.name(), member.member_ref().peer_url));
     let mut peers: Vec<(String, String)> = old.collect();
@@ -23,7 +24,7 @@ pub(crate) fn initial_cluster(context: &PlanningContext, without: &[MemberId], n
     peers.iter().map(|(name, url)| format!("{name}={url}")).collect::<Vec<_>>().join(",")
 }
 
-/// What clients use from then on, as `--endpoints` takes it. Learners serve no clients.
+/// The client endpoints after the change, in `--endpoints` format. Learners are omitted because they serve no clients.
 pub(crate) fn endpoints(context: &PlanningContext, without: &[MemberId], new: &[String]) -> String {
     let serving = context.remaining(without).filter(|member| super::is_voter(member));
     let mut urls: Vec<String> = serving.map(ClusterMember::usable_client_url).collect();
@@ -31,8 +32,8 @@ pub(crate) fn endpoints(context: &PlanningContext, without: &[MemberId], new: &[
     urls.join(",")
 }
 
-/// A lane for each member that stays whose configuration says something else, and what is to be said of the others; the hosts
-/// that are written to.
+/// Plans the `initial-cluster` update on the remaining members. Returns the step, warnings for the members that cannot
+/// be updated, and the affected hosts.
 pub(crate) fn update_others(
     context: &PlanningContext,
     without: &[MemberId],
@@ -62,15 +63,13 @@ pub(crate) fn update_others(
     (step, checks, hosts)
 }
 
-/// The two settings that say who is in the cluster.
+/// The settings for a member of an existing cluster.
 pub(crate) fn existing_cluster_settings(initial_cluster: &str) -> [SettingChange<'static>; 2] {
     [("initial-cluster", Some(initial_cluster.into())), ("initial-cluster-state", Some("existing".into()))]
 }
 
-/// A lane that applies `changes` to a member; `None` if they are in effect already. `step` names its marker on the host.
-///
-/// # Errors
-/// As [`write`].
+/// A lane that applies `changes` to a member; `None` if they are in effect already. `step` names its marker on the
+/// host.
 pub(crate) fn settings_lane(
     member: &ClusterMember,
     changes: &[SettingChange],

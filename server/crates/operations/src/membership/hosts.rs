@@ -1,5 +1,4 @@
-//! Which registered host a member's URLs lead to, and which one no member has any more. Invariant: an address that every host has says
-//! nothing of any.
+//! Matches member URLs to registered hosts. Loopback and wildcard addresses identify no host.
 
 use super::PlanningContext;
 use quorate_domain::{
@@ -8,7 +7,7 @@ use quorate_domain::{
     names::{is_loopback, split_url},
 };
 
-/// Whether `url` is reached from its own host alone.
+/// Whether `url` is reachable only from its own host.
 pub(crate) fn is_loopback_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))
 }
@@ -29,7 +28,8 @@ pub(crate) fn has_address(host: &HostSummary, addresses: &[String]) -> bool {
         .any(|host_address| addresses.iter().any(|address| address.eq_ignore_ascii_case(host_address)))
 }
 
-/// The host that has the address of one of `urls`. Sites can reuse host names, so among several the registered address decides.
+/// The host that has the address of one of `urls`. Sites can reuse host names, so among several the registered address
+/// decides.
 pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&'h HostSummary> {
     let addresses = addresses_of(urls);
     let mut matching = hosts.iter().filter(|host| has_address(host, &addresses));
@@ -37,8 +37,8 @@ pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&
     only.or_else(|| hosts.iter().find(|host| addresses.contains(&host.address)))
 }
 
-/// Lets a host go that the console has down for a member which the cluster does not list any more: somebody removed it with etcdctl, or a
-/// removal was handed over halfway. Else that host could never join again. What lies on it is looked at like anybody's.
+/// Treats a host as free if its member is no longer in the cluster, as after a removal with etcdctl or one that was
+/// finished manually. Otherwise the host could never join again. The usual host checks still apply.
 pub(super) fn release_if_removed(context: &PlanningContext, host: &mut HostSummary) {
     let has_member =
         context.members.iter().any(|member| member.host.as_ref().is_some_and(|member_host| member_host.id == host.id));

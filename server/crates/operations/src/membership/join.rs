@@ -33,11 +33,8 @@ use tls::Certificates;
 
 /// The requested members. Planning fills in the defaults.
 pub(crate) struct JoinRequest<'a> {
-    /// The new members.
     pub members: &'a mut Vec<InstallMember>,
-    /// The source of the binaries.
     pub source: &'a mut Option<BinarySource>,
-    /// The base download URL.
     pub download_url: &'a mut String,
     /// The name of the rollback directory on hosts.
     pub token: &'a str,
@@ -54,13 +51,11 @@ pub(crate) struct JoinPlan {
     leaving_ids: Vec<MemberId>,
     /// In the order of `hosts`; empty if there is no member to copy.
     new_members: Vec<NewMember>,
-    /// All verdicts.
     pub checks: Vec<Check>,
     /// Risks of the source of the binaries.
     pub warnings: Vec<String>,
 }
 
-/// One new member.
 struct NewMember {
     record: ClusterMemberRecord,
     translation: Translation,
@@ -147,7 +142,7 @@ impl JoinPlan {
         self.new_members.iter().take(count).map(|new| &new.record)
     }
 
-    /// The remaining members and the first `new` of the new members.
+    /// The remaining members and the first `joined` new members.
     pub fn target(&self, context: &PlanningContext, joined: usize) -> ClusterTarget {
         let mut target = context.target_without(&self.leaving_ids);
         target.members.extend(self.first_records(joined).map(MemberTarget::from));
@@ -159,21 +154,21 @@ impl JoinPlan {
         self.new_members.iter().map(|new| new.record.client_url.clone()).collect()
     }
 
-    /// `initial-cluster` with the first `new` of the new members.
+    /// `initial-cluster` with the first `joined` new members.
     pub fn initial_cluster(&self, context: &PlanningContext, joined: usize) -> String {
         let joined: Vec<(String, String)> =
             self.first_records(joined).map(|m| (m.name.clone(), m.peer_url.clone())).collect();
         initial_cluster(context, &self.leaving_ids, &joined)
     }
 
-    /// The inventory after the first `new` members have joined.
+    /// The inventory after the first `joined` new members have joined.
     fn records(&self, context: &PlanningContext, joined: usize) -> Vec<ClusterMemberRecord> {
         let mut records = context.records_without(&self.leaving_ids);
         records.extend(self.first_records(joined).cloned());
         records
     }
 
-    /// Everything from bare hosts to members; those that stay learners are not promoted.
+    /// All steps from provisioning the hosts to promoting the members.
     pub fn steps(&self, context: &PlanningContext, leave_as_learner: bool) -> Vec<Step> {
         let provision = Provision::new(&self.params, &self.hosts, &self.survey, &self.release);
         let mut steps = provision.preparation_steps();
@@ -191,7 +186,8 @@ impl JoinPlan {
             let lane = add.lanes.remove(0);
             add.lanes.push(self.with_inventory_update(context, i, lane));
             steps.push(add);
-            // systemd calls a member active only once it has all of the log, which is the next step's to wait for: it has an hour.
+            // systemd reports a member as active only after it has caught up. The next step waits for that, for up to
+            // an hour.
             let start = vec![provision.start_until_wal_exists(member_host)];
             steps.push(Step::new(format!("start_{name}"), format!("Start etcd on {}", member_host.host.name), start));
             steps.push(super::catch_up_step(&after, &member_ref));
@@ -236,8 +232,8 @@ impl JoinPlan {
         (!lanes.is_empty()).then(|| Step::new("later_members", "Update initial-cluster on the new members", lanes))
     }
 
-    /// Before a member is added the console expects it, so that the screen knows its host from the first moment; after it
-    /// was taken out again it does not.
+    /// Records the member in the inventory before it is added, so that the UI knows its host immediately. The rollback
+    /// removes the record.
     fn with_inventory_update(&self, context: &PlanningContext, i: usize, lane: Lane) -> Lane {
         let update = |joined| ClusterUpdate::members(self.records(context, joined));
         let recorded = ReversibleActions { actions: vec![update(i + 1)], undo: vec![update(i)] };

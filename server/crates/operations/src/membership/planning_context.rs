@@ -1,5 +1,5 @@
-//! Looking at a cluster and its hosts before a plan. Invariant: a host that is not reached, or a cluster that confirms no
-//! members, becomes a check with its reason, never an error of the whole.
+//! Inspects a cluster and its hosts for planning. An unreachable host or an unconfirmed member list becomes a check,
+//! not an error.
 
 use crate::{
     config::{MemberConfig, ReadError},
@@ -28,40 +28,34 @@ use quorate_store::StoreError;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// A cluster as it is found when a plan is made.
+/// The state of a cluster at planning time.
 pub(crate) struct PlanningContext {
-    /// What the console keeps.
+    /// The inventory record.
     pub record: ClusterRecord,
-    /// The confirmed members, with what is known of each.
+    /// The members in the confirmed member list.
     pub members: Vec<ClusterMember>,
-    /// Votes, health, leader.
     pub roster: Roster,
-    /// What the cluster says, or why it says nothing.
+    /// The error says why there is no confirmed member list.
     pub observation: Result<Observation, String>,
-    /// Members that the console expected and that are in the cluster no more.
+    /// Names of inventory members that are no longer in the cluster.
     pub(super) removed_externally: Vec<String>,
 }
 
-/// One confirmed member.
 pub(crate) struct ClusterMember {
-    /// As listed.
     pub listed: ListedMember,
-    /// Its vote and health.
     pub state: MemberState,
-    /// Where the console expects it.
+    /// `None` if the member was added outside the console.
     pub record: Option<ClusterMemberRecord>,
-    /// Its host.
     pub host: Option<HostSummary>,
-    /// Whether its host was reached, or why not.
+    /// Whether the console can manage the member on its host, or why not.
     pub host_access: Result<(), String>,
-    /// The connection to its host.
     pub connection: Option<Arc<Host>>,
-    /// Its configuration, or why it could not be read.
+    /// The error says why the configuration could not be read.
     pub config: Result<MemberConfig, String>,
 }
 
 impl ClusterMember {
-    /// Its name; the recorded one while it has not started.
+    /// The listed name. For a member that has not started, the recorded name or else the ID.
     pub fn name(&self) -> String {
         match (&self.record, self.listed.name.as_str()) {
             (Some(record), "") => record.name.clone(),
@@ -70,7 +64,6 @@ impl ClusterMember {
         }
     }
 
-    /// As plans name it.
     pub fn member_ref(&self) -> MemberRef {
         MemberRef {
             name: self.name(),
@@ -80,7 +73,6 @@ impl ClusterMember {
         }
     }
 
-    /// How etcd lies on its host.
     pub fn layout(&self) -> Layout {
         self.record.as_ref().map_or_else(Layout::default, |r| r.layout.clone())
     }
@@ -90,13 +82,13 @@ impl ClusterMember {
         self.listed.client_urls.first().cloned().or(recorded).unwrap_or_default()
     }
 
-    /// The URL at which other machines reach it. The advertised one can be loopback or `0.0.0.0`.
+    /// The client URL for other machines. The advertised one can be loopback or `0.0.0.0`.
     pub fn usable_client_url(&self) -> String {
         let recorded = self.record.as_ref().map(|record| record.client_url.as_str());
         client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded).unwrap_or_else(|| self.client_url())
     }
 
-    /// None of one that nobody expected and that has not started: it does not tell yet where it serves.
+    /// `None` for a member that is not in the inventory and has not started, because its client URL is unknown.
     fn target(&self) -> Option<MemberTarget> {
         let (MemberRef { name, peer_url, .. }, client_url) = (self.member_ref(), self.usable_client_url());
         let host = self.record.as_ref().and_then(|record| record.host.clone());
@@ -104,13 +96,13 @@ impl ClusterMember {
         has_address.then_some(MemberTarget { name, host, client_url, peer_url, loopback: false })
     }
 
-    /// Where work on its host is done, if it can be.
+    /// The member's host, if the console can manage the member there.
     pub fn location(&self) -> Option<LaneLocation> {
         self.host_access.as_ref().ok()?;
         self.host.as_ref().map(LaneLocation::for_host)
     }
 
-    /// Its record, where its etcd is stopped and its data set aside as soon as it has left.
+    /// The inventory record, if the console can stop etcd and move its data aside right after a removal.
     pub fn retirable_record(&self) -> Option<&ClusterMemberRecord> {
         self.location()?;
         self.record.as_ref().filter(|record| record.check_can_retire().is_ok())
@@ -118,10 +110,7 @@ impl ClusterMember {
 }
 
 impl PlanningContext {
-    /// Looks at the cluster and the hosts of its members.
-    ///
-    /// # Errors
-    /// No such cluster, or the store failed.
+    /// Inspects the cluster and the hosts of its members.
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
         let record = load_record(planner, id).await?;
         let expected = ClusterTarget::from(&record);
@@ -146,30 +135,31 @@ impl PlanningContext {
         Ok(Self { record, members, roster, observation, removed_externally })
     }
 
-    /// The members but those of `without`.
+    /// The members that are not in `without`.
     pub fn remaining(&self, without: &[MemberId]) -> impl Iterator<Item = &ClusterMember> {
         self.members.iter().filter(move |member| !without.contains(&member.listed.id))
     }
 
-    /// Some members in the order in which they are restarted: the leader last, so that it hands over once.
+    /// The chosen members in restart order. The leader is last, so that leadership is transferred only once.
     pub fn leader_last(&self, chosen: impl Fn(&ClusterMember) -> bool) -> Vec<&ClusterMember> {
         let mut members: Vec<&ClusterMember> = self.members.iter().filter(|member| chosen(member)).collect();
         members.sort_by_key(|member| (Some(member.listed.id) == self.roster.leader, member.name()));
         members
     }
 
-    /// The members that the console can get to.
+    /// A target with all members whose address is known.
     pub fn target(&self) -> ClusterTarget {
         self.target_without(&[])
     }
 
-    /// The same but those of `without`.
+    /// Like `target`, excluding the members in `without`.
     pub fn target_without(&self, without: &[MemberId]) -> ClusterTarget {
         let members = self.remaining(without).filter_map(ClusterMember::target).collect();
         ClusterTarget { members, ..ClusterTarget::from(&self.record) }
     }
 
-    /// The members as the console expects them once `without` have left; those that are gone already are not among them.
+    /// The inventory records after the members in `without` have left. Members that were removed externally are omitted
+    /// too.
     pub fn records_without(&self, without: &[MemberId]) -> Vec<ClusterMemberRecord> {
         let recorded = self.remaining(without).filter_map(|member| {
             let (MemberTarget { name, client_url, peer_url, .. }, record) = (member.target()?, member.record.clone()?);
@@ -177,15 +167,13 @@ impl PlanningContext {
             Some((position, ClusterMemberRecord { name, client_url, peer_url, ..record }))
         });
         let mut records: Vec<(Option<usize>, ClusterMemberRecord)> = recorded.collect();
-        // In the order that people know.
+        // Keep the inventory order.
         records.sort_by_key(|(position, _)| *position);
         records.into_iter().map(|(_, record)| record).collect()
     }
 
-    /// The seat of a member.
-    ///
-    /// # Errors
-    /// It is not in the cluster; at `field`. None when the cluster confirms no members at all, which a check says.
+    /// Finds a member, or returns a validation error for `field`. Returns `None` if there is no confirmed member list,
+    /// which a check reports.
     pub fn find_member(&self, field: &str, id: MemberId) -> Result<Option<&ClusterMember>, PlanError> {
         if self.observation.is_err() {
             return Ok(None);
@@ -196,41 +184,38 @@ impl PlanningContext {
             .ok_or_else(|| PlanError::field(field, format!("Member {id} not found in {}", self.record.name)))
     }
 
-    /// How many vote.
     pub fn voter_count(&self) -> usize {
         self.roster.members.iter().filter(|m| m.role == MemberRole::Voter).count()
     }
 
-    /// Names of the members that are not healthy.
     pub fn down_names(&self) -> Vec<String> {
         self.members.iter().filter(|member| !member.state.healthy).map(ClusterMember::name).collect()
     }
 
-    /// Names of the learners.
     pub fn learner_names(&self) -> Vec<String> {
         let learner = |member: &&ClusterMember| member.state.role == MemberRole::Learner;
         self.members.iter().filter(learner).map(ClusterMember::name).collect()
     }
 
-    /// The version that the cluster runs: the leader's.
+    /// The leader's version, or the recorded version if that is unknown.
     pub fn version(&self) -> Version {
         let running = self.observation.as_ref().ok().and_then(Observation::leader_status);
         running.and_then(|s| s.status.version.parse().ok()).unwrap_or(self.record.version)
     }
 
-    /// The ports that most of its members use: client, peer.
+    /// The most common client port and peer port.
     pub fn ports(&self) -> (u16, u16) {
         let most_common = |url: fn(&ClusterMemberRecord) -> &String, default: u16| {
             let members = self.record.members.iter();
             let ports: Vec<u16> = members.filter_map(|m| Some(split_url(url(m)).ok()?.1)).collect();
             let count = |port: u16| ports.iter().filter(|p| **p == port).count();
-            // Of two that are as common the first one's.
+            // In a tie, the first member's port wins.
             ports.iter().rev().max_by_key(|port| count(**port)).copied().unwrap_or(default)
         };
         (most_common(|m| &m.client_url, 2379), most_common(|m| &m.peer_url, 2380))
     }
 
-    /// What must hold before any change: the members are confirmed and agree, and no alarm is raised.
+    /// The preconditions of every change: a confirmed member list, no alarms and a supported version.
     pub fn checks(&self) -> Vec<Check> {
         let check = |name: &str, verdict, message: String, advice: &str| Check::new(name, "", verdict, message, advice);
         let observation = match &self.observation {
@@ -283,7 +268,7 @@ impl PlanningContext {
         checks
     }
 
-    /// What the rules say to a change of the members as they are, as a check.
+    /// The quorum check for a change to the current members.
     pub fn quorum_check(&self, subject: &str, change: &MembershipChange, advice: &str) -> Check {
         quorum_check(&self.roster, subject, change, advice)
     }
@@ -310,7 +295,7 @@ impl PlanningContext {
         }
     }
 
-    /// How a person's ssh gets to the members' hosts; those that are up first, because etcdctl runs on the first.
+    /// SSH logins for the runbook. Healthy members come first, because etcdctl runs on the first host.
     fn logins(&self) -> Vec<(HostId, crate::plan::Login)> {
         let mut members: Vec<&ClusterMember> = self.members.iter().filter(|member| member.host.is_some()).collect();
         members.sort_by_key(|member| !(member.state.healthy && member.host_access.is_ok()));
@@ -318,7 +303,7 @@ impl PlanningContext {
     }
 }
 
-/// What the rules say to a change of `roster`, as a check.
+/// The quorum check for a change to `roster`.
 pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipChange, advice: &str) -> Check {
     let evaluation = roster.evaluate(change);
     let restart = matches!(change, MembershipChange::Restart(_));
@@ -335,18 +320,16 @@ pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipCh
     Check::new("quorum", subject, verdict, evaluation.refused.unwrap_or(message), advice)
 }
 
-/// What the console keeps of a cluster.
-///
-/// # Errors
-/// No such cluster, at the field `cluster`; or the store failed.
+/// Loads a cluster's inventory record, or returns a validation error for the field `cluster`.
 pub(crate) async fn load_record(planner: &Planner, id: &ClusterId) -> Result<ClusterRecord, PlanError> {
     let record = planner.inventory.cluster(id).await?;
     record.ok_or_else(|| PlanError::field("cluster", format!("Cluster {id} not found")))
 }
 
-/// Where the console expects a listed member, and the host there; `hosts` are those of `record`'s members. By its peer URL, or else by
-/// its name, but not on a host that has none of its addresses: somebody gave the name to a member on another machine then, and what
-/// runs on the old one is none of this cluster's.
+/// Finds the inventory record and host of a listed member. `hosts` is parallel to `record.members`.
+///
+/// Matches by peer URL, or else by name. A name match is rejected if the host has none of the member's addresses: the
+/// name was then reused on another machine, and the old host no longer belongs to the cluster.
 fn find_record<'r>(
     record: &'r ClusterRecord,
     hosts: &'r [Option<HostSummary>],

@@ -1,4 +1,5 @@
-//! Changes the settings of one member right before its restart, so that a value that etcd rejects reaches no other member.
+//! Changes the settings of one member right before its restart, so that a value that etcd rejects reaches no other
+//! member.
 
 use super::{ClusterMember, PlanningContext};
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
     steps::{ReversibleActions, service, start_marker},
 };
 
-/// The actions that must precede a restart of `seat`, and the restart with its health gate.
+/// Returns the actions that must precede a restart of `member`, and the restart with its health check.
 pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember) -> (Vec<Action>, Vec<Action>) {
     let target = context.target();
     let guard = super::before_restart(&target, member, super::restart_is_an_outage(context, 0));
@@ -15,14 +16,16 @@ pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember)
     (guard, [vec![reset.into()], super::restart_actions(&target, &context.down_names(), member)].concat())
 }
 
-/// Skips `guard` for a member that is down. The guard needs quorum, and a cluster of two has none until that member is back.
+/// Skips `guard` for a member that is down. The guard needs quorum, and a cluster of two has none until that member is
+/// back.
 pub(crate) fn while_running(guard: &[Action], member: &ClusterMember) -> Vec<Action> {
     let down =
         Condition::succeeds(["/bin/sh", "-c", "! systemctl is-active --quiet \"$1\"", "sh", &member.layout().unit]);
     guard.iter().map(|action| action.clone().unless(down.clone())).collect()
 }
 
-/// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the old files.
+/// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the
+/// old files.
 ///
 /// # Errors
 /// The member's host is not reachable.

@@ -1,4 +1,4 @@
-//! Clusters as plans of tests find them.
+//! Sample clusters for planner tests.
 
 use super::{ClusterMember, PlanningContext};
 use crate::{
@@ -16,7 +16,8 @@ use quorate_domain::{
 use quorate_etcd::{ListedMember, MemberList, StatusReply};
 use std::collections::BTreeMap;
 
-/// `lab1` … `labN`, all voters, of which `down` neither answer nor have a host that does; the first that is up leads.
+/// Voters `lab1` to `labN`. The members in `down` and their hosts are unreachable. The first healthy member is the
+/// leader.
 pub(crate) fn context(size: u8, down: &[u8]) -> PlanningContext {
     let members: Vec<ClusterMember> = (1..=size).map(|n| member(n, !down.contains(&n))).collect();
     let leader = members.iter().find(|member| member.state.healthy).map(|member| member.listed.id);
@@ -41,7 +42,7 @@ pub(crate) fn context(size: u8, down: &[u8]) -> PlanningContext {
     PlanningContext { record, members, roster, observation: Ok(observation), removed_externally: Vec::new() }
 }
 
-/// The same with all up, of which the last is a learner; all say that they run this version.
+/// A healthy cluster whose last member is a learner. All members report `version`.
 pub(crate) fn with_learner(size: u8, version: &str) -> PlanningContext {
     let mut context = context(size, &[]);
     if let Some(member) = context.members.last_mut() {
@@ -100,7 +101,6 @@ pub(crate) fn append(member: &mut ClusterMember, lines: &str) {
     member.config = Ok(MemberConfig::from_yaml(&format!("{text}{lines}")));
 }
 
-/// Names of the members of a target.
 pub(crate) fn names(target: &ClusterTarget) -> Vec<&str> {
     target.members.iter().map(|m: &MemberTarget| m.name.as_str()).collect()
 }

@@ -1,5 +1,5 @@
-//! The digest of a plan. It covers the kind, parameters, effects, rollback actions and check verdicts, but no measurement and no
-//! title or message, so that rewording does not invalidate a review.
+//! The digest of a plan. It covers the kind, parameters, effects, rollback actions and check verdicts, but no
+//! measurement and no title or message, so that rewording does not invalidate a review.
 
 use super::{Plan, Step};
 use crate::{
@@ -75,7 +75,8 @@ fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
     })
 }
 
-/// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`, and paths on hosts with the old directory.
+/// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`, and paths on hosts with the old
+/// directory.
 fn convert_to_0_1_0(value: &mut Value) {
     match value {
         Value::String(text) => *text = text.replace(HOST_DIR, LEGACY_HOST_DIR),

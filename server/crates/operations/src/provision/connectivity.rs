@@ -1,6 +1,7 @@
-//! Whether the members of an install reach each other, and the console them in the way that was chosen. Invariant:
-//! connections are opened and closed, nothing is sent; whether something listens already changes no verdict, so that a
-//! look at the review and one at the start say the same.
+//! Tests the connections between new members, and from the console to their client ports.
+//!
+//! Probes send no data. Their verdicts do not depend on whether anything is listening yet, so they are the same at the
+//! review and at the start.
 
 use crate::{context::Planner, route};
 use futures::future::join_all;
@@ -29,14 +30,14 @@ pub(crate) struct PeerEndpoint<'a> {
     pub address: String,
 }
 
-/// As long as `remote::ports` gives a host for the same.
+/// The same timeout that `remote::ports` uses on a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long ssh may take to set up the tunnel; a host that falls silent is given up by ssh itself before.
+/// ssh itself gives up on an unresponsive host before this expires.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a refusal may take through SSH; one that has not come by then will not, because something listens.
+/// If a tunneled connection is not refused within this time, something is listening.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// ssh's reason is noted while the connection is closed: not before this (what stands there is of an earlier one), and
-/// soon after.
+/// ssh reports its error shortly after it closes the connection. Reading it sooner than this would return the error of
+/// an earlier connection.
 const ERROR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ERROR_POLLS: u32 = 20;
 
@@ -73,7 +74,7 @@ pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndp
     checks
 }
 
-/// The verdict on the console's way to the client port of one member on `host`.
+/// Tests the connection from the console to a member's client port.
 pub(crate) async fn check_client_port(
     planner: &Planner,
     connection_mode: ConnectionMode,
@@ -132,8 +133,7 @@ fn classify_error(error: io::ErrorKind) -> PortReachability {
     }
 }
 
-/// Why sshd would not carry a connection to the member's client port; none when it would, whether or not something
-/// listens there by now.
+/// Returns why sshd refuses to forward to the client port. `None` if it forwards, whether or not anything is listening.
 async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<String> {
     let path = match timeout(TUNNEL_TIMEOUT, host.tunnel(address, port)).await {
         Ok(Ok(path)) => path,
@@ -141,14 +141,14 @@ async fn forwarding_error(host: &Arc<Host>, address: &str, port: u16) -> Option<
         Err(_) => return Some(format!("timed out after {} s", TUNNEL_TIMEOUT.as_secs())),
     };
     match timeout(REFUSAL_TIMEOUT, wait_for_close(&path)).await {
-        // Nothing closed it: it leads somewhere.
+        // The connection stayed open, so it reached a listener.
         Err(_) => None,
         Ok(Err(error)) => Some(format!("cannot connect to the local end of the SSH tunnel: {error}")),
         Ok(Ok(())) => sshd_refusal(&tunnel_error(host, address, port).await),
     }
 }
 
-/// What was said of the connection that was just closed; empty if nothing was.
+/// The ssh error for the connection that was just closed; empty if there is none.
 async fn tunnel_error(host: &Host, address: &str, port: u16) -> String {
     for _ in 0..ERROR_POLLS {
         sleep(ERROR_POLL_INTERVAL).await;
@@ -159,7 +159,7 @@ async fn tunnel_error(host: &Host, address: &str, port: u16) -> String {
     String::new()
 }
 
-/// Connects to the tunnel and returns once the far side has closed the connection, or has said something.
+/// Connects to the tunnel and waits until the remote side closes the connection or sends data.
 async fn wait_for_close(tunnel: &Path) -> io::Result<()> {
     let mut stream = UnixStream::connect(tunnel).await?;
     match stream.read(&mut [0; 1]).await {
@@ -168,8 +168,8 @@ async fn wait_for_close(tunnel: &Path) -> io::Result<()> {
     }
 }
 
-/// What ssh said of a connection that was closed (`channel 2: open failed: administratively prohibited: open failed`):
-/// a refusal of the port behind sshd is none of sshd's own.
+/// Extracts sshd's reason from an error such as `channel 2: open failed: administratively prohibited: open failed`.
+/// Returns `None` if only the destination port refused the connection.
 fn sshd_refusal(message: &str) -> Option<String> {
     let from_sshd = message.contains("open failed") && !message.contains("Connection refused");
     from_sshd.then(|| {

@@ -1,5 +1,7 @@
-//! The lanes that bring a host from whatever it is to a configured etcd. Invariant: pure; before a lane changes what may
-//! be somebody else's it asks again for what the survey saw, and notes on the host that it began.
+//! Builds the lanes that install and configure etcd on a host. Pure.
+//!
+//! Before a lane changes anything that may belong to another installation, it checks the survey's assumptions again and
+//! writes a start marker on the host.
 
 use super::{
     release::ResolvedRelease,
@@ -19,13 +21,13 @@ use quorate_domain::{
     packages::PackageManager,
 };
 
-/// How long a first start may take: electing a leader takes seconds; slow disks need more.
+/// A leader election takes seconds, but slow disks need longer.
 const START_SECONDS: u32 = 120;
-/// How long a first start may take to look for others; it asks each of them for at most a second.
+/// The time for a first start to contact its peers, which takes up to a second each.
 const PEER_CONTACT_SECONDS: u32 = 60;
 
-/// Hosts to provision, with what is known of them and wished for. `params.members` are these hosts, and `params.token`
-/// names the directory on each that keeps what is replaced.
+/// The hosts to provision and their parameters. `params.token` names the directory on each host that keeps the replaced
+/// files.
 pub(crate) struct Provision<'a> {
     params: &'a InstallParams,
     release: &'a ResolvedRelease,
@@ -33,11 +35,10 @@ pub(crate) struct Provision<'a> {
     pub hosts: Vec<ProvisionHost<'a>>,
 }
 
-/// One host with all that its lanes need.
+/// One host with the inputs for its lanes.
 pub(crate) struct ProvisionHost<'a> {
-    /// The host.
     pub host: &'a HostSummary,
-    /// Its place among the members.
+    /// The index in `params.members`.
     pub index: usize,
     facts: Option<&'a HostFacts>,
     surveyed: &'a SurveyedHost,
@@ -62,12 +63,12 @@ impl<'a> Provision<'a> {
         Self { params, release, hosts: pairs.map(to_member_host).collect() }
     }
 
-    /// One lane a host.
+    /// A step with one lane per host.
     pub fn step(&self, key: &str, title: &str, lane: impl Fn(&ProvisionHost<'a>) -> Lane) -> Step {
         Step::new(key, title, self.hosts.iter().map(lane).collect())
     }
 
-    /// The steps up to a configuration: binaries (unless they are there), user, directories.
+    /// The steps that precede the configuration: binaries (unless already installed), user and directories.
     pub fn preparation_steps(&self) -> Vec<Step> {
         let params = self.params;
         let title = "Create the etcd user and directories";
@@ -83,7 +84,8 @@ impl<'a> Provision<'a> {
             BinarySource::Installed => return vec![accounts_step],
             BinarySource::Package => {
                 let title = format!("Install etcd {} with the package manager and pin the version", params.version);
-                // A package makes user and directory where they are not, and undo has to know that they were not.
+                // Create the user and directory first. The package would create them too, but the rollback must know
+                // that they did not exist.
                 return vec![
                     accounts_step,
                     self.step("install_packages", &title, |member_host| self.packages_lane(member_host)),
@@ -101,8 +103,8 @@ impl<'a> Provision<'a> {
         if dir == BIN_DIR { vec![transfer, install, accounts_step] } else { vec![transfer, accounts_step, install] }
     }
 
-    /// Removes the archives, once the members run: on a disk that is told of each freed block, the first start would
-    /// wait seconds for that.
+    /// Removes the archives after the members have started. On a disk mounted with discard, removing them earlier would
+    /// delay the first start by seconds.
     pub fn remove_archives(&self) -> Option<Step> {
         let lane = |member_host: &ProvisionHost<'a>| {
             member_host.lane(member_host.release(self.release).map(binaries::remove_archive).unwrap_or_default())
@@ -110,7 +112,8 @@ impl<'a> Provision<'a> {
         self.params.source.uses_archive().then(|| self.step("remove_archive", "Remove the archive", lane))
     }
 
-    /// A lane that changes what may be somebody else's: `guard` first, then the note that it began, then `part`.
+    /// A lane that runs `guard`, writes the start marker, then runs `work`. Its rollback is skipped if the marker is
+    /// missing.
     fn guarded_lane(
         &self,
         member_host: &ProvisionHost<'_>,
@@ -138,7 +141,7 @@ impl<'a> Provision<'a> {
         let version = self.params.version;
         let already_installed = member_host.etcd().is_some_and(|e| e.binary_version == Some(version));
         let work = match (member_host.release(self.release), member_host.facts) {
-            // The wanted version was there before: it stays as it is, also after undo.
+            // The requested version was already installed, so neither the step nor its rollback changes it.
             (Some(_), Some(_)) if already_installed => ReversibleActions::default(),
             (Some(release), Some(facts)) => {
                 let present: Vec<String> = facts.etcd.binaries.iter().map(|(name, _)| name.clone()).collect();
@@ -173,7 +176,7 @@ impl<'a> Provision<'a> {
         if package_facts.is_some_and(|(offered, _)| offered.manager == PackageManager::Dnf) {
             work.actions.extend(self.directories(member_host).actions);
         }
-        // They make the usual directory whatever the data directory is.
+        // Packages create the default data directory even if another one is configured.
         if member_host.footprint.data_dir != DEFAULT_DATA_DIR
             && !member_host.surveyed.ownership.contains_key(DEFAULT_DATA_DIR)
         {
@@ -230,26 +233,26 @@ impl<'a> Provision<'a> {
         conf.then(service::with_daemon_reload(unit))
     }
 
-    /// Enables and starts etcd, and waits until systemd calls it active.
+    /// Enables and starts etcd, and waits until the unit is active.
     pub fn start(&self, member_host: &ProvisionHost<'_>) -> Lane {
         self.start_lane(member_host, service::wait_active(START_SECONDS))
     }
 
-    /// Enables and starts etcd, and waits until it has looked for other members, which it does before it makes its log. One whose
-    /// configuration is wrong, or that they do not know, gives up before that.
+    /// Enables and starts etcd, and waits until it has created its WAL, which happens after it has contacted its peers.
+    /// A misconfigured member, or one that the peers do not know, exits before that.
     pub fn start_until_wal_exists(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let condition = Condition::exists(&format!("{}/member/wal", member_host.footprint.data_dir));
         let wait = Effect::Wait { condition, deadline_seconds: PEER_CONTACT_SECONDS };
         self.start_lane(member_host, ReversibleActions { actions: vec![wait.into()], undo: Vec::new() })
     }
 
-    /// Puts restored data in its place, where nobody else's is.
+    /// Moves restored data into place, after checking that the host has no other data.
     pub fn place_data_lane(&self, member_host: &ProvisionHost<'_>, work: ReversibleActions) -> Lane {
-        // Once this step began, the member/ that is there is its own.
+        // After this step has started, an existing `member/` is its own.
         self.guarded_lane(member_host, "place", self.guard_unless_started(member_host, "place"), work)
     }
 
-    /// Enables and starts an etcd whose data was put there before, and waits until systemd calls it active.
+    /// Enables and starts etcd on restored data, and waits until the unit is active.
     pub fn start_restored(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let work =
             service::enable_and_start(&member_host.footprint.unit, member_host.etcd().is_some_and(|e| e.unit_enabled))
@@ -258,7 +261,8 @@ impl<'a> Provision<'a> {
         Lane { diagnose: vec![service::journal(&member_host.footprint.unit)], ..lane }
     }
 
-    /// Waits until systemd calls the etcd active that `start_first` started; starts it again if somebody stopped it since.
+    /// Waits until the unit that `start_until_wal_exists` started is active. Starts it again if it was stopped in the
+    /// meantime.
     pub fn wait_until_active(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let work = service::start().then(service::wait_active(START_SECONDS));
         Lane { diagnose: vec![service::journal(&member_host.footprint.unit)], ..member_host.lane(work) }
@@ -272,7 +276,7 @@ impl<'a> Provision<'a> {
                 member_host.etcd().is_some_and(|e| e.unit_enabled),
             ))
             .then(wait);
-        // Once this step began, the etcd that runs and the member/ that is there are its own.
+        // After this step has started, a running etcd and an existing `member/` are its own.
         let guard = self.guard_unless_started(member_host, "start");
         Lane {
             diagnose: vec![service::journal(&member_host.footprint.unit)],
@@ -280,7 +284,7 @@ impl<'a> Provision<'a> {
         }
     }
 
-    /// `nobody_else`, left out once the step `key` began.
+    /// The `no_other_etcd` guard, skipped once the step `key` has started.
     fn guard_unless_started(&self, member_host: &ProvisionHost<'_>, key: &str) -> ReversibleActions {
         let started = Condition::exists(&format!("{}/begun-{key}", undo_dir(&self.params.token)));
         let skip_if_started = |action: Action| action.unless(started.clone());
@@ -292,16 +296,15 @@ impl<'a> Provision<'a> {
 }
 
 impl ProvisionHost<'_> {
-    /// A lane on this host.
     pub fn lane(&self, work: ReversibleActions) -> Lane {
         Lane::new(LaneLocation::for_host(self.host), work)
     }
 
-    /// Before anything of a host is changed: nobody brought an etcd to life there since the survey. A retry can be days
-    /// after the review.
+    /// A guard that no etcd process or data has appeared on the host since the survey. A retry can happen days after
+    /// the review.
     fn no_other_etcd(&self) -> ReversibleActions {
-        // One command, because each costs a round trip. pidof is there with systemd's own dependencies, and where it is not,
-        // the others decide.
+        // One command, to save round trips. pidof is normally installed with systemd's dependencies; without it, the
+        // directory tests decide.
         let script = "! pidof etcd >/dev/null 2>&1 && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]";
         let data_dir = &self.footprint.data_dir;
         let guard = Effect::Guard {

@@ -1,5 +1,7 @@
-//! Which archive each architecture gets and how its SHA-256 is known. Invariant: upstream's listed versions are held
-//! against digests that ship with the console; anything else trusts the sums of the server named, and says so.
+//! Resolves the release archive and its SHA-256 for each architecture.
+//!
+//! Known upstream versions are verified against digests built into the console. Any other archive relies on the
+//! server's SHA256SUMS, and the plan warns about that.
 
 use super::survey::Survey;
 use crate::steps::binaries::Release;
@@ -13,24 +15,23 @@ use quorate_domain::{
 use quorate_remote::{Command, Host, proxy, releases, releases::DigestTrust};
 use std::time::Duration;
 
-/// What was found out about the release.
 #[derive(Default)]
 pub(crate) struct ResolvedRelease {
     releases: Vec<Release>,
-    /// Failed when there is no archive to be had.
+    /// Contains a failed check if an archive is unavailable.
     pub checks: Vec<Check>,
-    /// Whom the digests trust.
+    /// Warnings about the origin of the digests.
     pub warnings: Vec<String>,
 }
 
 impl ResolvedRelease {
-    /// One architecture's archive, as if its digest had been found.
+    /// A release with one archive and a given digest.
     #[cfg(test)]
     pub(crate) fn of_archive(params: &InstallParams, arch: Arch, sha256: &str) -> Self {
         Self { releases: vec![release(params, arch, sha256)], ..Self::default() }
     }
 
-    /// The release for an architecture; none when it could not be resolved (a failed check says so).
+    /// The release for an architecture. `None` if it could not be resolved, which a failed check reports.
     pub(crate) fn for_arch(&self, arch: Arch) -> Option<&Release> {
         self.releases.iter().find(|r| r.arch == arch)
     }
@@ -127,7 +128,8 @@ fn release_check(verdict: Verdict, message: String) -> Check {
     Check { name: "release".into(), subject: String::new(), verdict, message, advice: advice.into() }
 }
 
-/// The archive's digest: shipped for upstream's listed versions, else read by whoever will download.
+/// The archive's digest: built in for known upstream versions, otherwise fetched by the machine that will download the
+/// archive.
 async fn digest(
     params: &InstallParams,
     probes: &[Probe],

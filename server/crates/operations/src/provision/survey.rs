@@ -1,5 +1,5 @@
-//! What the hosts of an install say about themselves and each other. Invariant: looks only; a host that cannot be
-//! reached becomes a failed check with its reason, never an error of the whole. The network is in `reach`.
+//! Collects facts about the hosts of new members without changing them. An unreachable host becomes a failed check, not
+//! an error. `connectivity` tests the network.
 
 use super::{Blueprint, connectivity};
 use crate::{
@@ -17,7 +17,6 @@ use quorate_domain::{
 use quorate_remote::{Command, Host, facts, packages};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// All hosts' answers.
 #[derive(Default)]
 pub(crate) struct Survey {
     /// In the order of the members.
@@ -25,11 +24,9 @@ pub(crate) struct Survey {
     network: Vec<Check>,
 }
 
-/// One host's answer.
 pub(crate) struct SurveyedHost {
-    /// The connection, when there is one.
     pub connection: Option<Arc<Host>>,
-    /// What it said, or why not.
+    /// The error says why the host could not be inspected.
     pub facts: Result<HostFacts, String>,
     /// The layout for which the host was inspected.
     pub blueprint: Blueprint,
@@ -38,7 +35,7 @@ pub(crate) struct SurveyedHost {
 }
 
 impl SurveyedHost {
-    /// As the host will be once the etcd that it carries is stopped and disabled, and, if so, what lies in the data directory set aside.
+    /// Adjusts the facts as if the host's etcd were stopped and disabled, and its data moved aside if `data_moved`.
     pub(crate) fn assume_retired(&mut self, ports: [u16; 2], data_moved: bool) {
         if let Ok(facts) = &mut self.facts {
             facts.ports_in_use.retain(|p| !ports.contains(&p.port));
@@ -93,9 +90,6 @@ async fn survey_host(
 }
 
 /// The facts of one host for a member with this footprint, and its packages if they are the source.
-///
-/// # Errors
-/// The host is unreachable.
 pub(crate) async fn gather(
     planner: &Planner,
     params: &InstallParams,
@@ -136,10 +130,7 @@ async fn try_survey_host(
     Ok((connection, facts, ownership))
 }
 
-/// The ownership of those of `paths` that exist.
-///
-/// # Errors
-/// The host is unreachable.
+/// The ownership of the `paths` that exist.
 pub(crate) async fn ownership(host: &Host, paths: Vec<String>) -> Result<BTreeMap<String, Ownership>, String> {
     let stat = Command::new(["stat", "--dereference", "--format", "%n|%U|%G|%a|%u|%g", "--"]).args(paths);
     let output = host.run(stat.root().deadline(Duration::from_secs(10))).await.map_err(|e| e.to_string())?;
@@ -152,7 +143,7 @@ fn parse_stat(text: &str) -> BTreeMap<String, Ownership> {
             let mut parts = line.split('|');
             let (path, owner, group) = (parts.next()?, parts.next()?, parts.next()?);
             let mode = u32::from_str_radix(parts.next()?, 8).ok()?;
-            // The name of a user or group that is gone is `UNKNOWN`; undo gives back by number then.
+            // stat prints `UNKNOWN` for a deleted user or group, so the rollback uses the numeric ID.
             let or_number = |name, number| if name == "UNKNOWN" { number } else { name };
             let (owner, group) = (or_number(owner, parts.next()?), or_number(group, parts.next()?));
             Some((path.to_owned(), Ownership::new(owner, group, mode)))
@@ -161,7 +152,7 @@ fn parse_stat(text: &str) -> BTreeMap<String, Ownership> {
 }
 
 impl Survey {
-    /// A survey in which every host answered with these facts and none was asked about the others.
+    /// A survey with these facts and no network checks.
     #[cfg(test)]
     pub(crate) fn from_facts(facts: Vec<HostFacts>) -> Self {
         let surveyed = |facts| SurveyedHost {
@@ -173,7 +164,6 @@ impl Survey {
         Self { hosts: facts.into_iter().map(surveyed).collect(), network: Vec::new() }
     }
 
-    /// All verdicts.
     pub(crate) fn checks(&self, params: &InstallParams, hosts: &[HostSummary]) -> Vec<Check> {
         let mut checks = Vec::new();
         for ((surveyed, host), member) in self.hosts.iter().zip(hosts).zip(&params.members) {

@@ -39,7 +39,6 @@ pub(crate) fn smallest_quota<'a>(configs: impl Iterator<Item = &'a MemberConfig>
 }
 
 impl InheritedAlarms {
-    /// For a restore of `snapshot`.
     pub fn for_snapshot(snapshot: &Snapshot, quota: u64) -> Self {
         Self { alarms: snapshot.alarms.clone(), bytes: snapshot.bytes.0, quota }
     }
@@ -81,7 +80,7 @@ impl InheritedAlarms {
         Effect::ClearAlarms { cluster: cluster.clone(), quota: JsonU64(self.quota), corrupt: self.has(CORRUPT) }
     }
 
-    /// Clears the alarms and proves that the cluster accepts writes.
+    /// Clears the alarms and verifies that the cluster accepts writes.
     pub fn step(&self, cluster: &ClusterTarget, token: &str) -> Step {
         let canary = Effect::Canary { cluster: cluster.clone(), key: format!("quorate/canary/{token}") };
         let actions = ReversibleActions { actions: vec![self.clear(cluster).into(), canary.into()], undo: Vec::new() };

@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_domain::HostId;
 
-/// Each member is addressed from its own host, because it may listen on loopback only.
+/// Addresses each member from its own host, because it may listen only on loopback.
 pub fn clear(logins: &[(HostId, Login)], first: &Login, cluster: &ClusterTarget, quota: u64, corrupt: bool) -> String {
     // The largest quota that etcd supports bounds the timeout, and the shell compares signed numbers.
     let timeout = format!("--command-timeout={}s", processing_seconds(quota.min(8 << 30)));

@@ -1,6 +1,6 @@
-//! etcdctl in a runbook: it runs on hosts of the plan. Invariant: what a cluster wants of its clients comes from the environment of whoever
-//! runs the script and goes to the host through a pipe, so that it is in no script and no list of processes; that etcdctl fails is never taken
-//! for an answer.
+//! Runs etcdctl on the plan's hosts from a runbook. Credentials come from the script's environment and reach the host
+//! through a pipe, so they appear in neither the script nor the process list. An etcdctl failure is never interpreted
+//! as a result.
 
 use super::login_of;
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
 };
 use quorate_domain::names::split_url;
 
-/// `ctl`: login, its port, sudo, arguments. `leaderless`: the same three, then a member's address, port and URL.
+/// Shell functions. `etcdctl_command` takes login, SSH port, sudo prefix and arguments. `leaderless` takes the first
+/// three, then a member's address, port and URL.
 const FUNCTIONS: &str = r#"
 # Runs etcdctl on a host with the ETCDCTL_* credentials from this environment.
 access() {
@@ -38,7 +39,7 @@ leaderless() {
 }
 "#;
 
-/// etcdctl on the host of `login`.
+/// Returns the command that runs etcdctl on the host of `login`.
 pub fn etcdctl_command(login: &Login, args: &[&str]) -> String {
     let mut args: Vec<String> = args.iter().map(|w| (*w).to_owned()).collect();
     // A member that is closed to clients listens on loopback, which its certificate may not name.
@@ -53,7 +54,7 @@ fn login_args(login: &Login) -> String {
     format!("{} {} {}", quote(&login.destination), login.port, quote(sudo))
 }
 
-/// Exits 0 when no member follows a leader. Where that cannot be told, the script ends.
+/// Returns a condition that succeeds if no member has a leader. The script exits if that cannot be determined.
 pub fn no_quorum(login: &Login, cluster: &ClusterTarget) -> String {
     // Quoted twice: for the script, and for the host's shell.
     let quote_twice = |text: &str| quote(&quote(text));
@@ -64,8 +65,8 @@ pub fn no_quorum(login: &Login, cluster: &ClusterTarget) -> String {
     conditions.collect::<Vec<_>>().join(" && ")
 }
 
-/// What `steps` need before they ask a cluster anything. Where it wants certificates or a login, those are tried from each host
-/// that needs them, before anything is changed.
+/// Returns the shell functions that `steps` need to query a cluster. If the cluster requires certificates or a login,
+/// the script tests them from each host before it changes anything.
 pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
     let queried = queried_clusters(plan, steps);
     if queried.is_empty() {
@@ -76,7 +77,7 @@ pub fn preamble(plan: &Plan, steps: &[Step]) -> String {
         let reason = format!("{} requires client certificates or a login", cluster.name);
         script.push_str(&format!("[ -n \"$(access)\" ] || {}\n", exit_with_hint(&reason)));
     }
-    // One that the plan makes is not there yet.
+    // A cluster that the plan creates does not exist yet.
     for (login, cluster) in queried.iter().filter(|(_, cluster)| plan.cluster.is_some() && needs_credentials(cluster)) {
         let list =
             etcdctl_command(login, &["--endpoints", &cluster.endpoints(), "--command-timeout=5s", "member", "list"]);
@@ -101,7 +102,7 @@ fn exit_with_hint(reason: &str) -> String {
     format!("{{ echo {} >&2; exit 1; }}", quote(&format!("{reason}: {hint}")))
 }
 
-/// From where `steps` ask which cluster, each once.
+/// Returns each distinct pair of a login and a cluster that `steps` query from it.
 fn queried_clusters<'p>(plan: &'p Plan, steps: &'p [Step]) -> Vec<(&'p Login, &'p ClusterTarget)> {
     let mut pairs: Vec<(&Login, &ClusterTarget)> = Vec::new();
     for lane in steps.iter().flat_map(|step| &step.lanes) {

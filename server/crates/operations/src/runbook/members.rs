@@ -1,6 +1,6 @@
-//! Membership in a runbook: etcdctl on the first host. Invariant: like the console's own way it looks first, so that a
-//! script that was stopped can be run again, and where etcdctl gives no answer the script ends; ids that etcd gives only when a
-//! member is added are looked up by peer URL.
+//! Membership changes in a runbook, with etcdctl on the first host. Each change checks the current state first, so an
+//! interrupted script can be run again. The script exits if etcdctl gets no response. IDs of newly added members are
+//! looked up by peer URL.
 
 use super::etcdctl::etcdctl_command;
 use crate::{
@@ -11,8 +11,8 @@ use crate::{
 };
 use quorate_domain::{json_u64::JsonU64, names::split_url, snapshots::ContentSummary};
 
-/// Members that are not open to clients answer on their own hosts only: there the one of that host is asked, which answers
-/// with a majority behind it and not otherwise.
+/// Returns the endpoints for etcdctl. Members that are closed to clients listen only on loopback, so the local member
+/// is queried. It responds only if it has quorum.
 pub(super) fn endpoints(cluster: &ClusterTarget) -> String {
     let closed = cluster.members.iter().find(|m| m.loopback);
     let url = |m: &MemberTarget| {
@@ -29,13 +29,13 @@ fn etcdctl(login: &Login, cluster: &ClusterTarget, args: &[&str]) -> String {
     etcdctl_command(login, &[options.as_slice(), args].concat())
 }
 
-/// Exits 0 when the chosen members answer and are healthy.
+/// Returns a condition that succeeds if the selected members are healthy.
 pub fn healthy(login: &Login, cluster: &ClusterTarget, is_selected: impl Fn(&MemberTarget) -> bool) -> String {
     let selected = ClusterTarget {
         members: cluster.members.iter().filter(|m| is_selected(m)).cloned().collect(),
         ..cluster.clone()
     };
-    // etcdctl calls a member unhealthy while an alarm is raised, although it follows the leader.
+    // etcdctl reports a member as unhealthy while an alarm is raised, although it follows the leader.
     format!(
         "{{ health=$({} 2>&1) || {{ grep -q 'Active Alarm' <<<\"$health\" && \
          ! grep 'is unhealthy' <<<\"$health\" | grep -v 'Active Alarm' >/dev/null; }}; }}",
@@ -43,15 +43,15 @@ pub fn healthy(login: &Login, cluster: &ClusterTarget, is_selected: impl Fn(&Mem
     )
 }
 
-/// Exits 0 when a member says that it leads, and is no learner.
+/// Returns a condition that succeeds if the member reports that it is the leader and not a learner.
 pub fn is_leader(login: &Login, member: &MemberTarget) -> String {
     let status =
         etcdctl_command(login, &["--endpoints", &member.client_url, "--command-timeout=1s", "endpoint", "status"]);
     format!("{status} 2>/dev/null | grep -F ', true, false, ' >/dev/null")
 }
 
-/// Exits 0 when a member had as many live keys as the snapshot at this revision, or has now; which ones they are only the console
-/// knows.
+/// Returns a condition that succeeds if the member has the snapshot's number of live keys, at `revision` or now. Only
+/// the console can compare the keys themselves.
 pub fn key_count_matches(
     login: &Login,
     cluster: &ClusterTarget,
@@ -68,23 +68,25 @@ pub fn key_count_matches(
     format!("{} | grep -xF {} >/dev/null", etcdctl(login, &target, &count), quote(&expected))
 }
 
-/// Exits 0 when the learner has nearly all of the leader's log. `endpoint status` prints, by comma and space, the endpoint and some
-/// more, which is not the same in 3.5 and 3.6, and then: is leader, is learner, term, index, applied index.
+/// Returns a condition that succeeds if the learner has nearly all of the leader's log.
+///
+/// `endpoint status` prints comma-separated fields: the endpoint, fields that differ between 3.5 and 3.6, and then is
+/// leader, is learner, term, index and applied index.
 pub fn caught_up(login: &Login, cluster: &ClusterTarget, member: &MemberRef, entries: u64) -> String {
     let status = etcdctl(login, cluster, &["endpoint", "status"]);
     let awk = "{ for (i = 2; i < NF && ($i \" \" $(i + 1)) !~ /^(true|false) (true|false)$/; i++); \
                if ($i == \"true\") lead = $(i + 3); if ($1 == url) own = $(i + 4) } \
                END { exit !(own != \"\" && lead != \"\" && lead - own <= max && lead - own <= lead / 10) }";
     let (url, awk) = (quote(&member.client_url), quote(awk));
-    // A member that is down makes etcdctl fail after it has told of the others.
+    // If a member is down, etcdctl prints the others and then fails.
     format!("{{ {status} 2>/dev/null || true; }} | awk -F', ' -v url={url} -v max={entries} {awk}")
 }
 
-/// The change, unless it is so already.
+/// Returns the commands that make a membership change, unless it is already applied.
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: u32) -> String {
-    // A pipe or a condition around it would hide that etcdctl failed, and a member that is still there would pass for gone.
+    // A pipe or a condition would hide an etcdctl failure, and an existing member would look removed.
     let list = format!("members=$({})", etcdctl(login, cluster, &["member", "list"]));
-    // The member's line of the list, its id the first field.
+    // Selects the member's line in the list. The ID is the first field.
     let grep = |member: &MemberRef| match member.id {
         Some(id) => format!("grep {} <<<\"$members\"", quote(&format!("^{id},"))),
         None => format!("grep -F {} <<<\"$members\"", quote(&format!(", {},", member.peer_url))),
@@ -94,12 +96,12 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         let missing = quote(&format!("{} is not a member of {}", member.name, cluster.name));
         format!("{list}\nid=$({}) || {{ echo {missing} >&2; exit 1; }}", id_of(member))
     };
-    // The command is one quoted word; the id is put behind it when the script runs.
+    // The command is one quoted word, and the script appends the ID at run time.
     let with_id = |verb: &[&str]| {
         let args: Vec<&str> = verb.iter().copied().chain(["QUORATE_ID"]).collect();
         etcdctl(login, cluster, &args).replace("QUORATE_ID'", "'\"$id\"")
     };
-    // A change can succeed although etcdctl fails, as when the member that was asked is the one that is removed.
+    // A change can succeed although etcdctl fails, for example when the queried member is the one being removed.
     let ensure = |done: String, command: String| {
         format!(
             "SECONDS=0\nuntil {done} >/dev/null || {command} || {{ {list} && {done} >/dev/null; }}; do\n\
@@ -123,7 +125,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
         ),
         MemberCall::MoveLeader(m) => format!("{}\n{}", require_id(m), with_id(&["move-leader"])),
         MemberCall::StepDown(m) => {
-            // A member that is down makes etcdctl fail after it has told of the others.
+            // If a member is down, etcdctl prints the others and then fails.
             let status = etcdctl(login, cluster, &["endpoint", "status"]);
             let unreachable_message = quote(&format!("etcdctl cannot reach any member of {}", cluster.name));
             let member_url = quote(&format!("{},", m.client_url));
@@ -188,7 +190,7 @@ mod tests {
         }
     }
 
-    /// Whether a script comes to its end where `etcdctl` runs in place of the program.
+    /// Whether `script` succeeds when the shell code `etcdctl` replaces the real program.
     fn succeeds(script: &str, etcdctl: &str) -> bool {
         let script = format!("set -euo pipefail\nctl() {{ {etcdctl}; }}\n{script}\n");
         std::process::Command::new("bash").args(["-c", &script]).status().expect("bash runs").success()

@@ -1,4 +1,5 @@
-//! Certificate effects as OpenSSL commands. The console exports no key, so the script uses a local directory of its own.
+//! Certificate effects as OpenSSL commands. The console exports no key, so the script uses a local directory of its
+//! own.
 
 use super::remote_args;
 use crate::{

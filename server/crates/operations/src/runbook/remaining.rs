@@ -1,12 +1,11 @@
-//! The runbook of an operation that was begun. Invariant: what is done is never offered to be done again, also where this console
-//! cannot read the plan.
+//! The runbook of a started operation. It never repeats a completed step, even if this console cannot read the plan.
 
 use super::render_remaining;
 use crate::{engine::runnable_plan, shell::quote};
 use quorate_domain::operation::Progress;
 use quorate_store::OperationRow;
 
-/// What is left to do of an operation; `whole` is the runbook of all of its plan, as it was reviewed.
+/// Returns the runbook for the remaining steps. `full_runbook` is the reviewed script for the complete plan.
 pub fn remaining_runbook(row: &OperationRow, progress: &Progress, full_runbook: &str) -> String {
     match runnable_plan(row) {
         Ok(plan) => render_remaining(&plan, progress),
@@ -14,7 +13,8 @@ pub fn remaining_runbook(row: &OperationRow, progress: &Progress, full_runbook: 
     }
 }
 
-/// Another console wrote the script, and this one cannot tell its steps apart: a person has to, before it runs.
+/// Returns a script that exits until the user deletes the completed steps. Another console release wrote it, so this
+/// release cannot separate its steps.
 fn blocked_runbook(progress: &Progress, full_runbook: &str) -> String {
     let total = progress.steps.len();
     let done = progress.next_step().unwrap_or(total);

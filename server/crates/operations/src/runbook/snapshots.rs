@@ -1,5 +1,5 @@
-//! Snapshots in a runbook. Invariant: what is in a vault comes from whoever runs the script, as the file that SNAPSHOT names,
-//! and is held against the SHA-256 that was reviewed.
+//! Snapshot effects in a runbook. The user downloads the snapshot and names the file in `SNAPSHOT`. The script verifies
+//! it against the reviewed SHA-256.
 
 use super::{etcdctl::etcdctl_command, remote_args};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 use quorate_domain::HostId;
 
-/// The script of one piece of work; `logins` are those of all hosts.
+/// Returns the commands for one snapshot effect. `logins` are those of all hosts.
 pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
         SnapshotWork::Save { cluster, member } => {
@@ -30,7 +30,7 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
             let other = logins.iter().find(|(host, _)| host == from);
             let read = other.map(|(_, login)| remote_args(login, &["cat", source]));
             let put = remote_args(login, &["install", "-m", "0600", "/dev/stdin", path]);
-            // A file of its own: a pipe would hide that reading failed.
+            // Use a temporary file, because a pipe would hide a failed read.
             match read {
                 Some(read) => format!(
                     "carried=$(mktemp)\n{read} </dev/null >\"$carried\"\n{put} <\"$carried\"\nrm -f \"$carried\""
@@ -44,7 +44,8 @@ pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) ->
     }
 }
 
-/// Whether a step that is done checks the snapshot's file, and one of those that are left reads it: the console read another one.
+/// Whether a completed step must run again: it verifies the snapshot file, and a remaining step uploads that file. The
+/// console verified its own copy, not the user's.
 pub fn must_verify_again(done: &Step, remaining: &[Step]) -> bool {
     let has = |steps: &[Step], predicate: fn(&SnapshotWork) -> bool| {
         let mut actions = steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);

@@ -1,4 +1,4 @@
-//! What stands in a runbook, and what bash makes of it. Invariant: no host is reached from here; scripts that reach some are run in the lab.
+//! Tests of runbook content and its behavior in bash. They contact no host; lab tests run the scripts that do.
 
 use super::*;
 use crate::{
@@ -88,7 +88,7 @@ fn remaining_runbook_omits_completed_steps() {
     ] {
         assert!(script.contains(&expected), "{expected} in {script}");
     }
-    // The console has read the snapshot for itself; whoever runs the rest has to bring the file.
+    // The console fetched the snapshot for itself, so the user must supply the file for the remaining steps.
     progress.steps[index_of("prepare")..].fill(StepState::Waiting);
     let script = render_remaining(&plan, &progress);
     assert_valid_shell(&script);
@@ -101,7 +101,7 @@ fn cluster() -> ClusterTarget {
     ClusterTarget::from(&sample::context(3, &[]).record)
 }
 
-/// A plan that does this before another step, on a host that no ssh reaches.
+/// Builds a plan that runs `effect` before another step, on a host that ssh cannot reach.
 fn plan_starting_with(effect: Effect) -> Plan {
     let mut plan = crate::plan::tests::sample();
     plan.cluster = Some(ClusterId::from_random([9; 10]));
@@ -112,7 +112,7 @@ fn plan_starting_with(effect: Effect) -> Plan {
     plan
 }
 
-/// Runs the plan's script as somebody with this `ETCDCTL_USER`, sees it fail, and gives what it said.
+/// Runs the plan's script with this `ETCDCTL_USER`, asserts that it fails, and returns its stderr.
 fn run_failing(plan: &Plan, user: &str) -> String {
     let mut bash = Command::new("bash");
     for name in ["CACERT", "CERT", "KEY", "PASSWORD"] {

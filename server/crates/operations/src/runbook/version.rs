@@ -1,4 +1,5 @@
-//! Upgrades and downgrades in a runbook. etcdctl does not show the cluster version or the feature gates, so curl reads them.
+//! Upgrades and downgrades in a runbook. etcdctl does not show the cluster version or the feature gates, so curl reads
+//! them.
 
 use super::{action_script, condition_script, etcdctl::etcdctl_command};
 use crate::{
@@ -43,8 +44,8 @@ pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> St
     }
 }
 
-/// Enables or cancels a downgrade. The wait that follows decides: etcdctl fails if the change is already made, and lacks
-/// the command in 3.5.
+/// Enables or cancels a downgrade. Errors are ignored and the following wait checks the result, because etcdctl fails
+/// if the change is already applied and lacks the command in 3.5.
 pub fn downgrade(login: &Login, cluster: &ClusterTarget, to: Option<Version>) -> String {
     let (endpoints, command) = (cluster.endpoints(), downgrade_command(to));
     let args: Vec<&str> = ["--endpoints", endpoints.as_str()].into_iter().chain(command.split(' ')).collect();

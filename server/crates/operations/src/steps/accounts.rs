@@ -1,13 +1,12 @@
-//! The user that etcd runs as. Invariant: an existing user is reused as it is; one that the operation made goes at
-//! undo only when none of its files are left in the data directory.
+//! The user that etcd runs as. An existing user is not changed. A rollback removes a user that it created only if the
+//! data directory is gone.
 
 use super::{ReversibleActions, files::Ownership};
 use crate::effect::{Action, Condition, Run};
 
-/// The guide's user.
 pub const USER: &str = "etcd";
 
-/// A file or directory of that user and its group.
+/// Ownership by the etcd user and group.
 pub fn etcd_ownership(mode: u32) -> Ownership {
     Ownership::new(USER, USER, mode)
 }

@@ -1,5 +1,7 @@
-//! etcd's binaries on a host. Invariant: an archive is unpacked only after its SHA-256 was right; `etcd` itself is put
-//! in place last, so that a right version of it means that all three are there.
+//! Installs etcd's binaries on a host.
+//!
+//! An archive is unpacked only after its SHA-256 is verified. `etcd` is installed last, so its version proves that all
+//! three binaries are in place.
 
 use super::{HOST_DIR, ReversibleActions, files};
 use crate::effect::{Action, Condition, Effect, Run};
@@ -17,9 +19,7 @@ for new; do name=${new##*/.}; mv --no-target-directory "$new" "${new%/*}/${name%
 /// A release for one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// Version.
     pub version: Version,
-    /// Architecture.
     pub arch: Arch,
     /// SHA-256 of the archive in hex.
     pub sha256: String,
@@ -42,7 +42,7 @@ impl Release {
     }
 }
 
-/// This version is in `dir` already.
+/// Holds if this version is installed in `dir`.
 pub fn is_installed(version: Version, dir: &str) -> Condition {
     Condition::Prints {
         argv: vec![format!("{dir}/etcd"), "--version".into()],
@@ -81,7 +81,7 @@ pub fn download(release: &Release) -> ReversibleActions {
     )
 }
 
-/// The console pushes the archive.
+/// The console uploads the archive.
 pub fn push(release: &Release) -> ReversibleActions {
     let push = Effect::PushArchive {
         version: release.version,
@@ -102,7 +102,8 @@ fn with_archive(release: &Release, transfer: Vec<Action>) -> ReversibleActions {
     }
 }
 
-/// Unpacks the archive and puts the binaries in `dir`, root:root 0755; `present` are the ones that are there now.
+/// Unpacks the archive and installs the binaries in `dir` as root:root 0755. `present` names the binaries that exist
+/// already.
 pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, token: &str) -> ReversibleActions {
     let mut actions = ReversibleActions::default();
     for name in NAMES {
@@ -123,14 +124,13 @@ pub fn install(release: &Release, dir: &str, present: &[String], selinux: bool, 
     actions
 }
 
-/// Removes the archive. Not a part of `install`: a host that goes down between putting the
-/// binaries in place and this has them in place when the lane is tried again, and this is still to be done.
+/// Removes the archive. This is separate from `install`, which a retry skips once the binaries are in place.
 pub fn remove_archive(release: &Release) -> ReversibleActions {
     ReversibleActions::run(Run::new(["rm", "-f", &release.archive()]))
 }
 
-/// Unpacks the binaries beside their places, syncs them, and renames them there: after a power cut each is the old one or
-/// the new one, whole.
+/// Unpacks the binaries under temporary names, syncs them and renames them. After a power failure, each is intact in
+/// either the old or the new version.
 fn unpack(release: &Release, dir: &str) -> ReversibleActions {
     let temp_path = |name: &str| format!("{dir}/.{name}.quorate-new");
     let stem = release.version.archive_stem(release.arch);

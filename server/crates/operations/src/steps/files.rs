@@ -1,27 +1,23 @@
-//! Files and directories on a host. Invariant: what was there before is kept beside until undo or a person removes it.
+//! Writes files and directories on a host. A replaced file is backed up for the rollback.
 
 use super::{ReversibleActions, undo_dir};
 use crate::effect::{Action, Condition, Effect, Run};
 
-/// $1 the SHA-256 in hex, $2 the file. OpenSSL is tried first because it uses the CPU's SHA instructions, which Debian 12's
-/// sha256sum does not.
+/// $1 the SHA-256 in hex, $2 the file. OpenSSL is tried first because it uses the CPU's SHA instructions, which Debian
+/// 12's sha256sum does not.
 const VERIFY_SCRIPT: &str = r#"openssl sha256 -r "$2" 2>/dev/null | grep -q "^$1 " ||
 printf '%s  %s\n' "$1" "$2" | sha256sum --check --strict - ||
 { rm -f -- "$2"; echo 'checksum mismatch: the file was deleted. Retry; if the mismatch repeats, do not trust its source' >&2; exit 1; }"#;
 
-/// Who owns a file or directory and what its mode is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ownership {
-    /// Owner.
     pub owner: String,
-    /// Group.
     pub group: String,
     /// Permission bits.
     pub mode: u32,
 }
 
 impl Ownership {
-    /// `owner:group` with `mode`.
     pub fn new(owner: &str, group: &str, mode: u32) -> Self {
         Self { owner: owner.into(), group: group.into(), mode }
     }
@@ -32,11 +28,11 @@ pub fn verify(path: &str, sha256: &str) -> Run {
     Run::new(["/bin/sh", "-c", VERIFY_SCRIPT, "sh", sha256, path]).with_timeout(60)
 }
 
-/// Keeps a copy of `path` before it is replaced; undo brings the copy back.
+/// Backs up `path` before it is replaced. The rollback restores the backup.
 pub fn back_up(path: &str, token: &str) -> ReversibleActions {
     let dir = undo_dir(token);
     let backup = backup_path(path, token);
-    // Whole or not at all: a copy that a full disk cut short must never count as what was there.
+    // Copy under a temporary name, so that a copy truncated by a full disk is never taken for the backup.
     let partial = format!("{backup}.part");
     let unless_backed_up =
         |argv: &[&str]| Action::from(Run::new(argv.iter().copied())).unless(Condition::exists(&backup));
@@ -54,12 +50,12 @@ pub fn back_up(path: &str, token: &str) -> ReversibleActions {
     }
 }
 
-/// Where [`keep`] puts the copy.
+/// Where [`back_up`] stores the copy.
 pub fn backup_path(path: &str, token: &str) -> String {
     format!("{}/{}", undo_dir(token), path.trim_start_matches('/').replace('/', "%"))
 }
 
-/// Writes a file; `before` is its content now, if it is there. Undo restores or removes it.
+/// Writes a file. `before` is its current content, if it exists. The rollback restores or removes it.
 pub fn put(path: &str, ownership: &Ownership, content: &str, before: Option<&str>, token: &str) -> ReversibleActions {
     let write: Action = Effect::PutFile {
         path: path.into(),
@@ -77,8 +73,8 @@ pub fn put(path: &str, ownership: &Ownership, content: &str, before: Option<&str
     }
 }
 
-/// Makes a directory or gives an existing one this ownership; `before` is what it has now. Undo removes it if it was
-/// not there and is empty, or gives it its ownership back.
+/// Creates a directory or changes its ownership. `before` is the current ownership, if it exists. The rollback restores
+/// that, or removes a new directory if it is empty.
 pub fn directory(path: &str, ownership: &Ownership, before: Option<&Ownership>) -> ReversibleActions {
     let mode = |bits: u32| format!("{bits:04o}");
     let create =

@@ -1,11 +1,12 @@
-//! Keeps etcd on a host from starting, whoever asks for it: a person, systemd, a reboot. Invariant: hold and drop-in lie in one
-//! directory, so that no file system that is mounted late, or not at all, can show one without the other; the unit itself stays
-//! as it is.
+//! A hold prevents etcd from starting, whether manually, through systemd or at boot.
+//!
+//! The hold file and its drop-in share one directory, so a missing or late mount cannot expose one without the other.
+//! The unit file is not changed.
 
 use super::ReversibleActions;
 use crate::effect::{Action, Condition, Effect, Run};
 
-/// What lies beside the hold and says so to whoever finds it.
+/// The content of the hold file, for an operator who finds it.
 const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
                      The operation that wrote this removes it. By hand: remove it, then start the unit.\n";
 
@@ -13,7 +14,7 @@ fn directory(unit: &str) -> String {
     format!("/etc/systemd/system/{unit}.d")
 }
 
-/// While this file is there, the unit does not start. Removing it lifts the hold, without a reload.
+/// The unit does not start while this file exists. Removing it lifts the hold without a reload.
 pub fn hold_path(unit: &str) -> String {
     format!("{}/quorate-hold", directory(unit))
 }
@@ -22,7 +23,7 @@ fn drop_in_path(unit: &str) -> String {
     format!("{}/quorate-hold.conf", directory(unit))
 }
 
-/// Holds the unit; one that runs goes on until it is stopped.
+/// Holds the unit. A running unit is not stopped.
 pub fn hold(unit: &str) -> Vec<Action> {
     let (directory, hold_file, drop_in) = (directory(unit), hold_path(unit), drop_in_path(unit));
     let condition = format!("ConditionPathExists=!{hold_file}");
@@ -38,7 +39,7 @@ pub fn hold(unit: &str) -> Vec<Action> {
         Run::new(["mkdir", "--parents", &directory]).into(),
         put(&hold_file, HOLD_NOTICE.into()).into(),
         put(&drop_in, format!("[Unit]\n{condition}\n")).into(),
-        // The names too must outlive a power cut.
+        // Sync the directory entries too, so that the hold survives a power failure.
         Run::new(["sync", &directory]).into(),
         Run::new(["systemctl", "daemon-reload"]).into(),
         Effect::Guard {
@@ -52,7 +53,7 @@ pub fn hold(unit: &str) -> Vec<Action> {
     ]
 }
 
-/// Lifts it. The unit is left as it is, so one that does not run has to be started.
+/// Lifts the hold without starting the unit.
 pub fn lift(unit: &str) -> Vec<Action> {
     let (directory, hold_file, drop_in) = (directory(unit), hold_path(unit), drop_in_path(unit));
     vec![
@@ -63,21 +64,19 @@ pub fn lift(unit: &str) -> Vec<Action> {
     ]
 }
 
-/// How a unit was found before it is held.
+/// The state of a unit before it is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PriorUnitState {
-    /// It ran, or tried to.
+    /// Running or starting.
     Running,
-    /// It did not run.
     Stopped,
-    /// An operation that has not ended held it already.
+    /// Already held by an unfinished operation.
     Held,
-    /// Such an operation held it, but had not stopped it yet.
+    /// Already held by an unfinished operation that had not stopped it yet.
     HeldAndRunning,
 }
 
 impl PriorUnitState {
-    /// Of a unit that is held, or else runs (or tries to).
     pub fn new(held: bool, running: bool) -> Self {
         match (held, running) {
             (true, false) => Self::Held,
@@ -88,7 +87,7 @@ impl PriorUnitState {
     }
 }
 
-/// Holds the unit; undo lifts the hold and starts the unit if it ran before. One that somebody else set stays.
+/// Holds the unit. The rollback restores the prior state, including another operation's hold.
 pub fn reversible_hold(unit: &str, prior: PriorUnitState) -> ReversibleActions {
     let undo = match prior {
         PriorUnitState::Running => [lift(unit), start(unit)].concat(),

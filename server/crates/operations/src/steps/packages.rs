@@ -1,6 +1,8 @@
-//! etcd out of a host's package manager. Invariant: its unit is masked before a package is unpacked, because Debian's starts at once,
-//! as a cluster of its own; packages are held at their version, because an automatic upgrade would restart all members together; undo
-//! removes and never purges, which would delete /var/lib/etcd. Which packages those are is decided in `domain::packages`.
+//! Installs etcd with the host's package manager. `domain::packages` chooses the packages.
+//!
+//! - The unit is masked first, because Debian's package would start etcd as a cluster of its own.
+//! - Packages are held, because an automatic upgrade would restart all members at once.
+//! - The rollback never purges, because that would delete /var/lib/etcd.
 
 use super::{ReversibleActions, binaries::BIN_DIR, files, service};
 use crate::effect::{Action, Condition, Run};
@@ -11,7 +13,7 @@ use quorate_domain::{
     version::Version,
 };
 
-/// Asks nothing, waits for others that install, and leaves other services alone.
+/// Runs non-interactively, waits for the dpkg lock and restarts no other services.
 const APT_GET: [&str; 10] = [
     "env",
     "DEBIAN_FRONTEND=noninteractive",
@@ -27,17 +29,18 @@ const APT_GET: [&str; 10] = [
 const APT_INSTALL: [&str; 5] =
     ["-o", "Dpkg::Options::=--force-confold", "--no-install-recommends", "--no-remove", "install"];
 const DNF_INSTALL: [&str; 4] = ["dnf", "--assumeyes", "--setopt=install_weak_deps=False", "install"];
-/// None of the packages `$@` is there, whole or in part; what a removal leaves is only configuration.
+/// Succeeds if none of the packages `$@` is fully or partly installed. Leftover configuration files do not count.
 const NOT_INSTALLED_SCRIPT: &str = "! dpkg-query --show --showformat '${db:Status-Status}\\n' \"$@\" 2>/dev/null \
                     | grep -qvx -e not-installed -e config-files";
-/// How long packages may take to be brought and unpacked, after waiting for others.
+/// Covers the wait for the package lock, the download and the installation.
 const INSTALL_SECONDS: u32 = 1200;
-/// How long removing them may take, after waiting for others.
+/// Covers the wait for the package lock and the removal.
 const REMOVE_SECONDS: u32 = 420;
 
-/// Installs the release `wanted` unless it is there, and holds it. `etcd` is what the host had before.
+/// Installs and holds `version`, skipping packages that are already installed or held. `etcd` describes the existing
+/// installation.
 pub fn install(packages: &Packages, version: Version, etcd: &EtcdFacts, token: &str) -> ReversibleActions {
-    // Where they are not offered, a failed check says so.
+    // A failed check reports packages that are unavailable.
     let pins = packages.for_release(version).unwrap_or_default();
     let missing: Vec<&PinnedPackage> = pins.iter().filter(|pin| pin.installed.is_none()).collect();
     let unheld: Vec<&PinnedPackage> = pins.iter().filter(|pin| packages.can_hold && !pin.held).collect();
@@ -92,7 +95,7 @@ fn package_spec(manager: PackageManager, pin: &PinnedPackage) -> String {
     }
 }
 
-/// Keeps what the packages write over, and masks the unit; the console's own takes the place of the mask later.
+/// Backs up the files that the packages overwrite, and masks the unit. The console's unit replaces the mask later.
 fn back_up_and_mask(etcd: &EtcdFacts, token: &str) -> ReversibleActions {
     let binaries = etcd.binaries.iter().map(|(name, _)| files::back_up(&format!("{BIN_DIR}/{name}"), token));
     let back_up = |content: &Option<String>, path: &str| match content {
@@ -113,7 +116,6 @@ fn names<'a>(pins: &'a [&PinnedPackage]) -> impl Iterator<Item = String> + 'a {
     pins.iter().map(|pin| pin.name.clone())
 }
 
-/// `words`, then `more`.
 fn run(args: &[&str], extra_args: impl IntoIterator<Item = String>) -> Run {
     Run::new(args.iter().map(|word| (*word).to_owned()).chain(extra_args))
 }
@@ -124,13 +126,13 @@ fn install_packages(manager: PackageManager, pins: &[&PinnedPackage]) -> Reversi
         PackageManager::Apt => {
             let apt_get = |args: &[&'static str]| [APT_GET.as_slice(), args].concat();
             let remove = run(&apt_get(&["remove"]), names(pins)).with_timeout(REMOVE_SECONDS);
-            // apt-get fails for packages that no list names any more.
+            // apt-get fails for packages that are no longer in any package list.
             let not_installed =
                 Condition::succeeds(run(&["/bin/sh", "-c", NOT_INSTALLED_SCRIPT, "sh"], names(pins)).argv);
             ReversibleActions {
                 actions: vec![
                     repair_dpkg(),
-                    // A list that is not to be had does not matter when the package is.
+                    // A failed list update does not matter if the package is still available.
                     run(&apt_get(&["update"]), []).with_timeout(300).allow_status(100).as_job().into(),
                     run(&apt_get(&APT_INSTALL), versions).with_timeout(INSTALL_SECONDS).as_job().into(),
                 ],
@@ -148,20 +150,22 @@ fn install_packages(manager: PackageManager, pins: &[&PinnedPackage]) -> Reversi
     }
 }
 
-/// A dpkg that was cut off refuses everything until this was done. Where it cannot be, apt-get says why.
+/// Completes an interrupted dpkg run, which would block all package operations. If this fails, apt-get reports the
+/// reason.
 fn repair_dpkg() -> Action {
     let configure = ["env", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--force-confold", "--configure", "--pending"];
     Run::new(configure).with_timeout(300).allow_status(1).allow_status(2).into()
 }
 
-/// Holds packages at their version; undo lets them go.
+/// Holds packages at their version. The rollback releases them.
 fn hold_packages(manager: PackageManager, names: &[String]) -> ReversibleActions {
     let (hold, release): (&[&str], &[&str]) = match manager {
         PackageManager::Apt => (&["apt-mark", "hold"], &["apt-mark", "unhold"]),
         PackageManager::Dnf => (&["dnf", "versionlock", "add"], &["dnf", "versionlock", "delete"]),
     };
     let command = |args: &[&str]| run(args, names.to_vec()).with_timeout(120);
-    // apt-mark's 100: it knows no such package any more. Should the hold stay for another reason, removing fails and says so.
+    // apt-mark exits with 100 for an unknown package. If the hold remains for another reason, the removal fails and
+    // reports it.
     ReversibleActions { actions: vec![command(hold).into()], undo: vec![command(release).allow_status(100).into()] }
 }
 

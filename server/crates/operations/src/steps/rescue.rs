@@ -1,7 +1,8 @@
-//! What a rescue does to a dead member's data: keeps a cold copy, and lets a throw-away etcd open another copy, log and all, to save a
-//! snapshot of it. Invariant: the data itself is only read. `force-new-cluster` stands in one file, in the throw-away etcd's own
-//! directory, whose data directory is a copy there; that etcd has no network but its own loopback, and its clients' socket lies in a
-//! directory that only root and its user enter. It is a transient unit: nothing starts it again.
+//! Quorum recovery actions on a surviving member's data: keep a cold copy, then open a second copy and its WAL in a
+//! temporary etcd to save a snapshot.
+//!
+//! The original data is only read. `force-new-cluster` appears only in the temporary etcd's configuration. That etcd is
+//! a transient unit with a private network, and only root and the etcd user can reach its client socket.
 
 use super::{ReversibleActions, binaries::Release, restore::RestoreSpec};
 use crate::{
@@ -9,11 +10,12 @@ use crate::{
     effect::{Action, Condition, Effect, Run},
 };
 
-/// The name of its socket, which etcd makes of `unix://name:port` in the directory it runs in.
+/// etcd creates a `unix://name:port` socket in its working directory.
 const SOCKET: &str = "unix://throwaway:1";
 
-/// $1 data directory, $2 directory of the log where that is elsewhere or empty, $3 the copy, $4 the one file that has to be whole, or empty
-/// where all have to be. Links are followed: whoever opens a copy must not write to a log on another disk. Synced before it has its name.
+/// $1 data directory, $2 separate WAL directory or empty, $3 the copy, $4 the only file that must be readable, or empty
+/// if all must be. Symbolic links are followed, so that opening the copy cannot write to a WAL on another disk. The
+/// copy is synced before it is renamed.
 const COPY_SCRIPT: &str = r#"set -eu
 umask 077
 part=$3.part
@@ -32,7 +34,7 @@ mv -T -- "$part" "$3"
 du -sh -- "$3"
 "#;
 
-/// $1 seconds, $2 `COPY`, then what that takes. What cannot be read is said, and nothing of a half copy stays.
+/// $1 seconds, $2 `COPY_SCRIPT`, then its arguments. A failure is only reported, and the partial copy is removed.
 const BEST_EFFORT_COPY_SCRIPT: &str = r#"limit=$1 copy=$2
 shift 2
 timeout -k 10 "$limit" /bin/sh -c "$copy" sh "$@" && exit
@@ -40,7 +42,7 @@ rm -rf -- "$3.part"
 echo "cannot copy all of $1/member; the original stays in place until it is moved aside"
 "#;
 
-/// $1 the file, $2 its name beside the data. Synced before it has that: whoever reads it begins with all of it.
+/// $1 source, $2 destination. The copy is synced before it is renamed, so a reader never sees a partial file.
 const ATOMIC_COPY_SCRIPT: &str = r#"set -eu
 cp --reflink=auto --no-target-directory -- "$1" "$2.part"
 sync -- "$2.part"
@@ -48,9 +50,10 @@ mv -T -- "$2.part" "$2"
 "#;
 
 /// $1 unit, $2 its directory, $3 the cold copy, $4 user, $5 group, $6 seconds, $7 the socket, $8 the installed etcd.
-/// A cluster that wants a login gives no
-/// snapshot without one, and the console's may be gone: then the database is taken as etcd left it, which is the same. Disks for data are
-/// often mounted noexec: what was brought there does not run then, and the etcd that is installed opens the copy.
+///
+/// With authentication enabled, a snapshot needs a login that may no longer be valid, so the script falls back to
+/// copying the database file, which is equivalent. Data disks are often mounted noexec; if the uploaded etcd cannot
+/// run, the installed one is used.
 const SNAPSHOT_SCRIPT: &str = r#"set -eu
 unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
 umask 077
@@ -94,26 +97,26 @@ rm -rf -- data bin etcd.tar.gz
 ls -l -- saved.db
 "#;
 
-/// Where the cold copy of a data directory lies.
+/// The path of a data directory's cold copy.
 pub fn copy_path(data_dir: &str, token: &str) -> String {
     format!("{data_dir}/copy-{token}")
 }
 
-/// Where the database lies in a data directory, and in its copy.
+/// The path of the database, relative to a data directory or its copy.
 pub const DATABASE: &str = "member/snap/db";
 
-/// What of a cold copy the new cluster begins with.
+/// The part of a cold copy that the recovery depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequiredData {
-    /// All of it.
     All,
-    /// The database: a log that cannot be read keeps nobody from it.
+    /// Only the database. An unreadable WAL is tolerated.
     Database,
-    /// Nothing: it is a last resort, and a disk that cannot be read must not keep others from being rescued.
+    /// The copy is only a last resort, so an unreadable disk must not block the recovery.
     Nothing,
 }
 
-/// A copy of a stopped member's data that nothing touches again, beside it. Undo leaves it: it is what is left when all else fails.
+/// Copies a stopped member's data within its data directory. The copy is never modified, and a rollback keeps it as a
+/// last resort.
 pub fn cold_copy(
     data_dir: &str,
     wal_dir: Option<&str>,
@@ -126,7 +129,7 @@ pub fn cold_copy(
     let args = [data_dir, wal_dir.unwrap_or(""), &copy, required_file];
     let limit = seconds.to_string();
     let (argv, seconds) = match required {
-        // Its own end comes first, so that it can say so.
+        // The script's own timeout must expire first, so that it can report the failure.
         RequiredData::Nothing => {
             (vec!["/bin/sh", "-c", BEST_EFFORT_COPY_SCRIPT, "sh", &limit, COPY_SCRIPT], seconds.saturating_add(60))
         }
@@ -136,33 +139,30 @@ pub fn cold_copy(
     ReversibleActions::run_unless(run.with_timeout(seconds).as_job(), Condition::exists(&copy))
 }
 
-/// Brings a file of the same host to the name that a restore reads it by. One that is there is whole and may be read at this moment, by a
-/// restore that a console which died began: it is left alone.
+/// Copies a file on the host to the path that a restore reads. An existing destination is complete and is not touched,
+/// because a restore started before a console crash may be reading it.
 pub fn copy_for_restore(path: &str, to: &str, seconds: u32) -> Action {
     let run = Run::new(["/bin/sh", "-c", ATOMIC_COPY_SCRIPT, "sh", path, to]).with_timeout(seconds).as_job();
     Action::from(run).unless(Condition::exists(to))
 }
 
-/// An etcd that opens a copy of one member's data as a cluster of one, and is gone once it gave a snapshot.
+/// A temporary single-member etcd that opens a copy of a member's data, saves a snapshot and exits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryEtcd<'a> {
-    /// Whose data.
+    /// The member whose data is opened.
     pub spec: RestoreSpec<'a>,
-    /// Path of the installed etcd.
     pub installed_binary: &'a str,
-    /// Which etcd; the installed one if none.
+    /// The release to run; `None` uses the installed etcd.
     pub release: Option<Release>,
-    /// How long all of it may take.
     pub timeout_seconds: u32,
 }
 
 impl RecoveryEtcd<'_> {
-    /// Its directory, on the disk of the data.
+    /// The working directory, on the same disk as the data.
     pub fn scratch_dir(&self) -> String {
         format!("{}/.rescue-{}", self.spec.data_dir, self.spec.token)
     }
 
-    /// The snapshot that it leaves.
     pub fn snapshot_path(&self) -> String {
         format!("{}/saved.db", self.scratch_dir())
     }
@@ -171,10 +171,7 @@ impl RecoveryEtcd<'_> {
         format!("quorate-rescue-{}", self.spec.token)
     }
 
-    /// Its own configuration: the one place where a new cluster is forced.
-    ///
-    /// # Errors
-    /// In words; a fault of this code.
+    /// The configuration of the temporary etcd. This is the only place that sets `force-new-cluster`.
     fn conf(&self) -> Result<String, String> {
         let text = |value: &str| Some(value.to_owned());
         let peer = "http://127.0.0.1:2380";
@@ -193,10 +190,7 @@ impl RecoveryEtcd<'_> {
         Ok(format!("{}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
     }
 
-    /// Opens the cold copy and saves a snapshot.
-    ///
-    /// # Errors
-    /// In words; a fault of this code.
+    /// Opens a copy of the cold copy and saves a snapshot.
     pub fn save_snapshot(&self) -> Result<ReversibleActions, String> {
         let (scratch_dir, conf) = (self.scratch_dir(), self.conf()?);
         let (user, group) = self.spec.owner.split_once(':').unwrap_or((self.spec.owner, self.spec.owner));
@@ -238,7 +232,7 @@ impl RecoveryEtcd<'_> {
         Ok(ReversibleActions { actions, undo: self.clean_up() })
     }
 
-    /// It is not there any more, whatever became of it.
+    /// Stops the temporary etcd and removes its directory.
     pub fn clean_up(&self) -> Vec<Action> {
         vec![
             // 5: there is no such unit.
@@ -328,7 +322,7 @@ pub(crate) mod tests {
         assert_eq!(std::fs::read_to_string(copied.join("0.wal")).expect("copied"), "log");
     }
 
-    /// Runs a command as a host would whose `cp` is another one; whether it ended well, and what it printed.
+    /// Runs a command with `cp` replaced by the given script. Returns whether it succeeded, and its output.
     fn run(action: &Action, cp: &str) -> (bool, String) {
         let programs = tempfile::tempdir().expect("a directory");
         let file = programs.path().join("cp");
@@ -343,7 +337,7 @@ pub(crate) mod tests {
 
     #[test]
     fn read_error_fails_the_copy_only_if_the_data_is_required() {
-        // All but one file of the log is copied, as `cp` goes on after one that it cannot read.
+        // Simulates one unreadable WAL file: `cp` copies the rest, then fails.
         let failing_cp =
             "/bin/cp \"$@\" || exit\ncase \"$*\" in */member) echo 'Input/output error' >&2; exit 1 ;; esac";
         for (required, should_succeed, copied) in [
@@ -386,7 +380,7 @@ pub(crate) mod tests {
         program("bin/systemd-run", "echo \"started $*\"");
         program("bin/etcd", "exit 0");
         program("bin/etcdctl", "for last; do :; done; echo saved >\"$last\"");
-        // What a shell answers for a program below a mount with noexec.
+        // A shell exits with 126 for a program on a noexec mount.
         program("release/etcd/etcd", "exit 126");
         let (release, archive) = (path("release"), path("room/etcd.tar.gz"));
         let pack = ["--create", "--gzip", "--file", &archive, "--directory", &release, "etcd"];

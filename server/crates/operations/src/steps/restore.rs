@@ -1,57 +1,55 @@
-//! A snapshot into a member's data directory, beside what is there. Invariant: nothing of the old data is deleted, only set aside
-//! within its own directory, which may be a mount point; what is restored is whole and synced before it gets its name.
+//! Restores a snapshot into a member's data directory, next to the existing data.
+//!
+//! Old data is never deleted. It is moved aside within the data directory, which can be a mount point. Restored data is
+//! complete and synced before it is renamed.
 
 use super::{ReversibleActions, files};
 use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
 use quorate_domain::cluster::ClusterMemberRecord;
 
-/// What one member begins with.
+/// The parameters for restoring one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreSpec<'a> {
-    /// etcd's data directory.
     pub data_dir: &'a str,
-    /// Its directory for the log, where it has one of its own.
+    /// The WAL directory, if it is separate.
     pub wal_dir: Option<&'a str>,
     /// `owner:group` of the data.
     pub owner: &'a str,
     /// Path of etcdutl on the host, or of an etcdctl that can restore snapshots.
     pub etcdutl: &'a str,
-    /// The member's name.
     pub name: &'a str,
-    /// Its peer URL.
     pub peer_url: &'a str,
-    /// All members: `name=peer URL` by commas.
+    /// Comma-separated `name=peer URL` pairs.
     pub initial_cluster: &'a str,
-    /// `initial-cluster-token`, also in the names of what is set aside.
+    /// `initial-cluster-token`. It also names the directories that old data is moved to.
     pub token: &'a str,
-    /// Revisions are raised by so many, and what was before is marked as compacted.
+    /// Raises the revision by this amount and marks earlier revisions as compacted.
     pub bump: Option<u64>,
 }
 
-/// $1 where it is restored to, $2 its name once it is whole, $3 the same for its log or empty, $4 owner; then the command.
+/// $1 temporary directory, $2 final directory, $3 WAL directory or empty, $4 owner; then the restore command.
 const RESTORE_SCRIPT: &str = "set -eu; part=$1 ready=$2 wal=$3 owner=$4; shift 4; \
                        rm -rf -- \"$part\" ${wal:+\"$wal\"}; \"$@\"; \
                        chown -R -- \"$owner\" \"$part\" ${wal:+\"$wal\"}; \
                        if command -v restorecon >/dev/null 2>&1; then restorecon -R -- \"$part\" ${wal:+\"$wal\"}; fi; \
                        sync -f \"$part\"; [ -z \"$wal\" ] || sync -f \"$wal\"; mv -T -- \"$part\" \"$ready\"; sync -- \"$(dirname -- \"$ready\")\"";
 
-/// $1 from, $2 to: the files of a log, however many; none is fine.
+/// Moves the WAL files from $1 to $2. Succeeds if there are none.
 const MOVE_WAL_SCRIPT: &str = "set -eu; [ -d \"$1\" ] || exit 0; \
                         for f in \"$1\"/*.wal \"$1\"/*.tmp \"$1\"/*.broken; do [ ! -e \"$f\" ] || mv -nt \"$2\" -- \"$f\"; done; \
                         sync \"$1\" \"$2\"";
 
-/// How fast a database is restored at least: it is read, hashed and written, and a slow disk writes 10 MB/s.
+/// The database is read, hashed and written, and a slow disk writes 10 MB/s.
 const MIN_RESTORE_BYTES_PER_SECOND: u64 = 5 << 20;
 
-/// The slowest line that is waited for.
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// How long it may take to work through so many bytes on one host.
+/// The timeout for processing `bytes` on one host.
 pub fn processing_seconds(bytes: u64) -> u32 {
     u32::try_from(120 + bytes / MIN_RESTORE_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
 
-/// How long it may take to bring so many bytes from the console to a host, or the other way.
+/// The timeout for transferring `bytes` between the console and a host.
 pub fn transfer_seconds(bytes: u64) -> u32 {
     u32::try_from(60 + bytes / MIN_TRANSFER_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
@@ -61,7 +59,7 @@ impl RestoreSpec<'_> {
         format!("{}/.restore-{}", self.data_dir, self.token)
     }
 
-    /// Where the database is brought to.
+    /// The path that the snapshot is uploaded to.
     pub fn database_path(&self) -> String {
         format!("{}.db", self.prepared_dir())
     }
@@ -74,12 +72,12 @@ impl RestoreSpec<'_> {
         format!("{}/aside-{}", self.data_dir, self.token)
     }
 
-    /// What holds once the member's new data lies beside the old.
+    /// Holds once the restored data is ready next to the old data.
     pub fn is_prepared(&self) -> Condition {
         Condition::exists(&self.prepared_dir())
     }
 
-    /// Brings the database and restores it beside what is there. etcd may run meanwhile.
+    /// Uploads the snapshot and restores it next to the existing data. etcd may keep running.
     pub fn prepare(&self, snapshot: &SnapshotRef, has_checksum: bool) -> ReversibleActions {
         let database = self.database_path();
         let upload = SnapshotWork::Upload { snapshot: snapshot.clone(), path: database.clone() };
@@ -91,7 +89,7 @@ impl RestoreSpec<'_> {
         self.prepare_from(transfer, seconds, has_checksum)
     }
 
-    /// The same with a database that `bring` puts where [`Self::database`] says.
+    /// Like `prepare`, for a database that `transfer` stores at [`Self::database_path`].
     pub fn prepare_from(&self, transfer: Vec<Action>, seconds: u32, has_checksum: bool) -> ReversibleActions {
         let (database, prepared_dir) = (self.database_path(), self.prepared_dir());
         let mut actions = transfer;
@@ -137,13 +135,13 @@ impl RestoreSpec<'_> {
             argv.extend(["--bump-revision".to_owned(), bump.to_string(), "--mark-compacted".to_owned()]);
         }
         if !has_checksum {
-            // A copied database has no digest of etcd's own; that of the console was right a moment ago.
+            // A copied database has no etcd checksum. The console's checksum was verified just before.
             argv.push("--skip-hash-check".to_owned());
         }
         Run::new(argv)
     }
 
-    /// Sets the data of a stopped member aside; undo brings it back.
+    /// Moves a stopped member's data aside. The rollback moves it back.
     pub fn set_aside(&self) -> ReversibleActions {
         let (member, aside) = (format!("{}/member", self.data_dir), self.aside_dir());
         let mut work = move_into(&member, &aside, "member");
@@ -153,7 +151,7 @@ impl RestoreSpec<'_> {
         work
     }
 
-    /// Brings back what an operation with the token `earlier` set aside; undo sets it aside there again.
+    /// Moves back the data that the operation with `earlier_token` set aside. The rollback sets it aside again.
     pub fn move_back(&self, earlier_token: &str) -> ReversibleActions {
         let (member, aside) = (format!("{}/member", self.data_dir), format!("{}/aside-{earlier_token}", self.data_dir));
         let mut work = ReversibleActions {
@@ -166,7 +164,7 @@ impl RestoreSpec<'_> {
         work
     }
 
-    /// Gives what was prepared its name; undo sets it aside too, beside the old data.
+    /// Moves the prepared data into place. The rollback moves it aside, next to the old data.
     pub fn move_into_place(&self) -> ReversibleActions {
         let (prepared, member) = (format!("{}/member", self.prepared_dir()), format!("{}/member", self.data_dir));
         let mut work = ReversibleActions {
@@ -185,7 +183,7 @@ impl RestoreSpec<'_> {
         work
     }
 
-    /// Removes what `prepare` made and `place` emptied, and the database where a console died before it was removed.
+    /// Removes the emptied preparation directories, and the uploaded database if a console crash left it behind.
     pub fn clean_up(&self) -> Vec<Action> {
         let remove_if_empty = |path: &str| {
             Action::from(Run::new(["rmdir", "--ignore-fail-on-non-empty", path])).unless(Condition::absent(path))
@@ -197,7 +195,7 @@ impl RestoreSpec<'_> {
     }
 }
 
-/// Without it, a file system that was not mounted would pass for one where all was moved already, and etcd begin with nothing.
+/// Without this test, an unmounted file system would look like a completed move, and etcd would start with no data.
 fn require_dir(path: &str) -> Action {
     Run::new(["test", "-d", path]).into()
 }
@@ -210,7 +208,7 @@ fn rename(from: &str, to: &str) -> Action {
     Action::from(Run::new(["mv", "--no-target-directory", from, to])).unless(Condition::absent(from))
 }
 
-/// Moves `from` into the directory `to` as `name`, and back.
+/// Moves `from` into the directory `to` as `name`. The rollback moves it back.
 pub fn move_into(from: &str, to: &str, name: &str) -> ReversibleActions {
     let destination = format!("{to}/{name}");
     ReversibleActions {
@@ -232,14 +230,15 @@ fn move_wal(from: &str, to: &str) -> ReversibleActions {
     }
 }
 
-/// $1 unit, $2 data directory, $3 and $4 ports. A process is known by what it holds open, however it was started.
+/// $1 unit, $2 data directory, $3 and $4 ports. Processes are found by their open files, regardless of how they were
+/// started.
 const IS_STOPPED_SCRIPT: &str = "case $(systemctl show --property=ActiveState --value \"$1\") in inactive|failed) ;; *) exit 1 ;; esac; \
                        d=$(readlink -f -- \"$2\") || d=$2; \
                        ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF -- \"-> $d/member/\" && exit 1; \
                        sockets=$(cat /proc/net/tcp*) || exit 1; \
                        ! printf '%s\\n' \"$sockets\" | grep -qE \":($(printf '%04X|%04X' \"$3\" \"$4\")) 0+:0000 0A \"";
 
-/// The member is stopped for sure: its unit, any process on its data, its ports.
+/// Holds if the unit is inactive, no process has the data open, and nothing listens on the ports.
 pub fn is_stopped(unit: &str, data_dir: &str, ports: [u16; 2]) -> Condition {
     let [client, peer] = ports.map(|port| port.to_string());
     Condition::succeeds(["/bin/sh", "-c", IS_STOPPED_SCRIPT, "sh", unit, data_dir, &client, &peer])
@@ -250,8 +249,8 @@ pub const STOP_SECONDS: u32 = 15;
 /// The same without quorum, when no open request can succeed.
 pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
 
-/// $1 unit, $2 seconds. A former leader can hang in its shutdown, waiting without a timeout for the version of a peer that lost
-/// power. SIGKILL loses nothing, because the WAL is synced.
+/// $1 unit, $2 seconds. A former leader can hang in its shutdown, waiting without a timeout for the version of a peer
+/// that lost power. SIGKILL loses nothing, because the WAL is synced.
 const STOP_SCRIPT: &str = r#"timeout "$2" systemctl stop "$1" && exit
 [ $? = 124 ] || exit 1
 echo "etcd did not stop within $2 s; sending SIGKILL"
@@ -264,9 +263,11 @@ pub fn stop_unit(unit: &str, seconds: u32) -> Action {
     Run::new(["/bin/sh", "-c", STOP_SCRIPT, "stop", unit, &seconds.to_string()]).with_timeout(120).into()
 }
 
-/// Stops a member unless it leads. A leader that is told to stop hands over to a follower first, and waits seven seconds for one that
-/// stops with it; without any it ends at once (etcd's `EtcdServer.TransferLeadership`). Who leads is asked when the step runs, so that an
-/// election changes no plan.
+/// Stops a member unless it is the leader.
+///
+/// A stopping leader first transfers leadership, and waits seven seconds if the follower is stopping too. With no
+/// follower left, it exits immediately (etcd's `EtcdServer.TransferLeadership`). The leader is determined when the step
+/// runs, so an election does not change the plan.
 pub fn stop_follower(cluster: &ClusterTarget, member: &ClusterMemberRecord) -> ReversibleActions {
     let is_leader = Condition::Leads { cluster: cluster.clone(), member: member.into() };
     ReversibleActions {
@@ -275,7 +276,7 @@ pub fn stop_follower(cluster: &ClusterTarget, member: &ClusterMemberRecord) -> R
     }
 }
 
-/// Stops the unit, killing it after `seconds`, and waits until it is stopped for sure.
+/// Stops the unit, killing it after `seconds`, and waits until [`is_stopped`] holds.
 pub fn stop(unit: &str, data_dir: &str, ports: [u16; 2], seconds: u32) -> Vec<Action> {
     vec![
         stop_unit(unit, seconds),

@@ -1,4 +1,5 @@
-//! Takes a member off its host. Nothing is deleted: the data moves aside within the data directory, which can be a mount point.
+//! Takes a member off its host. Nothing is deleted: the data moves aside within the data directory, which can be a
+//! mount point.
 
 use super::{
     ReversibleActions,
@@ -11,9 +12,7 @@ const MOVE_WAL_SCRIPT: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$
 
 /// A member that must not run again.
 pub struct Retirement<'a> {
-    /// Its systemd unit.
     pub unit: &'a str,
-    /// Its data directory.
     pub data_dir: &'a str,
     /// Its WAL directory, if that is separate. A WAL that stays would keep a new member from starting on this host.
     pub wal_dir: Option<&'a str>,
@@ -45,7 +44,7 @@ impl Retirement<'_> {
         actions
     }
 
-    /// The short form of [`Self::part`], for an operator to type.
+    /// The short form of [`Self::actions`], for an operator to type.
     pub fn manual_actions(&self) -> Vec<Action> {
         [vec![Run::new(["systemctl", "disable", "--now", self.unit]).into()], self.move_aside().actions].concat()
     }

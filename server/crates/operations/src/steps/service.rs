@@ -1,14 +1,16 @@
-//! The systemd unit. Invariant: members of a new cluster are started without waiting for each other (`Type=notify`
-//! blocks until there is quorum; lab README, finding 1), and `reset-failed` comes before every start.
+//! Controls etcd's systemd unit.
+//!
+//! Members are started with `--no-block`, because a `Type=notify` start blocks until there is quorum. `reset-failed`
+//! precedes every start.
 
 use super::{ReversibleActions, retire::no_unit};
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::cluster::DEFAULT_UNIT;
 
-/// The guide's unit.
+/// The default unit name.
 pub const UNIT: &str = DEFAULT_UNIT;
 
-/// Around `files` of the unit: systemd reads them once they are written, and again once undo has put the old ones back.
+/// Reloads systemd after the unit files are written, and again after their rollback.
 pub fn with_daemon_reload(files: ReversibleActions) -> ReversibleActions {
     let reload = || Action::from(Run::new(["systemctl", "daemon-reload"]));
     let mut work = files;
@@ -17,7 +19,7 @@ pub fn with_daemon_reload(files: ReversibleActions) -> ReversibleActions {
     work
 }
 
-/// Enables and starts the unit without waiting for it; undo stops it and disables it unless it was enabled before.
+/// Enables and starts the unit without waiting. The rollback stops it, and disables it unless it was already enabled.
 pub fn enable_and_start(unit: &str, was_enabled: bool) -> ReversibleActions {
     let stop: &[&str] =
         if was_enabled { &["systemctl", "stop", unit] } else { &["systemctl", "disable", "--now", unit] };
@@ -32,7 +34,7 @@ pub fn enable_and_start(unit: &str, was_enabled: bool) -> ReversibleActions {
     }
 }
 
-/// Starts the unit without waiting for it, unless it is starting or up already; whoever enabled it takes it back.
+/// Starts the unit without waiting, unless it is already running. The step that enabled the unit provides the rollback.
 pub fn start() -> ReversibleActions {
     ReversibleActions {
         actions: vec![
@@ -43,18 +45,19 @@ pub fn start() -> ReversibleActions {
     }
 }
 
-/// Waits until systemd calls the unit active, which etcd does once it serves.
+/// Waits until the unit is active, which etcd signals when it serves requests.
 pub fn wait_active(deadline_seconds: u32) -> ReversibleActions {
     let condition = Condition::succeeds(["systemctl", "is-active", "--quiet", UNIT]);
     ReversibleActions { actions: vec![Effect::Wait { condition, deadline_seconds }.into()], undo: Vec::new() }
 }
 
-/// What to print when the unit does not come up.
+/// The diagnostic command for a unit that fails to start.
 pub fn journal(unit: &str) -> Run {
     Run::new(["journalctl", "--unit", unit, "--lines", "25", "--no-pager", "--output", "cat"])
 }
 
-/// Stops the unit by `stop`, if there is one. A stop that failed must not go on to set member/ aside under a running etcd.
+/// Runs `stop` if the unit exists. A failed stop must end the rollback, so that `member/` is not moved under a running
+/// etcd.
 fn stop_actions(unit: &str, stop: &[&str]) -> Vec<Action> {
     vec![
         Action::from(Run::new(stop.iter().copied()).with_timeout(120)).unless(no_unit(unit)),
@@ -73,7 +76,7 @@ fn move_member_aside(data_dir: &str, token: &str) -> Vec<Action> {
     ]
 }
 
-/// At undo, moves `member/` aside.
+/// Moves `member/` aside on rollback.
 pub fn set_aside_on_rollback(data_dir: &str, token: &str) -> ReversibleActions {
     ReversibleActions { actions: Vec::new(), undo: move_member_aside(data_dir, token) }
 }

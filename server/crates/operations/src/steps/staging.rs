@@ -16,7 +16,7 @@ use quorate_domain::{
 const BACKUP_SCRIPT: &str = r#"set -eu; mkdir -p "$2"; ln -PfT "$1" "$2/etcd"
 for name in etcdctl etcdutl; do [ ! -e "${1%/*}/$name" ] || ln -PfT "${1%/*}/$name" "$2/$name"; done; sync "$2""#;
 
-/// The reverse of `KEEP`. A kept symbolic link can be dangling in `$2`.
+/// The reverse of `BACKUP_SCRIPT`. A saved symbolic link can be dangling in `$2`.
 const ACTIVATE_SCRIPT: &str = r#"set -eu
 for name in etcdctl etcdutl; do [ ! -e "$2/$name" ] && [ ! -L "$2/$name" ] || ln -PfT "$2/$name" "${1%/*}/$name"; done
 ln -PfT "$2/etcd" "$1"; ! command -v restorecon >/dev/null || restorecon "$1"; sync "${1%/*}""#;

@@ -1,5 +1,5 @@
-//! Gets from a host what `wal` and `bolt` want of a data directory. Invariant: slices of some megabytes, by what every host has; the
-//! log is read only until it ends, so that the 64 MB etcd keeps ready for it do not travel.
+//! Fetches the parts of a data directory that `wal` and `bolt` need, in small chunks and with standard tools. The WAL
+//! is read only up to its last record, so its preallocated 64 MB are not transferred.
 
 use super::wal;
 use async_trait::async_trait;
@@ -12,15 +12,14 @@ use quorate_remote::{Command, Host};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(30);
-/// What is brought of a log at once.
 const WAL_CHUNK_BYTES: usize = 1 << 20;
-/// A segment has 64 MB and what its last record needs; one that goes on is none.
+/// A real segment has 64 MB plus its last record.
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
-/// Segments that are looked into, newest first: one that was just begun has no entry yet.
+/// The number of segments to read, newest first. A new segment may have no entries yet.
 const MAX_SEGMENTS: usize = 3;
 
-/// $1 data directory, $2 directory of the log. What cannot be looked at says why in the place of what is there. Mounts come last, because
-/// looking is what mounts some.
+/// Lists the data directory `$1` and the WAL directory `$2`. If a path cannot be read, the error replaces its value.
+/// Mounts are checked last, because accessing a path can trigger an automount.
 const LIST_SCRIPT: &str = r#"export LC_ALL=C
 say() { printf '%s\t%s\n' "$1" "$2"; }
 meant() { findmnt --fstab --mountpoint "$1" >/dev/null 2>&1 || systemctl show --property=LoadState "$1" 2>/dev/null | grep -qx LoadState=loaded; }
@@ -43,49 +42,46 @@ for d in "$1" "$2"; do
 done
 "#;
 
-/// $1 path, $2 bytes to leave out, $3 bytes. One program, whose status is the script's: a disk that cannot be read is no end of a file.
+/// Reads `$3` bytes at offset `$2` of the file `$1`. The exit status is that of `dd`, so a read error cannot look like
+/// the end of the file.
 const READ_SCRIPT: &str = r#"exec dd if="$1" iflag=skip_bytes,count_bytes skip="$2" count="$3" bs=1M status=none"#;
 
-/// What there is not.
 const NOT_FOUND_MESSAGE: &str = "No such file or directory";
 
-/// What a data directory has.
+/// The state of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataDirState {
-    /// Data in its place.
+    /// The directory contains member data.
     Present(SurvivingData),
-    /// None, and where some lies that was set aside.
+    /// The directory contains no member data.
     Empty {
-        /// Of several the newest.
+        /// The newest data that was moved aside, if any.
         aside: Option<String>,
     },
-    /// A disk at or above it is not mounted, so that whatever lies there is none of it.
+    /// A disk at or above the directory is not mounted, so any content is not the member's data.
     Unmounted {
-        /// Where it belongs.
+        /// The mount point.
         mount_point: String,
     },
 }
 
-/// What `LIST` said.
+/// The output of `LIST_SCRIPT`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct DataDirListing {
-    /// Names of the segments of the log, oldest first.
+    /// Names of the WAL segments, oldest first.
     segments: Vec<String>,
-    /// Why the log was not looked at.
+    /// The error from listing the WAL directory.
     wal_error: Option<String>,
-    /// Bytes of the database, or why it was not looked at; none where there is none.
+    /// The database's size in bytes, or the error from reading it; `None` if it does not exist.
     db: Option<Result<u64, String>>,
     bytes: u64,
     aside: Option<String>,
-    /// Where something should be mounted and is not; of several the nearest to the data.
+    /// The missing mount point that is closest to the data.
     unmounted: Option<String>,
 }
 
 impl DataDirListing {
-    /// Reads `name<tab>answer` lines.
-    ///
-    /// # Errors
-    /// It could not be looked at.
+    /// Parses `name<tab>value` lines. Fails if the data directory could not be inspected.
     fn parse(text: &str) -> Result<Self, String> {
         let (mut listing, mut inspected) = (Self::default(), false);
         for (name, value) in text.lines().filter_map(|line| line.split_once('\t')) {
@@ -115,12 +111,12 @@ impl DataDirListing {
     }
 }
 
-/// Where the log of a data directory is.
+/// Returns the WAL directory: `wal_dir`, or the default under `data_dir`.
 pub fn wal_dir_of(data_dir: &str, wal_dir: Option<&str>) -> String {
     wal_dir.map_or_else(|| format!("{data_dir}/member/wal"), str::to_owned)
 }
 
-/// A file of a host.
+/// A file on a host.
 struct RemoteFile<'a> {
     host: &'a Host,
     path: &'a str,
@@ -136,10 +132,8 @@ impl ReadAt for RemoteFile<'_> {
     }
 }
 
-/// What the data directory of a member knows. A log that cannot be read is a damaged one: the database beside it may be whole.
-///
-/// # Errors
-/// The host could not be asked, or its data not be read, in words: that is not the same as no data.
+/// Inspects a member's data directory. An unreadable WAL is reported as damaged, because the database may still be
+/// intact. An error means that the data is unknown, not that there is none.
 pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<DataDirState, String> {
     let wal_dir = wal_dir_of(data_dir, wal_dir);
     let list = Command::script(LIST_SCRIPT, &[data_dir, &wal_dir]).root().deadline(DEADLINE);
@@ -170,20 +164,19 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
         Some(Err(error)) => (Err(error), 0),
         None => (Err("database not found".into()), 0),
     };
-    // Of a disk from which nothing is read, nobody knows what it has.
+    // If neither the WAL nor the database can be read, the content of the disk is unknown.
     if let Some(error) = read_error.filter(|_| database.is_err()) {
         return Err(error);
     }
     Ok(DataDirState::Present(surviving_data(log, database, db_bytes, listing.bytes)))
 }
 
-/// A member as a database records it.
+/// A member record in an etcd database.
 #[derive(serde::Deserialize)]
 pub struct StoredMember {
-    /// Its peer URLs.
     #[serde(rename = "peerURLs")]
     pub peer_urls: Vec<String>,
-    /// Whether it joined as a learner. etcd before 3.5.20 does not record a promotion here.
+    /// Whether the member joined as a learner. etcd before 3.5.20 does not record a promotion here.
     #[serde(default, rename = "isLearner")]
     pub learner: bool,
 }
@@ -197,12 +190,12 @@ pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMem
     stored.iter().map(|json| serde_json::from_slice(json).map_err(|error| error.to_string())).collect()
 }
 
-/// A log of which nothing is known but why.
+/// Returns the summary of a WAL that could not be read.
 fn unreadable_wal(problem: String) -> wal::WalSummary {
     wal::WalSummary { last: None, commit: None, cluster_id: None, end: WalState::Damaged, problem }
 }
 
-/// A newer segment that has no entry, and the one before it.
+/// Combines a newer segment that has no entries with the segment before it.
 fn merge_segments(newer: wal::WalSummary, older: wal::WalSummary) -> wal::WalSummary {
     let last: Option<LogPosition> = newer.last.or(older.last);
     let (commit, cluster) = (newer.commit.or(older.commit), newer.cluster_id.or(older.cluster_id));
@@ -242,7 +235,7 @@ pub(super) fn surviving_data(
     }
 }
 
-/// `0000000000000001-00000000000186a2.wal`
+/// Whether `name` is a WAL segment name, such as `0000000000000001-00000000000186a2.wal`.
 fn is_segment(name: &str) -> bool {
     let hex = |text: &str| text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit());
     let numbers = name.strip_suffix(".wal").and_then(|stem| stem.split_once('-'));
@@ -267,17 +260,17 @@ mod tests {
     use super::*;
     use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-    /// What the script says of a directory here, with programs of a test's own first in `path`.
+    /// Runs the listing script on a local directory. `path` is the `PATH`, with the test's fake programs first.
     fn list(data: &Path, path: &str) -> Result<DataDirListing, String> {
         let wal = data.join("member/wal");
         let mut command = Command::new("sh");
         command.args(["-c", LIST_SCRIPT, "sh"]).args([data, &wal]).env("PATH", path);
-        // What this machine mounts is none of a test's business.
+        // Ignore this machine's fstab.
         let output = command.env("LIBMOUNT_FSTAB", data.with_file_name("fstab")).output().expect("sh runs");
         DataDirListing::parse(&String::from_utf8_lossy(&output.stdout))
     }
 
-    /// Puts a program into `folder`; a path in which it comes first.
+    /// Writes a fake program to `folder`, and returns a `PATH` in which it comes first.
     fn fake_program(folder: &Path, name: &str, text: &str) -> String {
         let file = folder.join(name);
         fs::write(&file, format!("#!/bin/sh\n{text}\n")).expect("written");
@@ -303,7 +296,7 @@ mod tests {
         let listing = list(&data, &path).expect("looked at");
         assert_eq!((listing.segments.len(), &listing.db, listing.bytes > 0), (1, &Some(Ok(4)), true), "{listing:?}");
 
-        // A disk that fails answers otherwise than one that is empty.
+        // A failing disk must not look like an empty one.
         let programs = tempfile::tempdir().expect("a directory");
         fake_program(programs.path(), "systemctl", "exit 1");
         let broken = |name: &str| {
@@ -353,7 +346,7 @@ mod tests {
             fstab(target);
             assert_eq!(unmounted(&path).as_deref(), target.to_str());
         }
-        // Beside it is nothing of its own.
+        // A sibling mount point is not reported.
         fstab(&parent.join("data2"));
         assert_eq!(unmounted(&path), None);
         let unit = format!("[ \"$3\" != {} ] || echo LoadState=loaded", data.display());
@@ -376,7 +369,7 @@ mod tests {
             let output = read_at(file.to_str().expect("text"), from, bytes);
             assert!(output.status.success() && output.stdout == expected.as_bytes(), "{output:?}");
         }
-        // Nothing is mapped there: the kernel answers as a bad sector does.
+        // Address 0 is not mapped, so the kernel returns the same error as for a bad sector.
         let output = read_at("/proc/self/mem", "0", "4");
         assert!(!output.status.success(), "{output:?}");
         assert!(String::from_utf8_lossy(&output.stderr).contains("Input/output error"), "{output:?}");

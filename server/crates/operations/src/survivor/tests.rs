@@ -1,4 +1,4 @@
-//! What is read of data directories that real etcds wrote, of each line that may have to be rescued.
+//! Tests that read data directories written by real etcd 3.4 and 3.5 members.
 
 use super::{read, wal};
 use async_trait::async_trait;
@@ -59,8 +59,8 @@ async fn data_dir_of_a_live_or_killed_member_matches_its_status() {
         let response = cluster.status(0).await.expect("status");
         let (status, cluster_id) = (response.status, format!("{:x}", response.cluster_id));
         let data = cluster.member(0).data_dir();
-        // etcd writes its database ten times a second. It answers a write before it updates the applied index, so the
-        // commit index is compared.
+        // etcd commits its database ten times a second. It acknowledges a write before it updates the applied index, so
+        // compare with the commit index.
         let live = until_some(SETTLE_TIMEOUT, "the database has the log", async || {
             let current = read_data_dir(&data).await;
             (current.consistent_index == Some(status.raft_index)).then_some(current)

@@ -1,7 +1,8 @@
-//! etcd's write-ahead log, segment by segment: where it ends, and what it knows to be confirmed. Invariant: pure; it is fed in parts and
-//! keeps one record at most; every record is held against the running checksum, and the first that is wrong ends it. A record that a
-//! power cut tore apart (a sector of zeros, or the file's end within it) is told from damage as etcd tells it, because
-//! etcd mends the first and refuses the second.
+//! Parses a segment of etcd's write-ahead log (WAL) to find its last entry and its commit index. It takes chunks,
+//! buffers at most one record, and stops at the first record that fails the running checksum.
+//!
+//! Like etcd, it distinguishes a torn write (a sector of zeros, or the end of the file within a record) from
+//! corruption. etcd repairs a torn write but rejects a corrupt WAL.
 
 use prost::Message;
 use quorate_domain::{
@@ -11,11 +12,11 @@ use quorate_domain::{
 
 /// Preallocated space reads as zeros, and a frame is never empty.
 const NO_FRAME: i64 = 0;
-/// What a frame's length is kept in; the rest of its eight bytes says how it is padded.
+/// The low bits of a frame's eight-byte header hold the length, and the top byte holds the padding.
 const LENGTH_BITS: u32 = 56;
-/// A record that claims to be longer is none: etcd takes requests of some megabytes at most.
+/// A longer record is invalid, because etcd accepts requests of a few megabytes at most.
 const MAX_RECORD_BYTES: usize = 128 << 20;
-/// What a disk writes at once.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
 /// `walpb.Record`.
@@ -35,14 +36,14 @@ const STATE: i64 = 3;
 const CRC: i64 = 4;
 const SNAPSHOT: i64 = 5;
 
-/// `etcdserverpb.Metadata`, which each segment begins with.
+/// `etcdserverpb.Metadata`, which starts each segment.
 #[derive(Clone, PartialEq, Message)]
 struct Metadata {
     #[prost(uint64, tag = "2")]
     cluster: u64,
 }
 
-/// `raftpb.Entry`, without what it carries.
+/// `raftpb.Entry`, without its payload.
 #[derive(Clone, PartialEq, Message)]
 struct Entry {
     #[prost(uint64, tag = "2")]
@@ -69,26 +70,25 @@ struct Snapshot {
     term: u64,
 }
 
-/// What a segment says.
+/// The result of parsing a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalSummary {
-    /// The last entry, or the snapshot after which none came.
+    /// The last entry, or the Raft snapshot if no entry follows it.
     pub last: Option<LogPosition>,
-    /// What is known to be confirmed.
+    /// The commit index.
     pub commit: Option<JsonU64>,
-    /// etcd's number of the cluster; a restore gives another one.
+    /// etcd's cluster ID, which changes with each restore.
     pub cluster_id: Option<u64>,
-    /// How it ends.
     pub end: WalState,
-    /// What is wrong, in words; empty if nothing is.
+    /// The error; empty if there is none.
     pub problem: String,
 }
 
-/// One segment as it comes.
+/// An incremental parser for one segment.
 #[derive(Default)]
 pub struct SegmentParser {
     buffer: Vec<u8>,
-    /// Where `held` begins in the file.
+    /// File offset of `buffer`.
     offset: u64,
     crc: u32,
     has_initial_crc: bool,
@@ -100,7 +100,7 @@ pub struct SegmentParser {
 }
 
 impl SegmentParser {
-    /// Takes the next bytes; false once the rest need not be read.
+    /// Consumes the next bytes. Returns `false` once the rest of the file is not needed.
     pub fn feed(&mut self, bytes: &[u8]) -> bool {
         self.buffer.extend_from_slice(bytes);
         let mut used = 0;
@@ -114,7 +114,7 @@ impl SegmentParser {
         self.end.is_none()
     }
 
-    /// Reads the frame at `from` of what is held; how long it is, or none while it has not come whole.
+    /// Parses the frame at `from` in the buffer. Returns its length, or `None` if it is incomplete or ends the WAL.
     fn read_frame(&mut self, from: usize) -> Option<usize> {
         let length: [u8; 8] = self.buffer.get(from..from + 8)?.try_into().ok()?;
         let length = i64::from_le_bytes(length);
@@ -174,7 +174,7 @@ impl SegmentParser {
         match record.kind {
             ENTRY => {
                 let Entry { term, index } = Entry::decode(data).map_err(decode_error)?;
-                // A later leader's entries take the place of those that were never confirmed.
+                // Entries of a later leader replace uncommitted entries.
                 self.last = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
             STATE => self.commit = Some(JsonU64(HardState::decode(data).map_err(decode_error)?.commit)),
@@ -183,7 +183,7 @@ impl SegmentParser {
                 self.snapshot = Some(LogPosition { term: JsonU64(term), index: JsonU64(index) });
             }
             METADATA => {
-                // What it does not say is not needed for the rest.
+                // Invalid metadata does not affect the other records.
                 let cluster_id = Metadata::decode(data).ok().map(|metadata| metadata.cluster);
                 self.cluster_id = cluster_id.filter(|cluster| *cluster > 0);
             }
@@ -192,14 +192,14 @@ impl SegmentParser {
         Ok(())
     }
 
-    /// What it said, now that the file ended or enough was read.
+    /// Returns the summary, after the end of the file or after `feed` returned `false`.
     pub fn finish(self) -> WalSummary {
         let (end, problem) = self.end.unwrap_or_else(|| match (self.buffer.is_empty(), self.has_initial_crc) {
             (true, true) => (WalState::Intact, String::new()),
             (_, false) if self.buffer.is_empty() => (WalState::Damaged, "the WAL is empty".into()),
             _ => (WalState::PartialRecord, String::new()),
         });
-        // A snapshot that came from the leader is ahead of all entries.
+        // A Raft snapshot from the leader can be ahead of all entries.
         let last = match (self.last, self.snapshot) {
             (Some(last), Some(snapshot)) if snapshot.index > last.index => Some(snapshot),
             (None, Some(snapshot)) if snapshot.index > JsonU64(0) => Some(snapshot),
@@ -209,7 +209,7 @@ impl SegmentParser {
     }
 }
 
-/// Whether a power cut can have left `data`, which begins at `offset` of its file: a sector of it was never written.
+/// Whether `data`, which starts at file offset `offset`, can be a torn write: one of its sectors is all zeros.
 fn is_torn_write(offset: u64, data: &[u8]) -> bool {
     let mut rest = data;
     let mut at = offset;

@@ -21,22 +21,22 @@ use std::collections::BTreeSet;
 const FIRST_WITH_SKIP_CHECK: Version = Version::new(3, 6, 13);
 const MAX_NAMES_SHOWN: usize = 5;
 
-/// Runs `etcdutl check v2store` on a copy of the Raft snapshots, because it deletes and renames files in their directory.
-/// `$4` is a finding that is accepted.
+/// Runs `etcdutl check v2store` on a copy of the Raft snapshots, because it deletes and renames files in their
+/// directory. `$4` is a finding that is accepted.
 const CHECK_SCRIPT: &str = r#"copy=$(mktemp -d) && trap 'rm -rf -- "$copy"' EXIT && mkdir -p "$copy/member/snap" || exit
 cp -- "$2"/member/snap/*.snap "$copy/member/snap" 2>/dev/null
 found=$("$1" check v2store --data-dir "$copy" --wal-dir "$3" 2>&1) || printf '%s\n' "$found" | grep -qxF "Error: $4" ||
   { printf '%s\n' "$found" >&2; exit 1; }"#;
 
-/// What an upgrade has to do about v2 data.
+/// The checks and actions that an upgrade needs for v2 data.
 #[derive(Debug, Default)]
 pub(crate) struct V2Data {
     pub checks: Vec<Check>,
-    /// Whether 3.6 is told to discard the store: it has only empty directories, or the user has accepted the loss.
+    /// Whether 3.6 discards the v2 store: it has only empty directories, or the user has accepted the loss.
     discard: bool,
 }
 
-/// Inspects the v2 store if `path` leads from an earlier line into 3.6.
+/// Inspects the v2 store if `path` leads from an earlier minor version to 3.6.
 pub(crate) async fn v2_data(
     planner: &Planner,
     context: &PlanningContext,
@@ -113,8 +113,8 @@ impl V2Data {
         self.discard.then(|| ("v2-deprecation", Some("write-only-skip-check".into()))).into_iter().collect()
     }
 
-    /// Disables the v2 API of a member and updates `config`; `None` if it is disabled already. This must happen on all members
-    /// before any cleanup: while the API is enabled, each `/health` request adds a v2 entry to the Raft log.
+    /// Disables the v2 API of a member and updates `config`; `None` if it is disabled already. This must happen on all
+    /// members before any cleanup: while the API is enabled, each `/health` request adds a v2 entry to the Raft log.
     ///
     /// # Errors
     /// The host is unreachable, or the configuration cannot be changed.
@@ -136,8 +136,8 @@ impl V2Data {
         membership::write_and_restart(context, member, files, name, &token).map(Some)
     }
 
-    /// Verifies a member that runs 3.5.32 or later with `config`. If its WAL has v2 requests, a restart with `snapshot-count=1`
-    /// forces a Raft snapshot, so that they are never replayed. A second restart restores `config`.
+    /// Verifies a member that runs 3.5.32 or later with `config`. If its WAL has v2 requests, a restart with
+    /// `snapshot-count=1` forces a Raft snapshot, so that they are never replayed. A second restart restores `config`.
     ///
     /// # Errors
     /// The host is unreachable, or the configuration cannot be changed.

@@ -1,13 +1,15 @@
-//! Finds v2 keys in a member's files when the v2 API cannot list them. `etcdutl check v2store` names no keys, and older releases
-//! do not have it. The result is an estimate, because the WAL also records requests that failed and keys that have expired.
+//! Finds v2 keys in a member's files when the v2 API cannot list them. `etcdutl check v2store` names no keys, and older
+//! releases do not have it. The result is an estimate, because the WAL also records requests that failed and keys that
+//! have expired.
 
 use crate::config::MemberConfig;
 use quorate_etcd::V2Store;
 use quorate_remote::{Command, Host};
 use std::{collections::BTreeSet, time::Duration};
 
-/// Prints the keys of the newest Raft snapshot, which is JSON, and then the v2 requests in the WAL, which are protobuf messages with
-/// the method in field 2, the path in field 3 and the value in field 4. User keys are below `/1`, v2 users and roles below `/2`.
+/// Prints the keys of the newest Raft snapshot, which is JSON, and then the v2 requests in the WAL, which are protobuf
+/// messages with the method in field 2, the path in field 3 and the value in field 4. User keys are below `/1`, v2
+/// users and roles below `/2`.
 const SCAN_SCRIPT: &str = r#"export LC_ALL=C
 cd "$1/member/snap" || exit
 for snap in *.snap; do :; done

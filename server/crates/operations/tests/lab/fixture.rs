@@ -1,5 +1,5 @@
-//! A console that is an engine and little else, over real hosts. Invariant: what it knows outlives it, so that one that was cut
-//! down in the middle of a step is followed by one that knows no more than its log.
+//! A minimal console, which is little more than the engine, on real hosts. The inventory and the store outlive it, so
+//! that after a simulated crash the next engine recovers from the log alone.
 
 use super::inventory::{FakeInventory, locked};
 use quorate_domain::{
@@ -25,28 +25,28 @@ use std::{sync::Arc, time::Duration};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// A restore takes seconds; a loaded machine may take much longer.
+/// A restore takes seconds, but much longer on a loaded machine.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 impl FakeInventory {
-    /// The cluster as it is kept.
+    /// The registered cluster.
     pub fn record(&self) -> ClusterRecord {
         locked(&self.cluster).clone().expect("a cluster")
     }
 
-    /// From now on this is what the snapshot is said to have.
+    /// Overrides the content that is recorded for the snapshot.
     pub fn set_snapshot_content(&self, content: ContentSummary) {
         let mut stored = locked(&self.snapshot);
         let (snapshot, _) = stored.as_mut().expect("a snapshot");
         snapshot.content = Some(content);
     }
 
-    /// Lets members be gone through, or not.
+    /// Allows or blocks content checks.
     pub fn allow_content_checks(&self, allowed: bool) {
         self.blocked.send_replace(!allowed);
     }
 
-    /// What is left to be done on hosts.
+    /// The pending host tasks.
     pub fn tasks(&self) -> Vec<HostTask> {
         locked(&self.tasks).clone()
     }
@@ -59,13 +59,13 @@ impl EngineEvents for IgnoreEvents {
     fn output(&self, _operation: &OperationId, _lines: &[OutputLine]) {}
 }
 
-/// A running console, with a runtime of its own that can be cut down.
+/// A running engine with its own runtime, which can be shut down to simulate a crash.
 struct Console {
     runtime: Runtime,
     engine: Engine,
 }
 
-/// Hosts, what is known of them, and a console.
+/// Lab hosts, their inventory and a console.
 pub struct LabFixture {
     pub lab: Lab,
     pub inventory: Arc<FakeInventory>,
@@ -77,12 +77,12 @@ pub struct LabFixture {
 }
 
 impl LabFixture {
-    /// `hosts` fresh hosts, of which the first `members` carry the cluster `demo`.
+    /// Leases `hosts` hosts and installs the cluster `demo` on the first `members` of them.
     pub async fn new(hosts: usize, members: usize) -> Self {
         Self::with_host_script(hosts, members, "true").await
     }
 
-    /// The same on hosts that `script` changed before.
+    /// Like [`Self::new`], but first runs `script` on each host.
     pub async fn with_host_script(hosts: usize, members: usize, script: &str) -> Self {
         let lab = Lab::lease(hosts).await;
         for host in lab.hosts() {
@@ -90,7 +90,7 @@ impl LabFixture {
         }
         let key = ConsoleKey::generate("quorate test").expect("a key");
         lab.authorize(&key.public_line()).await;
-        // A short path: sockets of ssh lie below it.
+        // The path must be short, because SSH sockets are created in it.
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
         let master = MasterKey::load_or_create(dir.path(), None).expect("a key");
         let store = Store::open(dir.path(), master).await.expect("a store");
@@ -113,14 +113,14 @@ impl LabFixture {
         fixture
     }
 
-    /// Parameters of an install of some of the hosts.
+    /// The parameters for installing a cluster on some of the hosts.
     pub fn install_params(&self, name: &str, hosts: std::ops::Range<usize>) -> Value {
         let member = |(host, _): &(HostSummary, Target)| json!({"host": host.id, "name": host.name});
         let members: Vec<Value> = self.inventory.hosts[hosts].iter().map(member).collect();
         json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.inventory.mirror})
     }
 
-    /// Starts a console that knows what is known and has a log.
+    /// Starts a console on the existing inventory and store.
     pub async fn launch(&mut self) {
         let runtime = Runtime::new().expect("a runtime");
         let (store, inventory, key) = (self.store.clone(), self.inventory.clone(), self.key.clone());
@@ -138,14 +138,14 @@ impl LabFixture {
         self.console = Some(Console { runtime, engine });
     }
 
-    /// Cuts the console down, whatever it does.
+    /// Simulates a console crash.
     pub fn kill(&mut self) {
         if let Some(console) = self.console.take() {
             console.runtime.shutdown_background();
         }
     }
 
-    /// Runs `work` where the console runs.
+    /// Runs `work` on the console's runtime.
     pub async fn on_console<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce(Engine, Store) -> T + Send + 'static,
@@ -153,12 +153,12 @@ impl LabFixture {
         let console = self.console.as_ref().expect("a console");
         let (engine, store) = (console.engine.clone(), self.store.clone());
         let handle = console.runtime.handle().clone();
-        // Futures of the engine are not all Send by name; a thread that blocks on them needs no such promise.
+        // Some engine futures are not provably `Send`, which blocking on them from a thread does not require.
         let task = tokio::task::spawn_blocking(move || handle.block_on(work(engine, store)));
         task.await.expect("runs")
     }
 
-    /// Plans and starts an operation; fails unless it can start.
+    /// Plans and starts an operation, asserting that its checks pass.
     pub async fn start(&self, kind: &'static str, params: Value) -> OperationId {
         let cluster = ClusterId::from_random([9; 10]);
         self.on_console(async move |engine, store| {
@@ -178,7 +178,7 @@ impl LabFixture {
         .await
     }
 
-    /// Presses a choice.
+    /// Applies a user action, such as retry or roll back.
     pub async fn apply_action(&self, id: &OperationId, action: OperationAction) {
         let id = id.clone();
         self.on_console(async move |engine, store| {
@@ -198,14 +198,14 @@ impl LabFixture {
         (progress.state, progress.steps, row.reason)
     }
 
-    /// Waits until the operation rests, which must be in this state.
+    /// Waits until the operation pauses or ends, and asserts its state.
     pub async fn wait_for_state(&self, id: &OperationId, expected: OperationState) {
         until(OPERATION_TIMEOUT, "the operation rests", async || !self.state(id).await.0.is_active()).await;
         let (state, steps, reason) = self.state(id).await;
         assert_eq!(state, expected, "{reason} {steps:?}");
     }
 
-    /// Keys of the stored plan's steps.
+    /// The keys of the plan's steps.
     pub async fn step_keys(&self, id: &OperationId) -> Vec<String> {
         let row = self.store.operation(id).await.expect("read").expect("there");
         let plan: Value = serde_json::from_str(&row.plan_json).expect("a plan");
@@ -213,7 +213,7 @@ impl LabFixture {
         steps.map(|step| step["key"].as_str().expect("a key").to_owned()).collect()
     }
 
-    /// Waits until this step has begun. Fails at once if the operation pauses or ends before it.
+    /// Waits until a step has started. Panics immediately if the operation pauses or ends before that step.
     pub async fn wait_for_step(&self, id: &OperationId, key: &str) {
         let step = self.step_keys(id).await.iter().position(|step_key| step_key == key).expect("a step");
         until(OPERATION_TIMEOUT, "the step begins", async || {
@@ -228,12 +228,12 @@ impl LabFixture {
         .await;
     }
 
-    /// etcdctl on the first host; fails unless it succeeds.
+    /// Runs etcdctl on the first host and asserts success.
     pub async fn etcdctl(&self, arguments: &str) -> String {
         self.lab.exec(&self.lab.hosts()[0], &format!("etcdctl --command-timeout=5s {arguments}")).await
     }
 
-    /// Takes a snapshot of the first member, which operations find from then on.
+    /// Takes a snapshot of the first member and registers it in the inventory.
     pub async fn take_snapshot(&self) -> Snapshot {
         let first = &self.lab.hosts()[0];
         self.etcdctl("snapshot save /var/tmp/taken.db >/dev/null").await;
@@ -268,7 +268,7 @@ impl LabFixture {
         snapshot
     }
 
-    /// What the cluster has now, as its first member says.
+    /// The cluster's current content, read from its first member.
     pub async fn content(&self) -> ContentSummary {
         self.content_at(None).await
     }

@@ -31,7 +31,7 @@ use tokio::sync::watch;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The inventory. It outlives a console that a test kills.
+/// The inventory survives a simulated console crash.
 #[derive(Default)]
 pub struct FakeInventory {
     pub hosts: Vec<(HostSummary, Target)>,
@@ -235,7 +235,7 @@ impl Inventory for FakeInventory {
     }
 }
 
-/// All that a member has, or had at `revision`: few keys, so one page.
+/// The content digest of a member, at `revision` if given. The tests have few keys, so one page is enough.
 async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentSummary, String> {
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).expect("a revision"));
     let all = Range { end: RangeEnd::Last, revision, ..Range::default() };

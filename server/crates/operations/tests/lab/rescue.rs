@@ -1,5 +1,5 @@
-//! Rescues on real hosts: a cluster begins again from what is left, also where a restore left it held, and those who were gone come
-//! back together afterwards. Consoles that die in the middle are the binary's own lab tests' business.
+//! Quorum recovery on real hosts: recovering from the survivors, also after a restore left them held, and the later
+//! return of the lost members. The binary's own lab tests cover console crashes.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::{
@@ -10,7 +10,8 @@ use quorate_domain::{
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
-/// A cluster with some keys that lost all members but the first `left`; what it had, and what a person says of the others.
+/// Creates a cluster with some keys and kills all but the first `survivors` members. Returns the fixture, the content
+/// and the recovery parameters.
 async fn cluster_without_quorum(size: usize, survivors: usize) -> (LabFixture, ContentSummary, Value) {
     let fixture = LabFixture::new(size, size).await;
     for n in 0..20 {
@@ -31,7 +32,8 @@ async fn cluster_without_quorum(size: usize, survivors: usize) -> (LabFixture, C
     (fixture, content_before, params)
 }
 
-/// The cluster is of the first `left` hosts, has what it had, and nothing of the rescue's own is left on them.
+/// Asserts that the cluster consists of the first `survivors` hosts, has its previous content, and has no temporary
+/// recovery files.
 async fn assert_rescued(fixture: &LabFixture, survivors: usize, content_before: &ContentSummary) {
     assert_eq!(&fixture.content().await, content_before);
     let members = fixture.etcdctl("member list").await;
@@ -69,7 +71,7 @@ async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() 
     for host in &fixture.lab.hosts()[1..] {
         fixture.lab.start(host).await;
     }
-    // Two of three have the old quorum: the worst that they can do before the console has reached them.
+    // Two of the three members form the old quorum, which is the worst case before the console fences them.
     until(OPERATION_TIMEOUT, "the old cluster answers again", async || {
         fixture.lab.try_exec(&second, "etcdctl --command-timeout=2s get app/3").await.status.success()
     })
@@ -159,7 +161,7 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
     fixture.etcdctl("del app/7").await;
     let content_before = fixture.content().await;
     let restore = json!({"cluster": fixture.inventory.record().id, "snapshot": snapshot.id, "bump": {"by": "not"}});
-    // The first member leads, so it still runs when the restore pauses. All are held, and one does not stop.
+    // The first member leads, so it still runs when the restore pauses. All members are held, and one fails to stop.
     let endpoints: Vec<String> = fixture.lab.hosts().iter().map(|h| format!("http://{}:2379", h.address)).collect();
     let first = "$(etcdctl endpoint status | cut -d , -f 2)";
     fixture.etcdctl(&format!("--endpoints={} move-leader {first}", endpoints.join(","))).await;

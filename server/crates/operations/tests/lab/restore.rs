@@ -1,5 +1,5 @@
-//! Restores on real hosts: what comes back, what undo brings back, and bad days in the middle. Consoles that die there are the
-//! binary's own lab tests' business.
+//! Restores on real hosts: the restored data, rollback, and host failures during a restore. The binary's own lab tests
+//! cover console crashes.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::{
@@ -10,7 +10,7 @@ use quorate_domain::{
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
-/// Three members with some keys, and a snapshot of them; since then keys were deleted and others written.
+/// Three members and a snapshot of their keys. After the snapshot, some keys were deleted and others written.
 pub(super) async fn cluster_with_lost_keys() -> LabFixture {
     let fixture = LabFixture::new(3, 3).await;
     for n in 0..5 {
@@ -35,7 +35,7 @@ pub(super) fn params(fixture: &LabFixture) -> Value {
     json!({"cluster": fixture.inventory.record().id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}})
 }
 
-/// The cluster is whole again, has what the snapshot had, and no host is held.
+/// Asserts that the cluster is healthy and has the snapshot's content, and that no host is held.
 pub(super) async fn assert_restored(fixture: &LabFixture) {
     let first = &fixture.lab.hosts()[0];
     let endpoints: Vec<String> = fixture.lab.hosts().iter().map(|h| format!("http://{}:2379", h.address)).collect();
@@ -63,7 +63,7 @@ async fn restore_recovers_deleted_keys_and_rollback_recovers_later_writes() {
     fixture.inventory.allow_content_checks(false);
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_step(&operation, "content").await;
-    // Whatever the members have when they are gone through: the restore is judged by what they began with.
+    // The content check must compare the restored revision, even if the data has changed since.
     until(OPERATION_TIMEOUT, "the lease of the session runs out", async || {
         fixture.etcdctl("get session").await.is_empty()
     })
@@ -75,7 +75,7 @@ async fn restore_recovers_deleted_keys_and_rollback_recovers_later_writes() {
         assert!(journal.contains("closed etcd server"), "{journal}");
         assert!(!journal.contains("leader transfer took too long"), "{} waited for a follower that stopped", host.name);
     }
-    // Nobody but its own host is served.
+    // Members serve only local clients.
     let (first, second) = (&fixture.lab.hosts()[0], &fixture.lab.hosts()[1]);
     let remote_get = format!("etcdctl --command-timeout=2s --endpoints=http://{}:2379 get app/3", first.address);
     assert!(!fixture.lab.try_exec(second, &remote_get).await.status.success(), "a client got in");
@@ -117,7 +117,7 @@ async fn soak_restore_holds_a_rebooted_host_and_succeeds_on_retry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_restore_works_when_the_data_directory_is_a_mount_point() {
-    // As a disk of its own has it.
+    // Simulates a dedicated data disk.
     let mount = "mkdir -p /var/lib/etcd && mount -t tmpfs -o size=2g,mode=0700 disk /var/lib/etcd && mkdir -m 0700 /var/lib/etcd/lost+found";
     let fixture = LabFixture::with_host_script(1, 1, mount).await;
     for n in 0..5 {
@@ -127,7 +127,7 @@ async fn soak_restore_works_when_the_data_directory_is_a_mount_point() {
     fixture.etcdctl("del app/ --prefix").await;
     fixture.etcdctl("put later written-after-the-snapshot").await;
     let before = fixture.content().await;
-    // What does not have what the snapshot had is never opened to clients.
+    // A cluster whose content differs from the snapshot is never opened to clients.
     fixture.inventory.set_snapshot_content(ContentSummary { digest: "ab".repeat(32), ..snapshot_content.clone() });
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_state(&operation, OperationState::Stuck).await;

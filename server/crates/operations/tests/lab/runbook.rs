@@ -1,4 +1,4 @@
-//! A runbook's questions to a real cluster, run by bash as a person would. Whole runbooks are the binary's own lab tests' business.
+//! Runs a runbook's guard with bash against a real cluster. The binary's own lab tests cover complete runbooks.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::{HostId, plan::OperationClass};
@@ -13,7 +13,7 @@ use quorate_testkit::{lab::logins, until::until};
 use std::process::Stdio;
 use tokio::process::Command;
 
-/// Goes on only while no quorum is there, as its first host sees it.
+/// A plan whose guard passes only if the first host sees no quorum.
 fn no_quorum_plan(fixture: &LabFixture) -> Plan {
     let (record, host) = (fixture.inventory.record(), &fixture.lab.hosts()[0]);
     let condition = Condition::NoQuorum { cluster: ClusterTarget::from(&record), off: Vec::new() };
@@ -42,7 +42,7 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
     }
 }
 
-/// Whether the script came to its end, and what it said.
+/// Runs the plan's runbook. Returns whether it succeeded, and its standard error.
 async fn run(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
     let options = format!("-F {}/ssh_config", fixture.lab.dir().display());
     let script = runbook::render(plan);

@@ -1,4 +1,5 @@
-//! A restore whose host loses power again and again: once in each step. Long, so it is `make soak`'s; `restore` has the worst moment.
+//! A restore in which a host loses power in every step. It is slow, so only `make soak` runs it; `restore` tests the
+//! most critical step.
 
 use super::{
     fixture::OPERATION_TIMEOUT,
@@ -14,7 +15,7 @@ async fn restore_completes_although_a_host_loses_power_in_every_step() {
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     let keys = fixture.step_keys(&operation).await;
     for (index, key) in keys.iter().enumerate() {
-        // A step may be over before the power is cut; then the next one meets a dead host.
+        // A step may finish before the power is cut. The next step then finds the host down.
         until(OPERATION_TIMEOUT, "the step begins, or the operation rests", async || {
             let (state, steps, _) = fixture.state(&operation).await;
             steps[index] != StepState::Waiting || !state.is_active()

@@ -1,4 +1,4 @@
-//! An undo, and what its step left running on a host when the console lost it.
+//! Rollback of a step whose background job was still running when the console lost track of it.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use futures::{FutureExt, future::ready};
@@ -14,7 +14,7 @@ use quorate_testkit::until::until;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Packages that arrive late, in small.
+/// Simulates a slow package installation.
 const SLOW_JOB: &str = "while [ ! -e /srv/go-on ]; do sleep 0.05; done; touch /srv/late";
 
 #[tokio::test(flavor = "multi_thread")]

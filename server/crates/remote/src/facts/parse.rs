@@ -1,5 +1,4 @@
-//! Reading the probe's answer. Invariant: pure, and any text is survived; unknown keys are passed over so that the
-//! script may say more than this version reads.
+//! Parses the output of the probe script. No input causes a panic, and unknown keys are ignored.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use quorate_domain::{
@@ -13,21 +12,21 @@ use std::{
     time::Duration,
 };
 
-/// When the host was asked, on both clocks.
+/// The console's and the host's clock at the time of the probe.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockSample {
-    /// The console's time when the asking began.
+    /// The console's time at the start of the probe.
     pub started_at: Timestamp,
-    /// From then until the host read its clock, as well as that can be told.
+    /// The estimated time from the start until the host read its clock.
     pub elapsed: Duration,
-    /// How much earlier or later that can have been: half of the round trip.
+    /// The maximum error of that estimate: half the round trip.
     pub uncertainty: Duration,
     /// The host's clock, nanoseconds since the epoch.
     pub host_nanos: Option<i128>,
 }
 
 impl ClockSample {
-    /// How far the clocks are apart at least: what a slow answer can explain is not held against the host's clock.
+    /// Returns the minimum clock offset. A difference that latency can explain is not counted.
     fn offset_millis(&self) -> i64 {
         let Some(host) = self.host_nanos else { return 0 };
         let nanos = |d: Duration| i128::try_from(d.as_nanos()).unwrap_or(0);
@@ -37,10 +36,7 @@ impl ClockSample {
     }
 }
 
-/// Reads the lines of `probe.sh`.
-///
-/// # Errors
-/// A sentence when the answer is cut off or lacks what every host has.
+/// Parses the output of `probe.sh`. Fails if it is truncated or lacks a required value.
 pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String> {
     let lines: Vec<(&str, &str)> = text.lines().filter_map(|line| line.split_once('=')).collect();
     let values = |key: &'static str| lines.iter().filter(move |(k, _)| *k == key).map(|(_, value)| value.trim());
@@ -57,7 +53,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     ports_in_use.retain(|used| etcd_ports.contains(&used.port));
     ports_in_use.sort_by_key(|used| (used.port, used.process.is_none()));
     ports_in_use.dedup_by_key(|used| used.port);
-    // What is free, and the whole.
+    // A size line has the free space followed by the total size.
     let unreadable = |key| format!("{key} is {:?}, which is not a number", first(key).unwrap_or_default());
     let size_of = |key, part| {
         first(key)
@@ -114,7 +110,7 @@ pub fn parse(text: &str, clock_sample: ClockSample) -> Result<HostFacts, String>
     })
 }
 
-/// `blocks*size`
+/// Evaluates `blocks*size`.
 fn product(text: &str) -> Option<u64> {
     let (blocks, size) = text.split_once('*')?;
     Some(blocks.parse::<u64>().ok()?.saturating_mul(size.parse().ok()?))
@@ -128,13 +124,13 @@ fn binary(line: &str) -> Option<(String, String)> {
     hex.then(|| (name.to_owned(), digest.to_owned()))
 }
 
-/// `/lib` is `/usr/lib` on every distribution of today, and systemd names either.
+/// `/lib` is `/usr/lib` on all current distributions, and systemd may report either path.
 fn merged_usr(path: &str) -> String {
     if path.starts_with("/lib/") { format!("/usr{path}") } else { path.to_owned() }
 }
 
-/// Those that systemd named, separated by spaces, and those that were found by themselves, each once. Drop-ins of other
-/// directories (`service.d` of all services) are nobody's of etcd.
+/// Merges the space-separated drop-ins that systemd reported with those found on disk. Drop-ins for all services
+/// (`service.d`) are excluded.
 fn drop_ins<'a>(reported: &'a str, on_disk: impl Iterator<Item = &'a str>) -> Vec<String> {
     let is_unit_specific = |path: &&str| path.contains(".service.d/");
     let mut paths: Vec<String> =
@@ -168,7 +164,7 @@ fn proc_listener(line: &str) -> Option<PortInUse> {
     Some(PortInUse { port, process: None })
 }
 
-/// Addresses that other hosts can use: no loopback, no link-local, each once.
+/// Returns the distinct addresses that other hosts can use, excluding loopback and link-local.
 fn addresses<'a>(candidates: impl Iterator<Item = &'a str>) -> Vec<String> {
     let link_local = |ip: &Ipv6Addr| ip.segments()[0] & 0xffc0 == 0xfe80;
     let mut usable = Vec::new();

@@ -1,5 +1,5 @@
-//! One SSH session of a host. The command's output begins after the line [`STARTED`]; a login banner comes before it. If
-//! that line is missing, the command did not start, and the output explains why.
+//! One SSH session of a host. The command's output begins after the line [`START_MARKER`]; a login banner comes before
+//! it. If that line is missing, the command did not start, and the output explains why.
 
 use super::{Host, OutputSink};
 use crate::{
@@ -52,9 +52,8 @@ impl Host {
         Ok((output?, sent.map_err(RemoteError::local("cannot read the file to upload"))?))
     }
 
-    /// Starts `argv`; a connection that proves dead at this point is opened again once. That cannot run a command
-    /// twice: ssh reports a session as failed only when the host has not confirmed its channel, and the command is
-    /// sent after that.
+    /// Starts `argv`, and reconnects once if the connection is dead. This cannot run a command twice: ssh reports a
+    /// failed session only if the host has not confirmed the channel, and the command is sent after that confirmation.
     pub(crate) async fn spawn(
         &self,
         argv: &[String],

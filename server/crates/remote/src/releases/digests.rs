@@ -1,7 +1,9 @@
-//! SHA-256 digests of etcd's release archives, as data. Invariant: a digest stands here only if it was found in a
-//! public source. Source: `etcd_binary_checksums` in roles/kubespray_defaults/vars/main/checksums.yml of
-//! kubernetes-sigs/kubespray, commit of 2026-08-21, which takes them from etcd's own SHA256SUMS; those of 3.5.33 and
-//! 3.6.14 (amd64) were found the same in independent repositories. New releases are added here by hand.
+//! SHA-256 digests of etcd's release archives. Only digests from a public source belong here, and new releases are
+//! added manually.
+//!
+//! Source: `etcd_binary_checksums` in roles/kubespray_defaults/vars/main/checksums.yml of kubernetes-sigs/kubespray,
+//! commit of 2026-08-21, which takes them from etcd's own SHA256SUMS. Those of 3.5.33 and 3.6.14 (amd64) were confirmed
+//! in independent repositories.
 
 use quorate_domain::version::Version;
 

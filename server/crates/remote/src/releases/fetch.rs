@@ -1,6 +1,7 @@
-//! Bringing an archive to the console. `curl` does the http: it brings the system's certificates and proxy settings
-//! and is on every server; its exit codes name each failure. Invariant: `.part` becomes the archive by a rename
-//! after its digest was checked and it was synced.
+//! Downloads release archives to the console with `curl`, which uses the system's CA certificates and proxy settings,
+//! is on every server, and has a distinct exit code for each failure.
+//!
+//! A `.part` file is renamed to the archive only after it is synced and its digest is verified.
 
 use super::{DigestTrust, DownloadProgress, archive_url, expected_digest, parse_sums, sums_url};
 use crate::{error::RemoteError, proxy};
@@ -25,19 +26,14 @@ const SEARCH_DEADLINE: Duration = Duration::from_secs(10);
 /// An archive on the console's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// The file.
     pub path: PathBuf,
-    /// Its digest in hex.
+    /// The digest in hex.
     pub sha256: String,
-    /// What the digest proves.
     pub trust: DigestTrust,
 }
 
-/// The digest that the archive below `base` must have: the shipped one for upstream, else that of the base's
-/// SHA256SUMS.
-///
-/// # Errors
-/// `Download` if there is none.
+/// Returns the expected digest of an archive: the built-in digest for the official URL, otherwise the entry in the
+/// SHA256SUMS under `base`.
 pub async fn fetch_digest(base: &str, version: Version, arch: Arch) -> Result<(String, DigestTrust), RemoteError> {
     if let Some(digest) = expected_digest(base, version, arch) {
         return Ok((digest.to_owned(), DigestTrust::Shipped));
@@ -45,12 +41,12 @@ pub async fn fetch_digest(base: &str, version: Version, arch: Arch) -> Result<(S
     fetch_listed_digest(base, version, arch).await.map(|digest| (digest, DigestTrust::Mirror))
 }
 
-/// Whether the source holds the archive and can be reached right now; upstream is asked too.
+/// Whether the source is reachable and lists the archive. The official source is queried too.
 pub async fn is_available(base: &str, version: Version, arch: Arch) -> bool {
     fetch_listed_digest(base, version, arch).await.is_ok()
 }
 
-/// The first of `wanted` that the source has. `None` also if the source does not respond in time.
+/// The first of `candidates` that the source has. `None` also if the source does not respond in time.
 pub async fn newest_available(base: &str, candidates: &[Version], arch: Arch) -> Option<Version> {
     let search = async {
         for batch in candidates.chunks(CONCURRENT_PROBES) {
@@ -80,13 +76,11 @@ async fn fetch_listed_digest(base: &str, version: Version, arch: Arch) -> Result
         .ok_or_else(|| download_error(&url, &format!("{name} is not listed; check the version and the download URL")))
 }
 
-/// Hosts of one step ask for the same archive at once: the first brings it, the others find it.
+/// The hosts of one step request the same archive concurrently. The first downloads it, and the others find it in the
+/// cache.
 static DOWNLOAD_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// A verified archive in `cache_dir`, downloaded unless it is there. `on_progress` hears how far it is.
-///
-/// # Errors
-/// `Download` (not found, unreachable, cut off), `Checksum`, `Local`. Cancelling ends curl and leaves a `.part`
+/// Returns a verified archive in `cache_dir`, downloading it if necessary. Cancelling kills curl and leaves a `.part`
 /// file, which the next call replaces.
 pub async fn fetch_release(
     base: &str,
@@ -120,7 +114,7 @@ pub async fn fetch_release(
     Ok(Release { path, sha256: expected, trust })
 }
 
-/// Downloads to `part`, synced, and returns the digest of what arrived.
+/// Downloads to `part`, syncs it and returns its digest.
 async fn download_to(
     url: &str,
     mut curl: process::Command,
@@ -146,7 +140,7 @@ async fn download_to(
         hash.update(&body);
         done += body.len() as u64;
         if let Err(error) = file.write_all(&body).await {
-            // Reaped here; its own failure is only that nobody listens any more.
+            // Reap curl here. Its own error would only be the closed pipe.
             let _ = curl.kill().await;
             return Err(unwritable()(error));
         }
@@ -164,7 +158,7 @@ async fn download_to(
     Ok(hex::encode(hash.finalize()))
 }
 
-/// The header blocks before a body (one for each redirect).
+/// Skips the header blocks before a body. Each redirect adds one block.
 #[derive(Default)]
 struct HeaderSkipper {
     text: Vec<u8>,
@@ -173,7 +167,7 @@ struct HeaderSkipper {
 }
 
 impl HeaderSkipper {
-    /// What of `bytes` belongs to the body.
+    /// Returns the part of `bytes` that belongs to the body.
     fn strip(&mut self, bytes: &[u8]) -> Vec<u8> {
         if self.in_body {
             return bytes.to_vec();
@@ -223,7 +217,7 @@ async fn finish_curl(url: &str, curl: process::Child) -> Result<(), RemoteError>
     Err(download_error(url, &explain_curl_error(output.status.code().unwrap_or(-1), &stderr)))
 }
 
-/// curl's exit codes in words; its manual lists them.
+/// Explains a curl exit code, as listed in curl's manual.
 fn explain_curl_error(code: i32, stderr: &str) -> String {
     let reason = match code {
         22 if stderr.contains("404") => "not found; check the version and the download URL",

@@ -1,5 +1,4 @@
-//! Hosts that are known by the authority that signed their key: whatever the key is, as long as the certificate holds and is for their
-//! address.
+//! Hosts that are trusted through a CA: any host key is accepted if its certificate is valid for the host's address.
 
 use super::support::*;
 use quorate_remote::{Command, RemoteError, Target, authority, revoked};
@@ -8,7 +7,7 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// `target`, known by `ca` alone.
+/// Returns `target` with `ca` as its only pinned key.
 fn certified(ca: &HostCa, target: Target) -> Target {
     Target { pinned: vec![authority(&ca.public_key())], ..target }
 }
@@ -41,7 +40,7 @@ async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
     assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name);
 }
 
-/// Why a host that shows a certificate is not let in.
+/// Returns the error for a host whose certificate is rejected. Verification and login must report the same error.
 async fn rejection(fixture: &LabFixture, target: &Target) -> RemoteError {
     let verify_error = fixture.console.pool.verify_host_key(target, 10 * SECOND).await.expect_err("refused");
     let login_error = fixture.console.pool.host(target).await.err().expect("refused");

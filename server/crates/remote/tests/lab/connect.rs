@@ -1,4 +1,4 @@
-//! Logging in, becoming root, and every way in which it fails.
+//! Logging in, becoming root, and their failure modes.
 
 use super::support::*;
 use quorate_domain::host::Elevation;
@@ -120,7 +120,7 @@ async fn reinstalled_host_is_rejected_until_its_new_key_is_trusted() {
     let RemoteError::HostKeyChanged { offered, .. } = &rejected else { panic!("{rejected}") };
     assert!(!rejected.is_transient());
     assert!(offered.iter().any(|key| key.algorithm == "ssh-ed25519"));
-    // Pinning only an algorithm that the host no longer has is the same stop.
+    // Pinning only a key of another algorithm gives the same error.
     let pinned = vec![old.pinned.iter().find(|k| k.starts_with("ecdsa")).expect("ecdsa").clone()];
     let other = pool.host(&Target { pinned, ..old.clone() }).await.err().expect("stopped");
     assert!(matches!(other, RemoteError::HostKeyChanged { .. }), "{other}");

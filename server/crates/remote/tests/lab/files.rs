@@ -1,4 +1,4 @@
-//! Output, input, arguments and files arrive as they are, and what cannot be done leaves no trace.
+//! Output, input, arguments and files arrive unchanged, and failures leave no files behind.
 
 use super::support::*;
 use quorate_remote::{Command, FileDestination, PutFile, RemoteError};
@@ -130,7 +130,7 @@ async fn full_disk_is_reported_and_the_old_file_is_kept() {
     let full = host.put_file(&file).await.expect_err("full");
     assert!(matches!(&full, RemoteError::DiskFull { path, .. } if path == "/srv/small/file"), "{full}");
     assert_eq!(stdout_of(&host, sh("cat /srv/small/file; ls -A /srv/small")).await, "old\nfile");
-    // The same where a large one is staged.
+    // A full staging directory gives the same error.
     stdout_of(&host, sh("umount /srv/small; mount -t tmpfs -o size=256k,mode=1777 none /var/tmp")).await;
     assert!(host.staging_free().await.expect("df") <= 256 << 10);
     let to = FileDestination { path: "/srv/file", owner: "root", group: "root", mode: 0o644 };
@@ -145,7 +145,7 @@ async fn timed_out_push_removes_its_staging_directory() {
     let pipe = fixture.console.dir.path().join("pipe");
     let status = tokio::process::Command::new("mkfifo").arg(&pipe).status().await.expect("mkfifo");
     assert!(status.success());
-    // While somebody may write to it, it has no end.
+    // The pipe never reaches EOF while it is open for writing.
     let mut source = fs::OpenOptions::new().read(true).write(true).open(&pipe).expect("a pipe");
     source.write_all(&random_bytes(5, 10_000)).expect("its beginning");
     let to = FileDestination { path: "/srv/endless", owner: "root", group: "root", mode: 0o600 };

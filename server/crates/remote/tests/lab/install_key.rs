@@ -1,4 +1,4 @@
-//! The console's key put on hosts by a password: once, idempotent, and never without a trusted host key.
+//! Installing the console's key with a password: one attempt, idempotent, and only with a trusted host key.
 
 use super::support::*;
 use quorate_domain::host::KeyInstallResult;
@@ -36,14 +36,14 @@ async fn password_installs_the_key_for_later_logins() {
     let host = console.host(&guest).await;
     assert_eq!(stdout_of(&host, Command::new(["id", "-un"])).await, "guest");
 
-    // Through another host the same, and with an awkward shell too.
+    // It also works through a jump host and with tcsh as the login shell.
     fixture.lab.exec(fixture.leased(1), "usermod -s /bin/tcsh ops").await;
     fixture.allow_ssh_only_from(1, 0).await;
     let behind = fixture.target_via(1, "ops", &guest);
     assert_eq!(install(&behind, "lab-ops").await.expect("placed"), KeyInstallResult::Added);
     assert_eq!(stdout_of(&*console.host(&behind).await, Command::new(["id", "-un"])).await, "ops");
 
-    // An sshd that takes no passwords says so.
+    // An sshd without password authentication gives a specific error.
     let keys_only = install(&Target { user: "root".into(), ..guest.clone() }, "lab-root").await.expect_err("keys only");
     assert!(
         matches!(keys_only, RemoteError::PasswordRefused { .. } | RemoteError::PasswordAuthDisabled { .. }),

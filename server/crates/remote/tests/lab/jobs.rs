@@ -1,4 +1,4 @@
-//! Detached jobs survive everything but the host's own end, and run once.
+//! Detached jobs run exactly once and survive everything except a host failure.
 
 use super::support::*;
 use quorate_remote::{Command, Host, JobSpec, JobState, RemoteError, StartedJob};

@@ -1,5 +1,5 @@
-//! Hosts behind others: reached through them and no other way, each by its own key, and what goes wrong is said of the host
-//! where it went wrong.
+//! Hosts behind jump hosts. They are reached only through their jump hosts, each host's own key is verified, and errors
+//! name the host that failed.
 
 use super::support::*;
 use quorate_remote::{Command, ConsoleKey, Host, PutFile, RemoteError, Target};
@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Where the host sees the connection come from.
+/// Returns the connection's source address, as the host sees it.
 async fn source_address(host: &Host) -> String {
     let line = stdout_of(host, Command::new(["sh", "-c", "echo $SSH_CONNECTION"])).await;
     line.split(' ').next().unwrap_or_default().to_owned()
@@ -59,7 +59,7 @@ async fn host_behind_two_jump_hosts_is_reached_only_through_both() {
     assert_eq!(read_banner(&tunnel).await, "SSH-2.0", "the tunnel's own path stays");
 }
 
-/// Ends every connection of sshd on a host, as a restart of its network does.
+/// Kills all SSH connections of a host, as a network restart would.
 async fn kill_ssh_connections(fixture: &LabFixture, host: &Host) {
     let leased = fixture.lab.hosts().iter().find(|leased| leased.name == host.name()).expect("leased");
     fixture.lab.exec(leased, "pkill -KILL -f '^sshd: [a-z]+( |@|$)' || true").await;
@@ -72,7 +72,7 @@ async fn errors_name_the_host_that_failed() {
     let jump = fixture.target(0, "guest");
     let (jump_name, target_name) = (fixture.leased(0).name.clone(), fixture.leased(1).name.clone());
 
-    // The way: another key than the pinned one, a login that does not know the console, no host at all.
+    // The jump host fails: a changed host key, an unreachable address, an unauthorized login.
     let wrong_pin = Target { pinned: fixture.target(1, "ops").pinned, ..jump.clone() };
     let changed = failure(fixture.target_via(1, "ops", &wrong_pin)).await;
     let RemoteError::Jump { host, jump: failed_jump, cause } = &changed else { panic!("{changed}") };
@@ -92,7 +92,7 @@ async fn errors_name_the_host_that_failed() {
         "{refused}"
     );
 
-    // Beyond it: as the jump host sees the network.
+    // The target fails, as seen from the jump host.
     let behind = || fixture.target_via(1, "ops", &jump);
     let closed = failure(Target { port: 23, ..behind() }).await;
     assert!(matches!(&closed, RemoteError::ConnectionRefused { host, .. } if *host == target_name), "{closed}");
@@ -113,7 +113,7 @@ async fn errors_name_the_host_that_failed() {
     expected.sort();
     assert_eq!(offered, expected, "what it offers instead was asked for through the jump host");
 
-    // A jump host that lets nobody through.
+    // A jump host that does not allow forwarding.
     let config = "/etc/ssh/sshd_config.d/00-closed.conf";
     let close = format!("echo 'AllowTcpForwarding no' >{config} && systemctl reload ssh");
     fixture.lab.exec(fixture.leased(0), &close).await;
@@ -122,7 +122,7 @@ async fn errors_name_the_host_that_failed() {
     assert!(message.contains(&format!("{jump_name}: cannot open a tunnel to {}:22", fixture.address(1))), "{message}");
 }
 
-/// sshd reads its configuration anew a moment after it was told to.
+/// Retries until the login error contains `expected`, because sshd reloads its configuration asynchronously.
 async fn wait_for_error(fixture: &LabFixture, target: Target, expected: &str) -> String {
     let mut message = String::new();
     until(10 * SECOND, expected, async || {

@@ -1,11 +1,11 @@
-//! Logins entered with other keys than the console's own: imported ones, and those of an agent.
+//! Logins with imported keys and with the keys of an external agent.
 
 use super::support::*;
 use quorate_remote::{Command, ConsoleKey, HostPool, Login, RemoteError, Target, list_agent_keys};
 use secrecy::SecretString;
 use std::{fs, path::Path, process, time::Duration};
 
-/// Makes a key pair with ssh-keygen; the public line.
+/// Generates a key pair with ssh-keygen and returns the public key line.
 fn keygen(file: &Path, args: &[&str], passphrase: &str) -> String {
     let status = process::Command::new("ssh-keygen").args(["-q", "-N", passphrase, "-f"]).arg(file).args(args).status();
     assert!(status.expect("ssh-keygen").success());
@@ -47,7 +47,7 @@ async fn each_host_is_offered_only_its_configured_key() {
             "{with_console_key}"
         );
     }
-    // The way and the host behind it are entered with keys of their own.
+    // The jump host and the target use different keys.
     let key = import(&console.pool, &dir.path().join("guest"), "hush hush").await;
     let jump = Target { login: Login::Key(key), ..fixture.target(0, "guest") };
     let inner = import(&console.pool, &dir.path().join("ops"), "hush hush").await;

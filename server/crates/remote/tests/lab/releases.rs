@@ -1,4 +1,4 @@
-//! Archives from the lab's mirror, and from servers that fail in the ways mirrors do.
+//! Downloads from the lab's mirror and from faulty servers.
 
 use super::support::archive;
 use quorate_domain::version::{Arch, Version};
@@ -48,7 +48,7 @@ async fn reports_a_missing_release_and_an_unreachable_mirror() {
     assert!(closed.contains("cannot connect"), "{closed}");
 }
 
-/// A server that gives `sums` and `archive`, the latter announced with `length` bytes.
+/// Serves `sums` and `archive`, with `length` as the archive's `Content-Length`.
 async fn serve(sums: String, archive: &'static [u8], length: usize) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listener");
     let base = format!("http://{}", listener.local_addr().expect("address"));

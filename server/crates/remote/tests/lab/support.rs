@@ -1,4 +1,4 @@
-//! What the tests share: leased hosts as targets, and a console's pool that may log in to them.
+//! Test support: leased lab hosts as targets, and a pool that can log in to them.
 
 use quorate_domain::{HostId, host::Elevation};
 use quorate_remote::{Command, ConsoleKey, Host, HostPool, Login, Target};
@@ -14,14 +14,14 @@ use tokio::{io::AsyncReadExt, net::UnixStream};
 
 pub use quorate_testkit::until::until;
 
-/// Leased hosts and a console that they accept.
+/// Leased hosts and a console whose key they accept.
 pub struct LabFixture {
     pub lab: Lab,
     pub key: ConsoleKey,
     pub console: TestConsole,
 }
 
-/// A pool in a directory of its own.
+/// A pool with its own runtime directory.
 pub struct TestConsole {
     pub pool: HostPool,
     pub dir: TempDir,
@@ -57,7 +57,7 @@ impl LabFixture {
         self.leased(i).address.clone()
     }
 
-    /// The `i`th leased host with the login `user`, elevated as that login needs, its keys pinned.
+    /// Returns the `i`th leased host as a target for `user`, with the elevation that user needs and pinned host keys.
     pub fn target(&self, i: usize, user: &str) -> Target {
         let host = self.leased(i);
         let (elevation, password) = match user {
@@ -81,12 +81,13 @@ impl LabFixture {
         }
     }
 
-    /// The same, reached through `via`.
+    /// Like [`Self::target`], with `via` as the jump host.
     pub fn target_via(&self, i: usize, user: &str, via: &Target) -> Target {
         Target { via: Some(Arc::new(via.clone())), ..self.target(i, user) }
     }
 
-    /// Lets nobody open a connection to the `i`th host's sshd but the `from`th; refused, so that no test waits for it.
+    /// Allows SSH connections to host `i` only from host `from`. Others are rejected with a reset, so that no test
+    /// waits for a timeout.
     pub async fn allow_ssh_only_from(&self, i: usize, from: usize) {
         let rules = format!(
             "nft add table inet wall && nft 'add chain inet wall in {{ type filter hook input priority 0; }}' && \
@@ -108,30 +109,31 @@ pub async fn connected(user: &str) -> (LabFixture, Arc<Host>) {
     (fixture, host)
 }
 
-/// The lab's copy of the guide's archive.
+/// The path of the etcd 3.5.16 archive in the lab's mirror.
 pub fn archive() -> PathBuf {
     let dir = std::env::var_os("QUORATE_LAB_DIR").map_or_else(|| PathBuf::from("/var/lib/quorate-lab"), PathBuf::from);
     dir.join("cache/mirror/v3.5.16/etcd-v3.5.16-linux-amd64.tar.gz")
 }
 
-/// Runs a command and gives its trimmed stdout; it must succeed.
+/// Runs a command that must succeed, and returns its trimmed stdout.
 pub async fn stdout_of(host: &Host, command: Command) -> String {
     let output = host.run_ok(command).await.unwrap_or_else(|error| panic!("{error}"));
     output.text().trim().to_owned()
 }
 
-/// A shell line as root; the tests' own text.
+/// Builds a root command from a shell line.
 pub fn sh(line: &str) -> Command {
     Command::new(["/bin/sh", "-c", line]).root()
 }
 
-/// Cuts the connection that this command comes over: timeout's parent is its sshd process.
+/// Kills the connection that runs this command. The parent of `timeout` is the connection's sshd process.
 pub async fn kill_connection(host: &Host) {
     let result = host.run(sh("kill -9 $(ps -o ppid= -p $PPID)")).await;
     assert!(matches!(result, Err(quorate_remote::RemoteError::ConnectionLost { .. })), "{result:?}");
 }
 
-/// What the far end says first; sshd greets by itself. Empty when the connection is closed without a word.
+/// Reads the first bytes from a tunnel, such as sshd's banner. Returns an empty string if the connection closes without
+/// data.
 pub async fn read_banner(path: &Path) -> String {
     let mut stream = UnixStream::connect(path).await.expect("socket");
     let mut bytes = [0u8; 7];
@@ -139,7 +141,7 @@ pub async fn read_banner(path: &Path) -> String {
     read.map(|_| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
-/// Bytes that compress and repeat badly, the same for the same seed.
+/// Returns incompressible pseudo-random bytes that depend only on `seed`.
 pub fn random_bytes(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed | 1;
     let mut next = || {

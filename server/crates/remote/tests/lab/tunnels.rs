@@ -1,4 +1,4 @@
-//! Tunnels: private, stable, and honest about what is beyond.
+//! Tunnels are private, survive reconnects, and report errors at their remote end.
 
 use super::support::*;
 use std::{os::unix::fs::PermissionsExt, time::Duration};

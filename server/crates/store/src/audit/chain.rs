@@ -1,19 +1,19 @@
-//! How rows of the audit trail are chained. Invariant: pure; the bytes that are hashed never change for a form once it was
-//! released, so that whoever kept rows and hashes elsewhere can reckon them again. Another form gets another number.
+//! The hash chain of the audit log. The hashed bytes of a released format never change, so that exported entries can be
+//! verified externally. A new format gets a new number.
 //!
-//! Form 1 is SHA-256 over the words `quorate audit row 1` and a zero byte, and then nine parts, each as its length (eight bytes,
-//! the highest first) and its bytes: the hash of the row before in hex (empty for the first row), `seq` and `at` (milliseconds
-//! since 1970) in decimal, actor, source, action, object, outcome, and detail, as UTF-8.
+//! Format 1 is the SHA-256 of the text `quorate audit row 1`, a zero byte, and nine fields. Each field is its length (8
+//! bytes, big-endian) followed by its UTF-8 bytes. The fields are: the previous entry's hash in hex (empty for the
+//! first entry), `seq` and `at` (Unix milliseconds) in decimal, actor, source, action, object, outcome and detail.
 
 use quorate_domain::audit::{AuditEvent, AuditFinding, AuditVerdict};
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
 
-/// The form of today's hashes.
+/// The current hash format.
 pub(super) const HASH_FORMAT: i64 = 1;
 const HASH_PREFIX: &[u8] = b"quorate audit row 1\0";
 
-/// The hash of a row whose predecessor has the hash `before`; what stands in its own `hash` does not count.
+/// Computes an entry's hash. The entry's own `hash` field is ignored.
 pub(super) fn hash(previous_hash: &str, row: &AuditEvent) -> String {
     let (seq, at) = (row.seq.to_string(), row.at.0.to_string());
     let mut hash = Sha256::new();
@@ -27,12 +27,12 @@ pub(super) fn hash(previous_hash: &str, row: &AuditEvent) -> String {
     hex::encode(hash.finalize())
 }
 
-/// A row as it can be kept elsewhere.
+/// Formats an entry's sequence number and hash as an anchor for external storage.
 pub(super) fn anchor(seq: i64, hash: &str) -> String {
     format!("v{HASH_FORMAT}:{seq}:{hash}")
 }
 
-/// What somebody kept: a head as it was shown, or the hash of a row alone.
+/// A value that was stored outside the console to detect tampering: an audit log head, or only an entry's hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditAnchor {
     seq: Option<i64>,
@@ -59,13 +59,13 @@ impl std::str::FromStr for AuditAnchor {
     }
 }
 
-/// A walk through all rows, oldest first.
+/// Verifies the entries one by one, oldest first.
 pub(super) struct ChainVerifier {
     previous_hash: String,
     last_seq: i64,
     rows: i64,
     anchor: Option<AuditAnchor>,
-    /// The row that the anchor names.
+    /// The sequence number of the entry that matched the anchor.
     anchor_seq: Option<i64>,
 }
 
@@ -74,12 +74,12 @@ impl ChainVerifier {
         Self { previous_hash: String::new(), last_seq: 0, rows: 0, anchor, anchor_seq: None }
     }
 
-    /// The last row that was walked.
+    /// The sequence number of the last verified entry.
     pub(super) fn last_seq(&self) -> i64 {
         self.last_seq
     }
 
-    /// Takes the next row; an answer ends the walk.
+    /// Verifies the next entry. Returns a verdict if verification fails.
     pub(super) fn verify_next(&mut self, row: &AuditEvent, format: Option<i64>) -> Option<AuditVerdict> {
         if row.seq != self.last_seq + 1 {
             return Some(self.failure_verdict(AuditFinding::Missing, self.last_seq + 1, Some(row.seq - 1)));
@@ -100,7 +100,7 @@ impl ChainVerifier {
         None
     }
 
-    /// There are no more rows; `given` is the highest number that the database ever gave to one.
+    /// Finishes after the last entry. `highest_seq` is the highest sequence number that the database ever assigned.
     pub(super) fn finish(self, highest_seq: i64) -> AuditVerdict {
         if highest_seq > self.last_seq {
             return self.failure_verdict(AuditFinding::Missing, self.last_seq + 1, Some(highest_seq));
@@ -230,7 +230,7 @@ mod tests {
             let verdict = verify(&rows, 5, None);
             assert_eq!((verdict.finding, verdict.first), (AuditFinding::Altered, Some(3)), "{}", verdict.text);
         }
-        // Whoever reckons the row's own hash anew is caught at the next one.
+        // Recomputing the modified entry's hash moves the mismatch to the next entry.
         let mut rows = chained_rows(5);
         rows[2].actor = "otto".into();
         rows[2].hash = hash(&rows[1].hash.clone(), &rows[2]);
@@ -259,7 +259,7 @@ mod tests {
         let verdict = verify(&rows, 6, Some(&head));
         assert!(verdict.is_intact() && verdict.text.ends_with("the anchor is entry 6"), "{}", verdict.text);
         assert!(verify(&rows, 6, Some(&rows[2].hash.to_uppercase())).is_intact());
-        // The database's own count was set back, too.
+        // The database's sequence counter was reset as well.
         let truncated = verify(&rows[..4], 4, Some(&head));
         assert_eq!(
             (truncated.finding, truncated.first, truncated.last),

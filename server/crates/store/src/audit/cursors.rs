@@ -1,26 +1,23 @@
-//! How far rows of the audit trail were sent. Invariant: a cursor never goes back; a row before it arrived at least once.
+//! The forwarding position of each audit log sink. A cursor never moves back, and every entry up to it was delivered at
+//! least once.
 
 use crate::{Result, Store, Tx, cells::Cells, tx::Db};
 use quorate_domain::Timestamp;
 
-/// How sending to one place goes.
+/// The forwarding state of one sink.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct AuditCursor {
-    /// The last row that arrived; 0 before the first.
+    /// The sequence number of the last delivered entry, or 0 if there is none.
     pub shipped: i64,
-    /// When rows last arrived.
+    /// The time of the last delivery.
     pub shipped_at: Option<Timestamp>,
-    /// Why they do not arrive; empty while they do.
+    /// The current delivery error. Empty while delivery works.
     pub problem: String,
-    /// Since when they do not.
     pub failing_since: Option<Timestamp>,
 }
 
 impl Store {
-    /// How sending to `sink` goes; as at the beginning when nothing was sent there yet.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The cursor of `sink`, or the default if nothing was sent to it yet.
     pub async fn audit_cursor(&self, sink: &str) -> Result<AuditCursor> {
         let query = sqlx::query("SELECT shipped, at, problem, failing_since FROM audit_cursors WHERE sink = ?");
         let row =
@@ -36,10 +33,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Notes how sending to `sink` goes.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn set_audit_cursor(&mut self, sink: &str, cursor: &AuditCursor) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO audit_cursors (sink, shipped, at, problem, failing_since) VALUES (?, ?, ?, ?, ?)

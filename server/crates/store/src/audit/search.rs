@@ -1,19 +1,19 @@
-//! Reading the audit trail by a filter. Invariant: a filter looks at what its reader may see and at nothing else, so that what is
-//! hidden cannot be found out by asking for it; a page goes back from the newest row, a file on from the oldest.
+//! Searches the audit log. Filters apply after redaction, so that a search cannot reveal hidden content.
 
 use super::event_from_row;
 use crate::{Result, Store, cells, tx::Db, tx::Query};
 use quorate_domain::audit::{AuditEvent, AuditFilter};
 
-/// What of the trail a reader does not see: rows of others, and in rows of some actions the object, and instead of the detail a
-/// text. No hash is shown then either, because with it what is hidden could be guessed and proven.
+/// The parts of the audit log that a reader may not see: other users' entries, and the object and detail of some
+/// actions. Hashes are hidden too, because they could confirm a guess of the hidden content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditRedaction {
-    /// Only rows of this user and this user's tokens are there, since there is such a user; none for everybody's.
+    /// Restricts the log to the entries of this user and the user's tokens, since the account was created. `None` shows
+    /// all entries.
     pub only_user: Option<String>,
-    /// Actions, as GLOB patterns (`key.*`).
+    /// The actions to redact, as GLOB patterns such as `key.*`.
     pub actions: Vec<String>,
-    /// What stands in place of the detail.
+    /// The text that replaces a redacted detail.
     pub detail: String,
 }
 
@@ -45,7 +45,7 @@ macro_rules! search_query {
 }
 
 fn bind_filter(query: Query, filter: &AuditFilter, redaction: Option<&AuditRedaction>) -> Result<Query> {
-    // SQLite's lower() knows ASCII only.
+    // SQLite's `lower()` handles only ASCII.
     let lowercase = |text: &str| text.trim().to_ascii_lowercase();
     let words: Vec<String> = filter.text.split_whitespace().map(lowercase).collect();
     Ok(query
@@ -63,10 +63,7 @@ fn bind_filter(query: Query, filter: &AuditFilter, redaction: Option<&AuditRedac
 }
 
 impl Store {
-    /// Events that fit, before `before` (or from the end), newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A page of matching entries before `before`, or the latest page, newest first.
     pub async fn search_audit(
         &self,
         filter: &AuditFilter,
@@ -79,10 +76,7 @@ impl Store {
         self.reader().all(query, "reading the audit log").await?.iter().map(event_from_row).collect()
     }
 
-    /// Events that fit, after `after` and up to `last`, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Matching entries after `after` and up to `last`, oldest first.
     pub async fn audit_after(
         &self,
         filter: &AuditFilter,

@@ -1,5 +1,5 @@
-//! Lists of operations and of what they claim. Invariant: newest first unless said otherwise; lists for people are made
-//! without reading plans, which are large.
+//! Lists of operations and their claims, newest first unless stated otherwise. Summaries do not load the plans, which
+//! are large.
 
 use super::{OperationRow, READING, operation_from_row, select, state_from_row};
 use crate::{
@@ -55,10 +55,7 @@ fn bind_page(query: Query, limit: u32, before: Option<i64>, cluster: Option<&Clu
 }
 
 impl Store {
-    /// Operations before `before` (an `OperationRow::seq`, or from the end), of one cluster or of all, newest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// A page of the operations of one cluster or of all clusters, newest first. `before` is an `OperationRow::seq`.
     pub async fn operations(
         &self,
         limit: u32,
@@ -70,10 +67,8 @@ impl Store {
         rows.iter().map(operation_from_row).collect()
     }
 
-    /// The same as rows of a list for people, with the title of the step each is at, those of clusters that are `seen` and of none.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Like [`Self::operations`], as summaries with the title of the current step. Operations of hidden clusters are
+    /// omitted.
     pub async fn operation_summaries(
         &self,
         limit: u32,
@@ -92,18 +87,12 @@ impl Store {
     }
 
     /// The summaries of all unfinished operations, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn unfinished_summaries(&self) -> Result<Vec<OperationSummary>> {
         let query = summaries!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
         self.reader().all(query, READING).await?.iter().map(summary_from_row).collect()
     }
 
     /// The cluster and time of each operation that ended after `after`.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn clusters_operated_after(&self, after: Timestamp) -> Result<Vec<(ClusterId, Timestamp)>> {
         let query = sqlx::query(
             "SELECT cluster, updated_at FROM operations WHERE updated_at > ? AND cluster IS NOT NULL
@@ -113,20 +102,13 @@ impl Store {
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.timestamp("updated_at")?))).collect()
     }
 
-    /// One row of the list for people.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn operation_summary(&self, id: &OperationId) -> Result<Option<OperationSummary>> {
         let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READING).await?;
         row.as_ref().map(summary_from_row).transpose()
     }
 
-    /// The same with the log, both of one moment: what a person may choose follows from the log, and must fit the state
-    /// that is shown beside it.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Reads the summary and the log in one statement. The available actions are derived from the log, and must match
+    /// the displayed state.
     pub async fn operation_with_log(&self, id: &OperationId) -> Result<Option<(OperationSummary, Vec<LogEntry>)>> {
         let query = summaries!(
             "(SELECT json_group_array(json_object('seq', l.seq, 'at', l.at, 'step', l.step, 'kind', l.kind,
@@ -138,28 +120,19 @@ impl Store {
         row.as_ref().map(|row| Ok((summary_from_row(row)?, row.json("log")?))).transpose()
     }
 
-    /// The cluster that an operation is about; none also where there is no such operation.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Returns `None` if the operation has no cluster or does not exist.
     pub async fn cluster_of_operation(&self, id: &OperationId) -> Result<Option<ClusterId>> {
         let query = sqlx::query("SELECT cluster FROM operations WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.map_or(Ok(None), |row| row.parsed_opt("cluster"))
     }
 
-    /// Operations that hold claims, oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// All unfinished operations, oldest first.
     pub async fn unfinished_operations(&self) -> Result<Vec<OperationRow>> {
         let query = select!("WHERE state NOT IN ('done', 'unwound', 'handed_over') ORDER BY seq");
         self.reader().all(query, READING).await?.iter().map(operation_from_row).collect()
     }
 
-    /// Which host is claimed by which unfinished operation.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The claimed hosts, each with its unfinished operation.
     pub async fn claims_of_hosts(&self) -> Result<Vec<(HostId, OperationId)>> {
         let query = sqlx::query("SELECT host, operation FROM operation_hosts WHERE held = 1 ORDER BY host");
         let rows = self.reader().all(query, READING).await?;
@@ -167,27 +140,18 @@ impl Store {
     }
 
     /// The hosts that an operation claims, or claimed.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn hosts_of_operation(&self, id: &OperationId) -> Result<Vec<HostId>> {
         let query = sqlx::query("SELECT host FROM operation_hosts WHERE operation = ?").bind(id.as_str());
         self.reader().all(query, READING).await?.iter().map(|row| row.parsed("host")).collect()
     }
 
-    /// Whether any operation of this console ever claimed `host`.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// Whether any operation has ever claimed `host`.
     pub async fn was_ever_claimed(&self, host: &HostId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM operation_hosts WHERE host = ? LIMIT 1").bind(host.as_str());
         Ok(self.reader().optional(query, READING).await?.is_some())
     }
 
-    /// Which cluster is claimed by which unfinished operation.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The claimed clusters, each with its unfinished operation.
     pub async fn claims_of_clusters(&self) -> Result<Vec<(ClusterId, OperationId)>> {
         let query = sqlx::query(
             "SELECT cluster, id FROM operations

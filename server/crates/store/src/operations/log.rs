@@ -1,6 +1,6 @@
-//! The append-only log. Invariant: an entry is written only if `domain::operation::Progress` accepts it after all that
-//! came before; the row's state is computed from the log in the same transaction, and the database refuses to change
-//! or delete an entry.
+//! The append-only operation log. An entry is written only if `domain::operation::Progress` accepts it as the next
+//! entry. The operation's state is updated in the same transaction. The database rejects updates and deletes of
+//! entries.
 
 use super::READING;
 use crate::{Result, Store, StoreError, Tx, cells::Cells, tx::Db};
@@ -10,7 +10,7 @@ use quorate_domain::{
 };
 use sqlx::sqlite::SqliteRow;
 
-/// A detail is for people; the whole text of a failure is in the output.
+/// Longer details are truncated. The step output has the full error text.
 const MAX_DETAIL_BYTES: usize = 8 * 1024;
 
 fn entry_from_row(row: &SqliteRow) -> Result<LogEntry> {
@@ -31,28 +31,19 @@ async fn fetch_entries(db: &mut impl Db, id: &OperationId) -> Result<Vec<LogEntr
 }
 
 impl Store {
-    /// The whole log of an operation, oldest first; empty for an unknown one.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// An operation's log, oldest first. Empty if the operation does not exist.
     pub async fn log(&self, id: &OperationId) -> Result<Vec<LogEntry>> {
         fetch_entries(&mut self.reader(), id).await
     }
 }
 
 impl Tx {
-    /// The whole log of an operation, as this change sees it.
-    ///
-    /// # Errors
-    /// The database failed.
     pub async fn log(&mut self, id: &OperationId) -> Result<Vec<LogEntry>> {
         fetch_entries(self, id).await
     }
 
-    /// Adds an entry and brings the operation's row up to it; one that ends the operation frees its claims.
-    ///
-    /// # Errors
-    /// `NotFound`; `IllegalOrder` when the entry may not follow (nothing was written).
+    /// Appends an entry and updates the operation's cached state. A final entry releases the claims. Fails with
+    /// `IllegalOrder` if the entry is not valid in the current state.
     pub async fn append_log(
         &mut self,
         id: &OperationId,
@@ -99,7 +90,7 @@ fn steps_done(progress: &Progress) -> u32 {
     u32::try_from(done).unwrap_or(u32::MAX)
 }
 
-/// The step a person looks at: the one being taken back while undoing, else the first that is not done.
+/// The step to display: the step being rolled back, or else the first unfinished step.
 fn current_step(progress: &Progress) -> u32 {
     let rolling_back = progress.state == OperationState::Undoing || progress.steps.contains(&StepState::UndoFailed);
     let step = if rolling_back { progress.next_undo() } else { progress.next_step() };

@@ -1,5 +1,5 @@
-//! What steps printed. Invariant: at most 4 KiB a line and 1 MiB a step are kept, then one line says so; numbers rise
-//! within the operation and survive pruning. Redaction happened before (`quorate-operations`).
+//! The output of steps, which `quorate-operations` has already redacted. It is truncated at 4 KiB per line and 1 MiB
+//! per step, with a notice. Sequence numbers increase within an operation and are not reused after pruning.
 
 use crate::{
     Result, Store, StoreError, Tx,
@@ -13,29 +13,24 @@ use quorate_domain::{
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
-/// The most bytes of one line that are kept.
 pub const MAX_LINE_BYTES: usize = 4 * 1024;
-/// The most bytes of one step's output that are kept.
 pub const MAX_STEP_OUTPUT_BYTES: usize = 1024 * 1024;
 const LINE_TRUNCATED_SUFFIX: &str = " … (line truncated)";
 const OUTPUT_TRUNCATED_NOTICE: &str = "output truncated at 1 MiB; the rest of this step's output was discarded";
 
-/// A line as it comes.
+/// An output line that has no sequence number yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewOutput {
-    /// The step.
     pub step: u32,
-    /// Host name, or empty.
+    /// The host name. May be empty.
     pub host: String,
-    /// The text, redacted.
+    /// Already redacted.
     pub text: String,
-    /// The progress that it reports.
     pub progress: Option<StepProgress>,
-    /// When.
     pub at: Timestamp,
 }
 
-/// How much a step has printed.
+/// The amount of output that is stored for a step.
 #[derive(Clone, Copy, Default)]
 struct OutputSize {
     bytes: usize,
@@ -55,10 +50,7 @@ fn line_from_row(row: &SqliteRow) -> Result<OutputLine> {
 }
 
 impl Store {
-    /// Lines after `after_seq` (0 for all), oldest first.
-    ///
-    /// # Errors
-    /// The database failed.
+    /// The lines after `after_seq` (0 for all), oldest first.
     pub async fn output(&self, id: &OperationId, after_seq: i64, limit: u32) -> Result<Vec<OutputLine>> {
         let query = sqlx::query(
             "SELECT seq, at, step, host, text, progress FROM operation_output WHERE operation = ? AND seq > ?
@@ -70,10 +62,7 @@ impl Store {
         self.reader().all(query, "reading output").await?.iter().map(line_from_row).collect()
     }
 
-    /// Keeps lines in a transaction of their own and answers what was kept of them, numbered.
-    ///
-    /// # Errors
-    /// `NotFound`; the database failed. None was kept then.
+    /// Stores lines in a transaction of their own. Returns the stored lines, truncated and numbered.
     pub async fn append_output(&self, id: &OperationId, lines: &[NewOutput]) -> Result<Vec<OutputLine>> {
         if lines.is_empty() {
             return Ok(Vec::new());
@@ -104,7 +93,7 @@ impl Store {
     }
 }
 
-/// What is kept of `lines`, given how much each step has printed so far.
+/// Applies the size limits to `lines` and updates `sizes`.
 fn apply_limits(lines: &[NewOutput], sizes: &mut BTreeMap<u32, OutputSize>) -> Vec<NewOutput> {
     let mut accepted = Vec::with_capacity(lines.len());
     for line in lines {
@@ -156,7 +145,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Takes `count` numbers; answers the first.
+    /// Reserves `count` sequence numbers and returns the first.
     async fn reserve_output_seqs(&mut self, id: &OperationId, count: usize) -> Result<i64> {
         let count = i64::try_from(count).unwrap_or(i64::MAX);
         let query = sqlx::query("UPDATE operations SET output_seq = output_seq + ? WHERE id = ? RETURNING output_seq");

@@ -1,4 +1,4 @@
-//! A rotation that is interrupted anywhere goes on, and nothing that is sealed is lost.
+//! An interrupted key rotation can be resumed and loses no secret.
 
 use super::*;
 use quorate_domain::SecretId;
@@ -15,7 +15,7 @@ async fn open(dir: &Path) -> Result<Store> {
     Store::open(dir, MasterKey::load_or_create(dir, None)?).await
 }
 
-/// A data directory with a value in every kind of table that can be filled without a cluster.
+/// A data directory with an encrypted secret and an encrypted setting.
 async fn data_dir_with_secrets() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path()).await.unwrap();
@@ -78,7 +78,7 @@ async fn rotates_a_key_outside_the_data_directory_in_place() {
 async fn crash_before_the_commit_keeps_the_old_key() {
     let dir = data_dir_with_secrets().await;
     let before = key_file_content(dir.path());
-    // As far as the transaction, which a kill takes back.
+    // Run the rotation up to the commit, then drop the transaction as a crash would.
     let path = dir.path().join(KEY_FILE);
     let store = open(dir.path()).await.unwrap();
     let cipher = Cipher::new(&MasterKey::generate(&new_key_path(&path), &path).unwrap());

@@ -1,4 +1,4 @@
-//! Faults of the file system, which need the writer's own connection.
+//! Tests of storage failures, which need access to the writer connection.
 
 use crate::{MasterKey, NewAudit, Store, StoreError};
 use quorate_domain::{Timestamp, audit::AuditOutcome};
@@ -36,11 +36,11 @@ async fn full_disk_aborts_the_transaction_and_the_store_recovers() {
     store.writer().execute("PRAGMA max_page_count = 1").await.unwrap();
     for _ in 0..3 {
         let mut tx = store.begin().await.unwrap();
-        // Small rows fit into pages that are there already; the big one does not.
+        // Small rows fit into existing pages; the large row does not.
         tx.insert_audit(&audit_entry(10)).await.unwrap();
         let error = tx.insert_audit(&audit_entry(100_000)).await.unwrap_err();
         assert!(matches!(error, StoreError::DiskFull), "{error:?}");
-        // Nothing more goes through: outside of a transaction it would land by itself.
+        // Later statements are rejected, because they would autocommit outside the transaction.
         let error = tx.insert_audit(&audit_entry(10)).await.unwrap_err();
         assert!(matches!(error, StoreError::Aborted), "{error:?}");
         let error = tx.commit().await.unwrap_err();
@@ -57,7 +57,7 @@ async fn writer_survives_a_rollback_by_sqlite() {
     let (_dir, store) = open_store().await;
     let mut tx = store.begin().await.unwrap();
     tx.insert_audit(&audit_entry(10)).await.unwrap();
-    // What SQLite does on some faults: the transaction is gone behind the caller's back.
+    // Simulates SQLite rolling back by itself, as it does after some errors.
     tx.execute_raw("ROLLBACK", "testing").await.unwrap();
     let error = tx.commit().await.unwrap_err();
     assert!(matches!(error, StoreError::Driver { .. }), "{error:?}");

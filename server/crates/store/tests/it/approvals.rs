@@ -1,4 +1,4 @@
-//! Requests for a second person's approval.
+//! Approval requests for the two-person rule.
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation_id, user};
 use quorate_domain::{
@@ -47,7 +47,7 @@ async fn approval_is_decided_once_and_only_on_commit() {
     let approved = ApprovalDecision { operation: Some(&operation), ..decision(ApprovalState::Approved, 50) };
     let mut tx = f.store.begin().await.unwrap();
     assert!(tx.decide_approval(&id, approved).await.unwrap());
-    // As when the console is killed before the commit.
+    // Simulates a console crash before the commit.
     drop(tx);
     assert_eq!(f.store.approval(&id).await.unwrap().unwrap(), approval_row(1, "demo"));
     let mut tx = f.store.begin().await.unwrap();

@@ -1,4 +1,4 @@
-//! The chain over the audit trail, against what somebody with the file in hand could do to it.
+//! The audit log's hash chain, tested against direct modification of the database file.
 
 use crate::{
     support::{Fixture, database_at_schema, open},
@@ -21,7 +21,7 @@ async fn fixture_with_entries(rows: i64) -> Fixture {
     f
 }
 
-/// The file as root has it: without the rules that protect the trail.
+/// A raw connection after dropping the triggers that protect the audit log, as root could.
 async fn drop_audit_triggers(f: &Fixture) -> SqliteConnection {
     let mut conn = f.raw().await;
     for trigger in ["audit_is_append_only_update", "audit_is_append_only_delete", "audit_is_chained"] {
@@ -115,7 +115,7 @@ async fn anchor_detects_truncation_that_left_no_other_trace() {
     assert_eq!(verify(&f.store, Some(&head)).await, (AuditFinding::CutOff, Some(5), Some(6)));
     let hash = head.rsplit(':').next().unwrap();
     assert_eq!(verify(&f.store, Some(hash)).await, (AuditFinding::CutOff, Some(5), None));
-    // Others in their place.
+    // Replace the deleted entries with forged ones.
     let mut tx = f.store.begin().await.unwrap();
     for n in 0..2 {
         tx.insert_audit(&audit("anna", &format!("noun.false{n}"))).await.unwrap();
@@ -212,7 +212,7 @@ async fn audit_search_applies_all_filters_and_redaction() {
     let page = f.store.search_audit(&actor("otto"), None, Some(4), 10).await.unwrap();
     assert_eq!(page.iter().map(|row| row.seq).collect::<Vec<_>>(), [3]);
 
-    // What a reader does not see cannot be asked for either.
+    // A search does not match redacted content.
     let redaction = AuditRedaction { only_user: None, actions: vec!["key.*".into()], detail: "hidden".into() };
     assert_eq!(seqs(&AuditFilter { object: "/secret".into(), ..no_filter.clone() }, Some(&redaction)).await, [0; 0]);
     assert_eq!(seqs(&text("secret"), Some(&redaction)).await, [0; 0]);

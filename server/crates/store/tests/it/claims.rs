@@ -1,4 +1,4 @@
-//! One unfinished operation a cluster and one a host, whoever asks and however fast.
+//! Claims allow one unfinished operation per cluster and per host, even under concurrency.
 
 use crate::support::{Fixture, cluster_id, operation, operation_id};
 use quorate_domain::{

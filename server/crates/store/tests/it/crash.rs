@@ -1,4 +1,4 @@
-//! A process that dies leaves what was committed and nothing else.
+//! After a crash, exactly the committed changes remain.
 
 use crate::{
     support::{Fixture, open, operation, operation_id, user},
@@ -10,7 +10,7 @@ use std::{path::Path, process::Command};
 
 const DIR_VARIABLE: &str = "QUORATE_STORE_CRASH_DIR";
 
-/// Not a test by itself: the process that dies.
+/// The child process of the crash test. It does nothing when run on its own.
 #[tokio::test]
 async fn crashing_child() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };

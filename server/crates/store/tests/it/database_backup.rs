@@ -1,4 +1,4 @@
-//! Copies of the database: made beside a writer, proven, and brought back or refused.
+//! Database backups: creation during writes, verification, restore and rejection.
 
 use crate::support::{self, Fixture, raw, user};
 use quorate_domain::{
@@ -30,7 +30,7 @@ fn secret_id() -> SecretId {
     SecretId::from_random([3; 10])
 }
 
-/// A database with a user, a session, a code and a sealed secret, and a copy of it.
+/// A database with a user, a session, a one-time code and a secret, and a backup of it.
 async fn fixture_with_backup() -> (Fixture, TempDir, PathBuf) {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
@@ -169,7 +169,7 @@ async fn rejects_a_newer_backup_and_a_foreign_database() {
         let backup_dir = tempfile::tempdir().unwrap();
         let file = backup_dir.path().join("copy");
         fs::copy(backup.path(), &file).unwrap();
-        // Changed by somebody who knew what for, and took the proof off.
+        // Strip the checksum line, as someone who edits the backup deliberately would.
         fs::File::options().write(true).open(&file).unwrap().set_len(backup.bytes / 4096 * 4096).unwrap();
         let mut conn = raw(&file).await;
         sqlx::query(sql).execute(&mut conn).await.unwrap();

@@ -1,4 +1,4 @@
-//! Secrets are bound to their rows and are never in the file in clear.
+//! Secrets are bound to their rows and never stored in plain text.
 
 use crate::support::{Fixture, session};
 use quorate_domain::{SecretId, Timestamp};
@@ -44,7 +44,7 @@ async fn decryption_fails_for_swapped_damaged_or_repurposed_values() {
     }
     let error = f.store.encrypted_setting("a").await.map(drop).unwrap_err();
     assert!(matches!(error, StoreError::Decrypt { .. }), "{error:?}");
-    // A secret in a setting's place: the table is part of the seal.
+    // Move a secret into a setting's row. The table name is authenticated too.
     sqlx::query("UPDATE sealed_settings SET sealed = (SELECT sealed FROM secrets LIMIT 1)")
         .execute(&mut raw)
         .await
@@ -83,7 +83,7 @@ async fn data_files_contain_no_plaintext_secret() {
             assert_eq!(files_with(f.dir.path(), secret), [""; 0]);
         }
     };
-    // While the rows are in the WAL, and after they went from there into the database.
+    // Check while the rows are in the WAL, and again after the checkpoint.
     assert_ne!(files_with(f.dir.path(), b"host-name-that-is-in-clear"), [""; 0]);
     assert!(f.dir.path().join("quorate.db-wal").metadata().unwrap().len() > 0);
     check();

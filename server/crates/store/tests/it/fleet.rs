@@ -1,4 +1,4 @@
-//! Notes of clusters, saved filters, and the page of all clusters in few statements.
+//! Cluster notes, saved filters, and the batch queries of the fleet page.
 
 use crate::{
     snapshots::{drill, fixture_with_vault, good_snapshot, snapshot_from_row},

@@ -1,4 +1,4 @@
-//! What happened to hosts: their own events and the operations that worked on them, in one order and page by page.
+//! Host history: events and operations in one ordered, paged list.
 
 use crate::support::{Fixture, cluster, cluster_id, operation, operation_id};
 use quorate_domain::{
@@ -32,7 +32,7 @@ async fn history_merges_events_and_operations_and_pages_without_gaps() {
     }
     add_event(&f, &a, 99, HostEventKind::Added, "added").await;
     add_event(&f, &b, 100, HostEventKind::Added, "another's").await;
-    // It begins at 100, as the labels do.
+    // The operation starts at 100, the same time as the label events.
     f.accept(&operation("one", "demo", std::slice::from_ref(&a))).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&operation_id("one"), 0, LogKind::Failed, "no route", Timestamp(101)).await.unwrap();
@@ -74,7 +74,7 @@ async fn cluster_related_events_respect_cluster_visibility() {
     assert_eq!(visible(Seen::AllExcept(vec![cluster_id("demo")])).await, "kernel");
     assert_eq!(visible(Seen::Only(vec![cluster_id("other")])).await, "kernel");
     assert_eq!(visible(Seen::Only(vec![cluster_id("demo")])).await, "Install demo, etcd of demo, kernel");
-    // It carries nothing any more: what is found of etcd then is still of the cluster that was worked on last.
+    // The host has no member now, so an etcd event belongs to the cluster of its last operation.
     let mut tx = f.store.begin().await.unwrap();
     tx.set_cluster_members(&cluster_id("demo"), &[]).await.unwrap();
     tx.commit().await.unwrap();

@@ -1,4 +1,4 @@
-//! Tasks of hosts: left, noted, closed, and void as soon as something else holds.
+//! Host tasks: creation, problems, completion and automatic deletion.
 
 use crate::support::{Fixture, cluster, cluster_id, host_id, operation, operation_id};
 use quorate_domain::{HostTaskId, Timestamp, host_task::HostTask, operation::LogKind};
@@ -40,7 +40,8 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
     assert_eq!(f.store.host_tasks_left_by(&pending.cluster).await.unwrap(), std::slice::from_ref(&pending));
     assert_eq!(f.store.host_tasks_left_by(&cluster_id("other")).await.unwrap(), []);
 
-    // A later removal of the same place: the earlier one's data was set aside, or lies there still.
+    // A later removal for the same data directory replaces the task. The earlier data was either set aside or is still
+    // there.
     let later = task_from_row("lab1", "token2");
     insert_task(&f, &later).await;
     assert_eq!(f.store.host_tasks().await.unwrap(), [later]);

@@ -1,4 +1,4 @@
-//! What hosts are trusted by: an authority stays while a host stands on it, and what lines say goes with its host.
+//! Host trust: host CAs and pasted known_hosts keys.
 
 use crate::support::{Fixture, host_id};
 use quorate_domain::{

@@ -1,4 +1,4 @@
-//! Identities: one user a subject, one identity a user.
+//! Single sign-on identities: one user per subject, and one identity per user.
 
 use crate::support::{Fixture, database_at_schema, open, user};
 use quorate_domain::Timestamp;
@@ -46,7 +46,7 @@ async fn identity_is_unique_and_deleted_with_its_user() {
     assert_eq!(f.store.users_with_identity().await.unwrap(), [otto]);
 }
 
-/// Rows as the release before single sign-on wrote them.
+/// Rows as written by the last release without single sign-on.
 const LEGACY_ROWS: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO second_factors VALUES ('u-aaaa', 'key', x'01', 1500, 7);

@@ -1,4 +1,4 @@
-//! Files of keys: sealed part by part, there once they are whole, gone with their time and their cluster.
+//! Key files: encrypted parts, visibility once complete, and deletion on expiry or with the cluster.
 
 use crate::support::{Fixture, cluster, cluster_id, operation};
 use quorate_domain::{

@@ -1,4 +1,4 @@
-//! Rules of users for keys, and settings of clusters' keys.
+//! Users' key rules and clusters' key settings.
 
 use crate::support::{Fixture, cluster, cluster_id, user};
 use quorate_domain::keys::{Key, KeyRule, KeySettings};

@@ -1,4 +1,4 @@
-//! What is kept of changed keys: sealed, until its time is over, gone with its cluster.
+//! Undo records: encrypted, and deleted on expiry or with their cluster.
 
 use crate::support::{Fixture, cluster, cluster_id};
 use quorate_domain::{

@@ -1,4 +1,4 @@
-//! The log accepts legal orders only, and the operation's row follows it.
+//! The operation log accepts only valid transitions, and the operation's row follows it.
 
 use crate::support::{Fixture, operation, operation_id};
 use quorate_domain::{

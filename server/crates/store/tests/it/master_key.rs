@@ -1,4 +1,4 @@
-//! The master key, the locks and the files' modes.
+//! The master key, the data directory lock and file permissions.
 
 use crate::support::{Fixture, open};
 use quorate_store::{DATABASE_FILE, DataDirLock, KEY_FILE, MasterKey, Store, StoreError};
@@ -19,7 +19,6 @@ fn key_error(dir: &Path, credential: Option<&Path>) -> StoreError {
     }
 }
 
-/// Everything in the database's own file.
 fn database_bytes(dir: &Path) -> Vec<u8> {
     fs::read(dir.join(DATABASE_FILE)).unwrap()
 }

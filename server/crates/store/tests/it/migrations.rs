@@ -1,4 +1,4 @@
-//! Databases of other releases.
+//! Opening databases that other releases wrote.
 
 use crate::support::{database_at_schema, open, raw};
 use quorate_domain::{
@@ -8,7 +8,7 @@ use quorate_domain::{
 use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError};
 use sqlx::Connection;
 
-/// Rows as the first release wrote them; literal, so that a change of today's code cannot change them.
+/// Rows as the first release wrote them. They are literal SQL, so that changes to the code cannot affect them.
 const FIRST_RELEASE: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO hosts VALUES ('h-aaaa', 'lab1', '10.77.0.11', 22, 'root', 'root', NULL,
@@ -55,7 +55,7 @@ async fn migrates_a_database_of_the_first_release() {
     open(dir.path()).await;
 }
 
-/// Rows as the release before the key browser wrote them, where its tables differ from those of the first one.
+/// Rows from the last release without the key browser, for the tables that differ from the first release.
 const BEFORE_KEYS: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'operator', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO secrets VALUES ('s-aaaa', 'access to a cluster', 'key', x'01', 900);
@@ -82,7 +82,7 @@ async fn migrates_a_database_from_before_the_key_browser() {
     assert_eq!(store.saved_filters(&anna.id).await.unwrap(), []);
 }
 
-/// Rows as the release before copies of the database wrote them, where its tables are new since the first one.
+/// Rows from the last release without console backups, for the tables added since the first release.
 const BEFORE_CONSOLE_BACKUPS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
@@ -98,7 +98,7 @@ async fn backs_up_and_migrates_a_database_from_before_console_backups() {
     sqlx::raw_sql(BEFORE_CONSOLE_BACKUPS).execute(&mut conn).await.unwrap();
     conn.close().await.unwrap();
 
-    // Whoever upgrades copies it first, perhaps with the new release beside the old one that still runs.
+    // An upgrade starts with a backup, possibly by the new release while the old one still runs.
     let unmigrated =
         Store::open_without_migrating(dir.path(), MasterKey::read(&dir.path().join(KEY_FILE)).unwrap()).await.unwrap();
     let backup = unmigrated.create_backup(&BackupStamp { at: Timestamp(9), release: "0.1.0".into() }).await.unwrap();
@@ -118,7 +118,7 @@ async fn backs_up_and_migrates_a_database_from_before_console_backups() {
     assert_eq!(store.backup_stamp().await.unwrap(), None, "it is no copy");
 }
 
-/// Rows as the release before the chain of audit rows wrote them.
+/// Rows from the last release without the audit hash chain.
 const BEFORE_CHAIN: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'admin', 1, 1, 'hash', 1000, NULL, NULL);
@@ -150,7 +150,7 @@ async fn migration_keeps_all_data_and_chains_the_audit_log() {
     assert!(store.verify_audit(None).await.unwrap().is_intact());
 }
 
-/// Rows as the release before roles in single clusters wrote them.
+/// Rows from the last release without cluster roles.
 const BEFORE_CLUSTER_ROLES: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO sessions VALUES ('00112233445566778899aabbccddeeff', 'u-aaaa', x'7b7d', 1500, 9000);
@@ -172,7 +172,7 @@ async fn cluster_roles_migration_keeps_permissions_and_sessions() {
     assert_eq!((session.source.as_str(), session.browser.as_str()), ("", ""), "nobody knows");
 }
 
-/// Rows as the release wrote them that knew a session by its id alone, and of a token only the name of who made it.
+/// Rows from the last release without public session IDs, which stored only the name of a token's creator.
 const BEFORE_TOKEN_USERS: &str = r#"
     INSERT INTO users (id, name, role, state, auth_epoch, created_at, kind) VALUES
         ('u-aaaa', 'anna', 'admin', 'active', 1, 1, 'person'), ('u-bbbb', 'bot', 'admin', 'active', 1, 1, 'service');
@@ -206,7 +206,7 @@ async fn migration_keeps_sessions_and_sets_the_user_behind_each_token() {
     );
 }
 
-/// Rows as the release before the two-person rule wrote them.
+/// Rows from the last release without the two-person rule.
 const BEFORE_APPROVALS: &str = r#"
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
     INSERT INTO cluster_notes VALUES ('c-aaaa', '["env=prod"]', NULL);
@@ -237,7 +237,7 @@ async fn migration_leaves_the_two_person_rule_disabled() {
     );
 }
 
-/// Rows as the release before drills on hosts wrote them.
+/// Rows from the last release without drills on hosts.
 const BEFORE_DRILL_HOSTS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO clusters VALUES ('c-aaaa', 'demo', 'http', 'ssh', '3.5.16', 'token', '2147483648', 1000, 0, NULL);
@@ -266,7 +266,7 @@ async fn migration_treats_old_drills_as_local() {
     assert_eq!((settings.drill_cron.as_str(), &settings.drill_host), ("0 4 * * 0", &None));
 }
 
-/// Rows as the release before tokens with an end wrote them.
+/// Rows from the last release without token expiry.
 const BEFORE_TOKEN_EXPIRY: &str = r#"
     INSERT INTO users VALUES ('u-aaaa', 'anna', 'admin', 'active', '$argon2id$', 3, 1000, 2000);
     INSERT INTO tokens VALUES ('t-aaaa', 'ci', 'u-aaaa', 'operator', 1, 0, 'hash', 1000, 1500, NULL),
@@ -290,7 +290,7 @@ async fn migrated_tokens_have_no_expiry_or_cluster_limit() {
     assert!(store.token_by_hash("hash").await.unwrap().is_some());
 }
 
-/// Rows as the release before labels of hosts wrote them.
+/// Rows from the last release without host labels.
 const BEFORE_HOST_LABELS: &str = r#"
     INSERT INTO hosts (id, name, address, port, login, elevation, trust, contact, created_at)
         VALUES ('h-aaaa', 'lab1', '10.77.0.11', 22, 'root', 'root', '{"state":"waiting","offered":[]}', '{"state":"never"}', 1000);
@@ -314,7 +314,7 @@ async fn migrated_hosts_have_no_labels_and_show_past_operations() {
     assert_eq!(history.iter().map(|event| event.text.as_str()).collect::<Vec<_>>(), ["Install demo"]);
 }
 
-/// Rows as the release wrote them that did not know any more whose a snapshot was once its cluster was forgotten.
+/// Rows from the last release that lost a snapshot's cluster ID when the cluster was removed.
 const BEFORE_SNAPSHOT_OWNERS: &str = r#"
     INSERT INTO vaults VALUES ('v-aaaa', 'disk', '{"kind":"local","directory":"/srv/vault"}', NULL, NULL, NULL, NULL, 5, '');
     INSERT INTO operations (id, kind, kind_version, class, title, cluster, cluster_name, actor, plan_json, view_json,

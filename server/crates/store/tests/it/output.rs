@@ -1,4 +1,4 @@
-//! Output is capped, numbered and read in pieces.
+//! Step output is truncated, numbered and read in pages.
 
 use crate::support::{Fixture, operation, operation_id};
 use quorate_domain::Timestamp;

@@ -1,4 +1,4 @@
-//! The file does not grow for ever.
+//! Pruning keeps the database file from growing without limit.
 
 use crate::support::{self, Fixture, cluster, cluster_id, operation, operation_id, user};
 use quorate_domain::{Timestamp, cluster::ClusterEventKind, operation::LogKind};

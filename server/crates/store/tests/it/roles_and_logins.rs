@@ -1,4 +1,4 @@
-//! Roles in single clusters, second factors, lists of sessions.
+//! Cluster roles, second factors and session lists.
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation, raw, session, user};
 use quorate_domain::{
@@ -61,7 +61,7 @@ async fn successor_cluster_inherits_roles_and_key_rules() {
         .await
         .unwrap();
     tx.set_key_rules(&anna, &[rule(Some(&unrelated), "/x"), rule(Some(&old), "/a"), rule(None, "/b")]).await.unwrap();
-    // Twice, because a cluster may have two forebears that are one.
+    // Twice, because the same predecessor can be found in two ways.
     tx.inherit_roles(&new, &old, RoleInheritance::All).await.unwrap();
     tx.inherit_roles(&new, &old, RoleInheritance::All).await.unwrap();
     tx.commit().await.unwrap();
@@ -152,7 +152,7 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
     let file = std::fs::read(f.dir.path().join(format!("{DATABASE_FILE}-wal"))).unwrap();
     assert!(!file.windows(key.expose_secret().len()).any(|part| part == key.expose_secret().as_bytes()), "in clear");
 
-    // Somebody who writes to the file cannot hand the own key to another user.
+    // Write access to the file is not enough to give one user's key to another.
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&user("otto")).await.unwrap();
     tx.commit().await.unwrap();

@@ -1,4 +1,4 @@
-//! Another master key: every table with sealed values takes part. Interruptions are tried beside the code.
+//! Master key rotation covers every table with encrypted values. The unit tests of `rotate` cover interruptions.
 
 use crate::support::{Fixture, cluster, cluster_id, open, ssh_key, user};
 use quorate_domain::{

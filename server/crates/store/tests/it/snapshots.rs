@@ -1,4 +1,4 @@
-//! Vaults, snapshots, schedules, drills and marks: what may stand beside what, and what goes with what.
+//! Vaults, snapshots, schedules, drills and revision marks: their constraints and cascading deletes.
 
 use crate::support::{Fixture, cluster, cluster_id, operation_id};
 use quorate_domain::{
@@ -150,7 +150,7 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
     for n in 1..=5 {
-        // Two of one moment: their ids decide.
+        // Two snapshots have the same time, so their IDs break the tie.
         let at = Timestamp(i64::from(n.min(4)));
         tx.insert_snapshot(&Snapshot { at, state: SnapshotState::Good, ..snapshot_from_row(n) }).await.unwrap();
     }
@@ -170,7 +170,7 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
         match page.last() {
             Some(last) => {
                 filter.after = Some(SnapshotCursor::after(last));
-                // Where somebody deletes it meanwhile, the list goes on all the same.
+                // Paging continues even if the cursor's row is deleted.
                 let mut tx = f.store.begin().await.unwrap();
                 tx.delete_snapshot(&last.id).await.unwrap();
                 tx.commit().await.unwrap();

@@ -1,4 +1,4 @@
-//! A store in a temporary directory, rows to put in it, and a second, raw way into its file.
+//! Test fixtures: a store in a temporary directory, sample rows, and a raw connection to the database file.
 
 use quorate_domain::{
     ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId,
@@ -32,7 +32,7 @@ impl Fixture {
         raw(&self.dir.path().join(DATABASE_FILE)).await
     }
 
-    /// Registers hosts of these names and answers their ids.
+    /// Registers hosts with these names and returns their IDs.
     pub async fn hosts<const N: usize>(&self, names: [&str; N]) -> [HostId; N] {
         let mut tx = self.store.begin().await.unwrap();
         for name in names {
@@ -49,7 +49,7 @@ impl Fixture {
     }
 }
 
-/// A database as a release left it whose newest migration was `schema`, with its key and a raw way into it.
+/// A database migrated only up to `schema`, with its key and a raw connection.
 pub async fn database_at_schema(schema: i64) -> (TempDir, MasterKey, SqliteConnection) {
     let dir = tempfile::tempdir().unwrap();
     let key = MasterKey::load_or_create(dir.path(), None).unwrap();
@@ -89,7 +89,7 @@ pub fn cluster_id(name: &str) -> ClusterId {
     ClusterId::from_random(id_bytes(name))
 }
 
-/// A session of nobody.
+/// A session without a user.
 pub fn session(id: &str) -> SessionRow {
     SessionRow {
         id: id.into(),

@@ -1,4 +1,4 @@
-//! Users, codes, sessions, tokens and the audit trail.
+//! Users, one-time codes, sessions, tokens and the audit log.
 
 use crate::support::{self, Fixture, cluster_id, open, user};
 use quorate_domain::{
@@ -109,7 +109,7 @@ async fn session_expiry_is_numeric_and_updates_do_not_recreate_sessions() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&user("anna")).await.unwrap();
-    // As text "9" would be later than "10".
+    // Compared as text, "9" would be later than "10".
     for (id, expires_at) in [("a", 9), ("b", 10), ("c", 11), ("d", 1_000)] {
         tx.insert_session(&session(id, expires_at)).await.unwrap();
     }
@@ -210,7 +210,7 @@ async fn own_audit_entries_include_those_of_the_users_tokens() {
     );
     assert_eq!(f.store.audit_page(None, 10).await.unwrap().len(), 7);
 
-    // Whoever is made under the name of somebody who was deleted did nothing of that.
+    // A new user with a deleted user's name does not see that user's entries.
     let anna = user("anna");
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();

@@ -1,5 +1,5 @@
-//! Where test binaries of etcd come from. Invariant: nothing is downloaded; a missing archive is an error that names
-//! where it was looked for. Several test processes may unpack at once: the last step is a rename.
+//! Finds etcd binaries for tests, without downloading anything. Several test processes can unpack concurrently, because
+//! the last step is a rename.
 
 use std::{
     env, fs,
@@ -7,14 +7,12 @@ use std::{
     process::Command,
 };
 
-/// Where the lab keeps its state unless told otherwise.
+/// The default state directory of the lab.
 const DEFAULT_LAB_DIR: &str = "/var/lib/quorate-lab";
 
-/// The path of the etcd binary of `version` (`3.5.16`): from `QUORATE_ETCD_BIN_DIR` (which holds `etcd`, or
-/// `<version>/etcd`), or unpacked once from the lab's mirror (`QUORATE_LAB_DIR`) into the target directory.
-///
-/// # Panics
-/// When neither has it.
+/// The path of the etcd binary of `version`, such as `3.5.16`. It comes from `QUORATE_ETCD_BIN_DIR` (as
+/// `<version>/etcd` or `etcd`), or is unpacked once from the lab's mirror (`QUORATE_LAB_DIR`) into the target
+/// directory.
 pub fn etcd_binary(version: &str) -> PathBuf {
     if let Some(dir) = env::var_os("QUORATE_ETCD_BIN_DIR").map(PathBuf::from) {
         let versioned = dir.join(version).join("etcd");
@@ -30,10 +28,7 @@ pub fn etcd_binary(version: &str) -> PathBuf {
     binary
 }
 
-/// Puts the programs of `version` where a console of `data_dir` looks for them before it asks any network.
-///
-/// # Panics
-/// As [`etcd_binary`], and when the directory cannot be written.
+/// Links the etcd binaries of `version` into a console's data directory, so that the console does not download them.
 pub fn link_etcd_binaries(data_dir: &Path, version: &str) {
     let cache_dir = data_dir.join("etcd");
     fs::create_dir_all(&cache_dir).expect("create the directory of programs");
@@ -62,7 +57,7 @@ fn unpack(version: &str, install_dir: &Path) {
         .status()
         .expect("run tar");
     assert!(status.success(), "tar could not unpack {}", archive.display());
-    // Losing the race against another test process is fine: its copy is as good.
+    // Another test process may have unpacked it first, which is fine.
     if let Err(e) = fs::rename(staging.path(), install_dir) {
         assert!(install_dir.join("etcd").exists(), "{}: {e}", install_dir.display());
     }

@@ -1,6 +1,5 @@
-//! The wires between peers. Invariant: every member advertises a port of this proxy, so its connections to and from
-//! the others can be cut without privileges. etcd names itself in each raft request (`X-Server-From`): that is how a
-//! connection's origin is known.
+//! A proxy between etcd peers, for simulating partitions without privileges. Every member advertises a port of this
+//! proxy. The `X-Server-From` header of Raft requests identifies the sender of a connection.
 
 use quorate_domain::MemberId;
 use std::{
@@ -17,9 +16,9 @@ use tokio::{
 
 const SENDER_HEADER: &[u8] = b"X-Server-From: ";
 
-/// All wires of one cluster; they end with it.
+/// The proxy of one cluster. Dropping it closes all connections.
 pub(super) struct PeerProxy {
-    /// Peer URLs of the members that are cut off.
+    /// The peer URLs of the isolated members.
     isolated: Arc<watch::Sender<BTreeSet<String>>>,
     peer_urls: Arc<Mutex<BTreeMap<MemberId, String>>>,
     listeners: Mutex<JoinSet<()>>,
@@ -34,7 +33,7 @@ impl PeerProxy {
         }
     }
 
-    /// Tells which member advertises `peer_url`.
+    /// Records which member advertises `peer_url`.
     pub fn register(&self, id: MemberId, peer_url: &str) {
         self.peer_urls.lock().unwrap_or_else(PoisonError::into_inner).insert(id, peer_url.to_owned());
     }
@@ -73,7 +72,7 @@ struct PeerConnection {
 }
 
 impl PeerConnection {
-    /// Carries bytes both ways until either end closes or the wire is cut.
+    /// Forwards bytes in both directions until either side closes or is isolated.
     async fn forward(
         mut self,
         mut inbound: TcpStream,

@@ -1,5 +1,5 @@
-//! One etcd process. Invariant: it is killed and reaped when its value goes; its data directory lives as long as the
-//! value, so that a killed member comes back with its data.
+//! One etcd process, which is killed and reaped on drop. Its data directory lasts until then, so that a killed member
+//! can restart with its data.
 
 use nix::{
     sys::{
@@ -16,7 +16,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// What is decided about a member before it starts.
+/// The name and URLs of a member.
 pub(super) struct MemberConfig {
     pub name: String,
     pub client_url: String,
@@ -27,7 +27,7 @@ pub(super) struct MemberConfig {
 /// A member's process, running or not.
 pub struct EtcdProcess {
     config: MemberConfig,
-    /// Where it listens for clients, if something else does so at its client URL.
+    /// The client listen address, if a relay listens on the client URL.
     backend_address: Option<SocketAddr>,
     binary: PathBuf,
     bootstrap: Vec<String>,
@@ -57,45 +57,40 @@ impl EtcdProcess {
         process
     }
 
-    /// Name within the cluster.
     pub fn name(&self) -> &str {
         &self.config.name
     }
 
-    /// The one client URL.
     pub fn client_url(&self) -> &str {
         &self.config.client_url
     }
 
-    /// The peer URL others know it by.
+    /// The advertised peer URL.
     pub fn peer_url(&self) -> &str {
         &self.config.peer_url
     }
 
-    /// Lets it listen for clients at another URL from its next start on: its data can be changed where nobody looks for it.
+    /// Changes the client URL from the next start on, so that a test can modify the data while the console cannot reach
+    /// the member.
     pub fn listen_at(&mut self, client_url: &str) {
         self.config.client_url = client_url.to_owned();
     }
 
-    /// Lets it listen there from its next start on, and still name its client URL to clients.
+    /// From the next start on, listens on `address` but still advertises the client URL.
     pub(super) fn listen_behind_relay(&mut self, address: SocketAddr) {
         self.backend_address = Some(address);
     }
 
-    /// Its data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")
     }
 
-    /// What it printed since its last start.
+    /// The output since the last start.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// Starts it (again) with its data; nothing if it runs.
-    ///
-    /// # Panics
-    /// When the binary cannot be started.
+    /// Starts or restarts the process with its existing data. Does nothing if it is running.
     pub fn run(&mut self) {
         if self.child.is_some() {
             return;
@@ -122,30 +117,24 @@ impl EtcdProcess {
         self.child = Some(child);
     }
 
-    /// SIGKILL, as a power cut; waits until it is gone. Nothing if it does not run.
+    /// Sends SIGKILL and waits for the exit. Does nothing if the process is not running.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Both can only fail for a process that is gone already.
+            // Both calls fail only if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    /// Freezes it: the kernel still accepts connections, nothing answers. Returns once all its threads stand still, which takes
-    /// a while on a busy machine.
-    ///
-    /// # Panics
-    /// When it does not run.
+    /// Stops the process with SIGSTOP: the kernel still accepts connections, but nothing responds. Returns once all
+    /// threads have stopped, which can take a while on a busy machine.
     pub fn pause(&self) {
         let pid = self.signal(Signal::SIGSTOP);
         let stopped = waitpid(pid, Some(WaitPidFlag::WUNTRACED)).expect("a child");
         assert_eq!(stopped, WaitStatus::Stopped(pid, Signal::SIGSTOP));
     }
 
-    /// Lets it go on.
-    ///
-    /// # Panics
-    /// When it does not run.
+    /// Resumes a paused process.
     pub fn resume(&self) {
         self.signal(Signal::SIGCONT);
     }

@@ -1,5 +1,6 @@
-//! A relay in front of a member's client port, which can keep an answer to itself. Invariant: everything passes but what the member answers
-//! on the one connection that said the watched words; that one stays open until it is cut, so that the member does what it was asked.
+//! A TCP relay in front of a member's client port, for simulating a lost response. It drops the responses on the
+//! connection that sends a trigger text. That connection stays open until it is cut, so that the member still applies
+//! the request.
 
 use std::{
     net::SocketAddr,
@@ -12,7 +13,7 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The relay; its connections end with it.
+/// Dropping the relay closes its connections.
 pub struct Relay {
     state: Arc<State>,
     _listener: JoinSet<()>,
@@ -20,7 +21,7 @@ pub struct Relay {
 
 #[derive(Default)]
 struct State {
-    /// After which words of a client its answers are kept; none once they were said.
+    /// The text that makes the relay drop responses. Cleared once a client has sent it.
     trigger: Mutex<Option<Vec<u8>>>,
     cut: Notify,
 }
@@ -40,12 +41,12 @@ impl Relay {
         Self { state, _listener: listening }
     }
 
-    /// From the next client that says `words` on, what the member answers it does not arrive.
+    /// Drops the responses on the next connection that sends `trigger`.
     pub fn drop_response_to(&self, trigger: &str) {
         *self.state.trigger() = Some(trigger.as_bytes().to_vec());
     }
 
-    /// Cuts the connection whose answers are kept.
+    /// Closes the connection whose responses are being dropped.
     pub fn cut(&self) {
         self.state.cut.notify_one();
     }
@@ -56,13 +57,13 @@ impl State {
         self.trigger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the watched words were said by now, which is heard once. `said` is what is still of use of what the connection said.
+    /// Whether the client has now sent the trigger, which fires only once. `tail` keeps the last bytes between calls.
     fn matches_trigger(&self, tail: &mut Vec<u8>, chunk: &[u8]) -> bool {
         let mut trigger = self.trigger();
         let Some(pattern) = trigger.as_deref() else { return false };
         tail.extend_from_slice(chunk);
         let matched = tail.windows(pattern.len()).any(|window| window == pattern);
-        // They may come in two parts.
+        // The trigger may span two reads.
         tail.drain(..tail.len().saturating_sub(pattern.len()));
         if matched {
             *trigger = None;
@@ -71,7 +72,7 @@ impl State {
     }
 }
 
-/// Carries bytes both ways until either end closes, or answers are kept and the connection is cut.
+/// Forwards bytes in both directions until either side closes, or until a triggered connection is cut.
 async fn forward(mut client: TcpStream, member: SocketAddr, state: Arc<State>) {
     let Ok(mut member) = TcpStream::connect(member).await else { return };
     let (mut request, mut response) = (vec![0; 32 << 10], vec![0; 32 << 10]);
@@ -80,7 +81,7 @@ async fn forward(mut client: TcpStream, member: SocketAddr, state: Arc<State>) {
         tokio::select! {
             read = client.read(&mut request) => {
                 let Ok(n @ 1..) = read else { return };
-                // Before the member hears it: it might answer at once.
+                // Check before forwarding, because the member may respond immediately.
                 dropping = dropping || state.matches_trigger(&mut tail, &request[..n]);
                 if member.write_all(&request[..n]).await.is_err() {
                     return;

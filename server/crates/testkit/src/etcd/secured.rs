@@ -1,5 +1,4 @@
-//! One member that speaks TLS, wants a client certificate, and knows users. Invariant: as for every cluster, real etcd with
-//! an address of its own.
+//! A real single-member etcd with TLS, client certificate authentication and optional user authentication.
 
 use super::{
     CALL_TIMEOUT, EtcdProcess, SETTLE_TIMEOUT, VERSION, etcd_binary, member_config, peer_proxy::PeerProxy,
@@ -13,7 +12,6 @@ use quorate_etcd::{MemberClient, MemberEndpoint, RawCredentials};
 use std::path::Path;
 use tempfile::TempDir;
 
-/// A cluster of one with certificates.
 pub struct SecuredEtcd {
     process: EtcdProcess,
     pki: Pki,
@@ -22,13 +20,10 @@ pub struct SecuredEtcd {
 }
 
 impl SecuredEtcd {
-    /// The password of its user `root`, once [`Self::enable_users`] was called.
+    /// The password of `root` after [`Self::enable_auth`].
     pub const PASSWORD: &str = "root's password";
 
-    /// Starts it and waits until it answers whoever has a certificate.
-    ///
-    /// # Panics
-    /// Without binaries, and when it does not come up.
+    /// Starts the member and waits until it responds to a client with a certificate.
     pub async fn start() -> Self {
         let (ip, proxy) = (unique_loopback_address(), PeerProxy::new());
         let pki = Pki::new("quorate test authority");
@@ -59,52 +54,42 @@ impl SecuredEtcd {
         etcd
     }
 
-    /// Its process.
     pub fn process_mut(&mut self) -> &mut EtcdProcess {
         &mut self.process
     }
 
     /// Serves this certificate to new connections; etcd reads the files at each handshake.
-    ///
-    /// # Panics
-    /// When the files cannot be written.
     pub fn serve(&self, pair: &PemPair) {
         for (name, text) in [("member.crt", &pair.certificate), ("member.key", &pair.key)] {
             std::fs::write(self.files.path().join(name), text).expect("write a certificate");
         }
     }
 
-    /// Who signed its certificate.
+    /// The CA that signed the member's certificate.
     pub fn pki(&self) -> &Pki {
         &self.pki
     }
 
-    /// What it wants from a client, without a login.
+    /// Credentials with a client certificate and no login.
     pub fn credentials(&self) -> RawCredentials {
         let pair = self.pki.client("console");
         let (certificate, key) = (pair.certificate, pair.key.into());
         RawCredentials { ca: self.pki.ca_pem(), certificate, key, ..RawCredentials::default() }
     }
 
-    /// The same with the login of `root`.
+    /// Credentials with a client certificate and the login of `root`.
     pub fn root_credentials(&self) -> RawCredentials {
         RawCredentials { user: "root".into(), password: Self::PASSWORD.into(), ..self.credentials() }
     }
 
-    /// A fresh client with this access.
-    ///
-    /// # Panics
-    /// When the access does not fit.
+    /// Creates a client with these credentials.
     pub fn client(&self, credentials: &RawCredentials) -> MemberClient {
         let access = credentials.access().expect("an access that fits");
         let endpoint = MemberEndpoint::direct(self.process.client_url()).with_access(access);
         MemberClient::connect(&endpoint).expect("a client URL")
     }
 
-    /// From now on only the user `root` may do anything.
-    ///
-    /// # Panics
-    /// When etcd refuses.
+    /// Enables authentication, with `root` as the only user.
     pub async fn enable_auth(&self) {
         enable_auth(&self.client(&self.credentials())).await;
     }

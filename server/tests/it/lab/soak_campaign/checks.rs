@@ -1,4 +1,4 @@
-//! The campaign's verdicts. They come from etcd and systemd, never from the console.
+//! The campaign's correctness checks. They query etcd and systemd, never the console.
 
 use crate::lab::TIMEOUT;
 use quorate_core::clock::{Clock, SystemClock};
@@ -63,7 +63,8 @@ impl Writer {
         until(TIMEOUT, description, async || self.count() > before + 1).await;
     }
 
-    /// Exactly `hosts` vote, each runs `version`, and each has every acknowledged write. Returns the number of writes.
+    /// Asserts that exactly `hosts` vote, and that each runs `version` and has every acknowledged write. Returns the
+    /// number of writes.
     pub(super) async fn assert_members(&self, hosts: &[LabHost], version: &str) -> usize {
         self.next_write("a write after the operation").await;
         let acknowledged = self.acknowledged.lock().expect("the keys").clone();
@@ -106,7 +107,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// The part of a fault, from `began` until now, that the console could know of.
+    /// The part of a fault, from `started_at` until now, that the console could have noticed.
     pub(super) fn of_fault(host: &LabHost, started_at: f64) -> Self {
         Self { host: host.name.clone(), from: started_at + REACTION_SECONDS, to: now() }
     }

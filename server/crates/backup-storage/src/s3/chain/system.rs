@@ -35,7 +35,8 @@ impl HttpSend for System {
     async fn http_send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>> {
         let send = async {
             let client = Client::builder().connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT).redirect(Policy::none());
-            // Metadata services use plain HTTP on local addresses. A proxy would see the credentials, or return its own.
+            // Metadata services use plain HTTP on local addresses. A proxy would see the credentials, or return its
+            // own.
             let client = if request.uri().scheme_str() == Some("https") { client } else { client.no_proxy() };
             let response = client.build()?.execute(request.try_into()?).await?;
             let (status, headers) = (response.status(), response.headers().clone());

@@ -22,7 +22,8 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// What the browser keeps until the way back, signed. No `Debug`: with it and a code somebody could log in.
+/// The state of an attempt, which the browser stores, signed, until the callback. It has no `Debug`, because together
+/// with an authorization code it allows a login.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcAttempt {
     state: String,
@@ -31,38 +32,35 @@ pub struct OidcAttempt {
     issuer: String,
     client_id: String,
     at: Timestamp,
-    /// Where it goes on to.
+    /// The page to redirect to after the login.
     pub next: String,
-    /// Who has to prove anew who it is; none for a login.
+    /// The user who is re-authenticating. `None` for a login.
     #[serde(rename = "again")]
     reauthenticating_user: Option<UserId>,
 }
 
 impl OidcAttempt {
-    /// Whether an answer with this state is this attempt's.
     pub fn matches_state(&self, state: &str) -> bool {
         self.state == state
     }
 
-    /// Whether it is about somebody who is logged in.
     pub fn is_reauthentication(&self) -> bool {
         self.reauthenticating_user.is_some()
     }
 }
 
-/// Who tries to log in, before the provider has said who that is.
+/// The actor name in audit records until the provider has identified the user.
 const UNKNOWN_USER: &str = "nobody";
 
-/// The most answers that are remembered.
 const MAX_USED_ATTEMPTS: usize = 10_000;
 
-/// What is known of the attempts that were answered, until they are too old anyway: the browser still has them, and they are good
-/// once. Beyond so many they are forgotten; a provider takes each of its codes once, too.
+/// Attempts that have already received a callback. The browser still has them, so this set prevents a replay until they
+/// expire. It is cleared when full, which is safe because the provider also accepts each code only once.
 #[derive(Debug, Default)]
 pub(crate) struct UsedAttempts(Mutex<HashMap<String, Timestamp>>);
 
 impl UsedAttempts {
-    /// Whether this is the first one to an attempt.
+    /// Marks the attempt as used. Returns false if it was already used.
     fn mark_used(&self, attempt: &OidcAttempt, now: Timestamp) -> bool {
         let mut used = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if used.len() >= MAX_USED_ATTEMPTS {
@@ -75,41 +73,37 @@ impl UsedAttempts {
     }
 }
 
-/// A login that was begun.
 pub struct OidcRedirect {
-    /// The page of the provider to go to.
+    /// The provider's authorization URL.
     pub url: String,
-    /// What the way back has to fit.
+    /// The attempt that the callback must match.
     pub attempt: OidcAttempt,
 }
 
-/// What the way back carries. No `Debug`: a code is in it.
+/// The query parameters of the callback. It has no `Debug`, because it contains the authorization code.
 #[derive(Clone, Default, Deserialize)]
 pub struct OidcCallback {
-    /// What the attempt is known by.
+    /// Identifies the attempt.
     #[serde(default)]
     pub state: String,
-    /// What is traded for the claims.
+    /// The authorization code.
     pub code: Option<String>,
-    /// Who answers, where the provider says so.
+    /// The issuer, if the provider sends it.
     pub iss: Option<String>,
-    /// Why there is no code.
+    /// The OAuth error code, if the authorization failed.
     pub error: Option<String>,
 }
 
-/// How it ended.
 pub enum OidcOutcome {
-    /// In, or before the second factor.
+    /// The user is logged in, or must still enter a second factor.
     Login(LoginOutcome),
-    /// Proved anew; counts until then.
+    /// The user has re-authenticated. The re-authentication is valid until this time.
     Reauthenticated(Timestamp),
 }
 
 impl Auth {
-    /// Begins a login, or with `again` another proof of who that is. Where it goes on to is `next`.
-    ///
-    /// # Errors
-    /// `NotFound` without single sign-on; `Unreachable` when the provider does not answer as one.
+    /// Starts a login, or a re-authentication if `reauthenticating` is set. `next` is the page to redirect to
+    /// afterwards.
     pub async fn start_oidc(
         &self,
         reauthenticating: Option<&Actor>,
@@ -122,7 +116,7 @@ impl Auth {
             self.record_oidc_failure(user_name, source, reauthenticating.is_some(), &problem).await?;
             Err(CoreError::from(problem))
         };
-        // Each one asks the provider.
+        // Rate-limit logins, because each one sends requests to the provider.
         let _slot =
             if reauthenticating.is_none() { Some(self.login.provider_limiter.acquire(source).await?) } else { None };
         if let Some(actor) = reauthenticating
@@ -148,10 +142,8 @@ impl Auth {
         Ok(OidcRedirect { url: request.url, attempt })
     }
 
-    /// Ends a login with what the provider sent back. `attempt` is what the browser kept; `actor` is who is logged in there.
-    ///
-    /// # Errors
-    /// `Forbidden` or `Unreachable` in words for whoever tried.
+    /// Completes a login or re-authentication from the provider's callback. `attempt` comes from the browser, and
+    /// `actor` is the user who is logged in there, if any. Failures are audited.
     pub async fn finish_oidc(
         &self,
         attempt: Option<OidcAttempt>,
@@ -227,7 +219,7 @@ impl Auth {
         }
     }
 
-    /// Whom the answer to an attempt is about.
+    /// Exchanges the callback's authorization code for a verified identity.
     async fn verify_callback(
         &self,
         settings: &OidcSettings,
@@ -275,14 +267,15 @@ impl Auth {
     }
 }
 
-/// What an answer is told that no attempt of this browser fits.
+/// The error for a callback that matches no attempt from this browser.
 fn unknown_attempt_error() -> CoreError {
     Problem::new(ProblemKind::Forbidden, "This login has expired, was already used, or was not started in this browser")
         .with_detail("Log in again from this browser.")
         .into()
 }
 
-/// The provider did not let somebody in (RFC 6749, 4.1.2.1). Its own text is not shown: whoever makes the link writes it.
+/// Maps an authorization error (RFC 6749, 4.1.2.1) to a problem. The error description is not shown, because an
+/// attacker can set it in a link.
 fn authorization_problem(error: &str) -> Problem {
     match error {
         "access_denied" => {

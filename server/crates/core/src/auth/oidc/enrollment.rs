@@ -1,5 +1,6 @@
-//! The first second factor of a user whose provider cannot re-authenticate. Enrollment normally needs a re-authentication, which
-//! such a user could never give. A recent login at the provider replaces it, for enrollment only.
+//! Enrollment of the first second factor for a user whose provider cannot re-authenticate. Enrollment normally requires
+//! re-authentication, which is impossible for such a user. A recent login at the provider replaces it, for enrollment
+//! only.
 
 use crate::{actor::Actor, auth::sessions::PENDING_LOGIN_TTL_MILLIS};
 use quorate_domain::{Problem, ProblemKind, Timestamp, UserId};
@@ -8,7 +9,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// Until when each user may enroll without re-authentication.
+/// The time until which each user may enroll without re-authentication.
 #[derive(Debug, Default)]
 pub(crate) struct EnrollmentWindows(Mutex<HashMap<UserId, Timestamp>>);
 

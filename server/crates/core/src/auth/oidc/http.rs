@@ -6,23 +6,21 @@ use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
 use reqwest::{Client, redirect::Policy};
 use std::{future::Future, pin::Pin, time::Duration};
 
-/// How long a provider may take for an answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest answer: sets of keys are some KiB.
+/// The largest expected response, a key set, is a few KiB.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// A client.
 pub(super) struct ProviderHttpClient(Client);
 
-/// Why there was no answer, in words.
+/// A request to the provider failed without a usable response.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct RequestError(String);
 
 impl ProviderHttpClient {
-    /// One without cookies and redirects.
+    /// Creates a client that stores no cookies and follows no redirects.
     pub(super) fn new() -> Result<Self, OidcError> {
-        // reqwest comes without a provider of its own; whoever installed one before installed this one.
+        // reqwest has no built-in crypto provider. An error means that this provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let builder = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("quorate");
         Ok(Self(builder.build().map_err(|error| OidcError::unreachable(&error.to_string()))?))

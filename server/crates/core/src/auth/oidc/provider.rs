@@ -29,10 +29,10 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How far the clocks of provider and console may differ.
+/// The allowed clock skew between the provider and the console.
 pub(super) const LEEWAY_MILLIS: i64 = 60_000;
 
-/// Signatures that are taken. Those with the client's secret as their key are not: whoever has it could be anybody.
+/// The accepted signing algorithms. HMAC is excluded, because anyone with the client secret could forge a token.
 const ALGORITHMS: [CoreJwsSigningAlgorithm; 9] = [
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha256,
     CoreJwsSigningAlgorithm::RsaSsaPkcs1V15Sha384,
@@ -45,12 +45,12 @@ const ALGORITHMS: [CoreJwsSigningAlgorithm; 9] = [
     CoreJwsSigningAlgorithm::EdDsa,
 ];
 
-/// What the configuration of a provider says beyond the core specification.
+/// Provider metadata that is defined outside the core specification.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct ExtraMetadata {
-    /// RFC 8414: how codes may be proved.
+    /// The supported PKCE methods (RFC 8414).
     code_challenge_methods_supported: Option<Vec<String>>,
-    /// RFC 9207: that answers name the issuer.
+    /// Whether authorization responses include the issuer (RFC 9207).
     authorization_response_iss_parameter_supported: Option<bool>,
 }
 
@@ -104,14 +104,14 @@ type RelyingParty = Client<
     EndpointMaybeSet,
 >;
 
-/// A provider as it says right now that it is.
+/// A provider with freshly discovered metadata and signing keys.
 pub(super) struct Provider {
     http: ProviderHttpClient,
     metadata: Metadata,
     client: RelyingParty,
 }
 
-/// Where to send somebody, and what the way back has to fit.
+/// The authorization URL, and the values that the callback must match.
 pub(super) struct AuthorizationRedirect {
     pub(super) url: String,
     pub(super) state: String,
@@ -119,17 +119,17 @@ pub(super) struct AuthorizationRedirect {
     pub(super) verifier: String,
 }
 
-/// What the way back brought, beside the code.
+/// The values from the attempt that the token exchange is verified against.
 pub(super) struct ExpectedLogin<'a> {
     pub(super) nonce: &'a str,
     pub(super) verifier: &'a str,
-    /// The earliest moment at which the person may have proved who it is.
+    /// The earliest acceptable login time, for a re-authentication.
     pub(super) not_before: Option<Timestamp>,
     pub(super) now: Timestamp,
 }
 
 impl Provider {
-    /// Reads the provider's configuration and keys.
+    /// Fetches the provider's discovery document and signing keys.
     pub(super) async fn discover(
         settings: &OidcSettings,
         secret: Option<SecretString>,
@@ -144,7 +144,7 @@ impl Provider {
         let secret = secret.map(|secret| ClientSecret::new(secret.expose_secret().to_owned()));
         let id = ClientId::new(settings.client_id.clone());
         let client = RelyingParty::from_provider_metadata(metadata.clone(), id, secret).set_redirect_uri(redirect);
-        // Both ways are in the specification; the header is what is usual.
+        // The specification allows both client authentication methods. Prefer the more common HTTP Basic.
         let client = match metadata.token_endpoint_auth_methods_supported() {
             Some(methods)
                 if methods.contains(&CoreClientAuthMethod::ClientSecretPost)
@@ -157,7 +157,7 @@ impl Provider {
         Ok(Self { http, metadata, client })
     }
 
-    /// A login to send somebody to; with `again`, one that proves the person anew.
+    /// Builds an authorization request. With `reauthenticate`, the provider must ask the user to log in again.
     pub(super) fn authorization_request(&self, settings: &OidcSettings, reauthenticate: bool) -> AuthorizationRedirect {
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let flow = AuthenticationFlow::<CoreResponseType>::AuthorizationCode;
@@ -174,8 +174,8 @@ impl Provider {
         AuthorizationRedirect { url: url.to_string(), state, nonce, verifier: verifier.secret().clone() }
     }
 
-    /// Whether an answer with this `iss` can be the provider's (RFC 9207): where it says that it always names itself, one without
-    /// is another one's.
+    /// Validates the `iss` parameter of a callback (RFC 9207). It is required if the provider advertises support for
+    /// it.
     pub(super) fn check_callback_issuer(&self, iss: Option<&str>) -> Result<(), OidcError> {
         let supports_iss = self.metadata.additional_metadata().authorization_response_iss_parameter_supported;
         match iss {
@@ -185,13 +185,13 @@ impl Provider {
         }
     }
 
-    /// Whether the provider lists its claims without `auth_time`, as Google, GitLab and Dex do. A token without the claim is not
-    /// enough to conclude this: a user can remove `max_age` from the request.
+    /// Whether the provider lists its claims without `auth_time`, as Google, GitLab and Dex do. A token without the
+    /// claim is not enough to conclude this: a user can remove `max_age` from the request.
     pub(super) fn omits_auth_time(&self) -> bool {
         self.metadata.claims_supported().is_some_and(|claims| claims.iter().all(|claim| claim.as_str() != "auth_time"))
     }
 
-    /// Trades a code for the claims that it stands for.
+    /// Exchanges an authorization code for an ID token and verifies its claims.
     pub(super) async fn redeem(
         &self,
         settings: &OidcSettings,
@@ -215,7 +215,7 @@ impl Provider {
             .client
             .id_token_verifier()
             .set_allowed_algs(ALGORITHMS)
-            // `Proved::read` accepts other audiences only in a token that was issued to this client.
+            // `VerifiedIdentity::from_claims` accepts other audiences only in a token that was issued to this client.
             .set_other_audience_verifier_fn(|_| true)
             .set_time_fn(move || expiry_cutoff)
             .set_issue_time_verifier_fn(move |at| match at > max_issue_time {
@@ -226,7 +226,8 @@ impl Provider {
                 (None, _) => Ok(()),
                 (Some(min_auth_time), Some(at)) if at >= min_auth_time => Ok(()),
                 (Some(_), Some(_)) => Err("the login is too old (auth_time)".to_owned()),
-                // The caller does not count this as a re-authentication; see `Proved::login_time_unavailable`.
+                // The caller does not count this as a re-authentication; see
+                // `VerifiedIdentity::login_time_unavailable`.
                 (Some(_), None) if omits_auth_time => Ok(()),
                 (Some(_), None) => Err("the login time is missing (auth_time)".to_owned()),
             });
@@ -242,7 +243,7 @@ impl Provider {
         Ok(verified)
     }
 
-    /// What the provider tells of somebody beside the ID token; nothing where it has no place for that.
+    /// Fetches additional claims from the user info endpoint. Returns `None` if the provider has no such endpoint.
     async fn user_info(
         &self,
         tokens: &OidcTokenResponse,
@@ -256,8 +257,8 @@ impl Provider {
         Ok(serde_json::to_value(&claims).ok())
     }
 
-    /// What can be said of a login without a person: a code that is none is offered, and the provider's word for what is wrong
-    /// with it tells whether it knows the client and its secret.
+    /// Tests the configuration without a user. An invalid authorization code is sent, and the error shows whether the
+    /// provider accepts the client ID and secret.
     pub(super) async fn test_configuration(&self, settings: &OidcSettings) -> Result<OidcTestResult, OidcError> {
         let supported = self.metadata.id_token_signing_alg_values_supported();
         if !supported.iter().any(|algorithm| ALGORITHMS.contains(algorithm)) {

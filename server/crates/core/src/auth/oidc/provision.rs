@@ -12,10 +12,10 @@ use quorate_domain::{
 use quorate_store::{IdentityRow, Tx, UserRow};
 
 impl Auth {
-    /// The user of this identity, with the role that its groups give now. `who` becomes the user's name once it is known.
+    /// Finds or creates the user for this identity and applies the role from its groups. Sets `user_name` once an
+    /// existing user is found, so that the caller can audit a failure.
     ///
-    /// # Errors
-    /// `Forbidden` for whoever is in no group that may come in, or is disabled; `Conflict` for a name that another user has.
+    /// Returns `Forbidden` if the user is disabled or has no mapped group, and `Conflict` if another user has the name.
     pub(super) async fn find_or_create_user(
         &self,
         settings: &OidcSettings,
@@ -45,8 +45,8 @@ impl Auth {
         )
     }
 
-    /// Somebody who was here before. What is to be kept is in `tx` also when nobody comes in: `Err` says whether that is because
-    /// the user is disabled.
+    /// Updates the role of a returning user. The caller must commit `tx` even if the login is rejected. The inner `Err`
+    /// is true if the user is disabled, and false if no role applies.
     async fn update_returning_user(
         &self,
         tx: &mut Tx,
@@ -58,7 +58,7 @@ impl Auth {
             return Ok(Err(true));
         }
         let Some(role) = role else {
-            // Whoever may not come in any more is not to stay in either.
+            // A user who may no longer log in also loses all existing sessions.
             tx.increment_epoch(&row.id).await?;
             tx.delete_sessions_of(&row.id).await?;
             return Ok(Err(false));
@@ -117,7 +117,7 @@ fn disabled_error() -> CoreError {
         .into()
 }
 
-/// Nobody may come in who is in none of the groups; what the provider said of them helps to find out why.
+/// The error for a user without a mapped group. The detail describes the groups claim, to help with diagnosis.
 fn no_mapped_group_error(settings: &OidcSettings, verified: &VerifiedIdentity) -> CoreError {
     let title = "None of your groups has access to this console";
     let detail = match &verified.groups {

@@ -7,12 +7,11 @@ use quorate_domain::{
 };
 use url::{Host, Url};
 
-/// The most groups with a role.
 const MAX_GROUPS: usize = 200;
-/// The longest of any text.
+/// The maximum length of any text setting, in bytes.
 const MAX_TEXT_LEN: usize = 500;
 
-/// Judges settings. What is empty may stay so until they are enabled.
+/// Validates the settings. Required fields may be empty while single sign-on is disabled.
 pub(super) fn validate(settings: &OidcSettings) -> Result<(), Problem> {
     let mut errors = Vec::new();
     let mut add_error = |field: &str, message: &str| {
@@ -60,7 +59,8 @@ fn is_word(text: &str) -> bool {
     (1..=MAX_TEXT_LEN).contains(&text.len()) && !text.contains(char::is_whitespace) && !text.contains(char::is_control)
 }
 
-/// An issuer is an https URL without query and fragment (OpenID Connect Discovery 1.0, 3); http stays on this machine.
+/// An issuer is an HTTPS URL without a query or fragment (OpenID Connect Discovery 1.0, 3). HTTP is allowed only for
+/// loopback.
 fn is_valid_issuer(text: &str) -> bool {
     let Ok(url) = text.parse::<Url>() else { return false };
     let is_loopback = match url.host() {
@@ -74,7 +74,7 @@ fn is_valid_issuer(text: &str) -> bool {
     text.len() <= MAX_TEXT_LEN && is_plain_url && url.fragment().is_none() && is_secure
 }
 
-/// What changed, as a row says it.
+/// Describes the changed settings for an audit record.
 pub(super) fn describe_changes(before: &OidcSettings, after: &OidcSettings, secret_changed: bool) -> String {
     let mut parts = vec![if after.enabled { "on" } else { "off" }.to_owned()];
     let mut push_if = |changed: bool, description: String| {

@@ -8,25 +8,21 @@ use secrecy::{ExposeSecret, SecretString};
 use std::fmt::Write as _;
 use totp_rs::{Algorithm, Secret, TOTP};
 
-/// Seconds of a step.
 const STEP_SECONDS: i64 = 30;
-/// How many steps a clock may be off, either way.
+/// The allowed clock skew in each direction.
 const SKEW_STEPS: i64 = 1;
 const DIGITS: usize = 6;
-/// Light modules around the picture (ISO/IEC 18004 asks for four).
+/// The blank border of the QR code, in modules. ISO/IEC 18004 requires four.
 const QUIET_ZONE: usize = 4;
-/// Who the app says the code is for.
+/// The issuer name that the authenticator app shows.
 const ISSUER: &str = "Quorate";
 
-/// A fresh key: 160 bits, as RFC 4226 advises, in base32.
+/// Generates a base32 key of 160 bits, as RFC 4226 recommends.
 pub(super) fn new_key() -> SecretString {
     Secret::Raw(random::bytes::<20>().to_vec()).to_encoded().to_string().into()
 }
 
-/// The step whose code this is, of those that are taken at `now`; none for a wrong one.
-///
-/// # Errors
-/// The key cannot be read.
+/// Returns the time step that matches `code` within the allowed skew of `now`, or `None` if the code is wrong.
 pub(super) fn matching_step(key: &SecretString, code: &str, now: Timestamp) -> Result<Option<i64>, CoreError> {
     let code: String = code.chars().filter(|c| !c.is_whitespace()).take(DIGITS + 1).collect();
     let totp = totp(key)?;
@@ -35,15 +31,12 @@ pub(super) fn matching_step(key: &SecretString, code: &str, now: Timestamp) -> R
         let at = u64::try_from(step.saturating_mul(STEP_SECONDS)).unwrap_or_default();
         constant_time_eq(totp.generate(at).as_bytes(), code.as_bytes())
     };
-    // All are reckoned, whichever is right, so that the time it takes says nothing.
+    // Check every step, even after a match, so that timing reveals nothing.
     let matches: Vec<i64> = (current - SKEW_STEPS..=current + SKEW_STEPS).filter(matches_code).collect();
     Ok(matches.first().copied())
 }
 
-/// What the app is given: the key of `name`, to type and as a picture.
-///
-/// # Errors
-/// The key cannot be read, or the picture cannot be made.
+/// Returns the key for an authenticator app, as text and as a QR code.
 pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment, CoreError> {
     let plain = key.expose_secret();
     // Names are letters, digits and `._-@`, so only the last needs escaping.
@@ -55,7 +48,7 @@ pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment,
     Ok(TotpEnrolment { key: format_in_groups(plain), uri, qr_path: picture, width })
 }
 
-/// The dark modules as the path of an SVG: a run of them in a row is one rectangle.
+/// Renders the dark modules as an SVG path, with one rectangle per horizontal run.
 fn svg_path(code: &QrCode) -> String {
     let (colors, width) = (code.to_colors(), code.width());
     let mut path = String::new();
@@ -85,7 +78,7 @@ fn totp(key: &SecretString) -> Result<TOTP, CoreError> {
     TOTP::new(Algorithm::SHA1, DIGITS, 0, step, bytes).map_err(|error| invalid_key(&error))
 }
 
-/// Without saying by the time it takes where they differ.
+/// Compares two byte strings in constant time.
 fn constant_time_eq(left: &[u8], right: &[u8]) -> bool {
     left.len() == right.len() && left.iter().zip(right).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }
@@ -105,7 +98,7 @@ mod tests {
 
     #[test]
     fn codes_match_the_rfc_6238_test_vectors() {
-        // The last six digits of its table.
+        // The last six digits of the values in the RFC's table.
         for (seconds, code) in
             [(59, "287082"), (1_111_111_109, "081804"), (1_234_567_890, "005924"), (20_000_000_000, "353130")]
         {
@@ -145,7 +138,7 @@ mod tests {
         let setup = enrolment(&key, "anna@x").expect("made");
         assert_eq!(setup.key.replace(' ', ""), key.expose_secret());
         assert_eq!(setup.uri, format!("otpauth://totp/Quorate:anna%40x?secret={}&issuer=Quorate", key.expose_secret()));
-        // Dark modules, counted from the path, are those of the code.
+        // The SVG path has as many dark modules as the QR code.
         let code = QrCode::with_error_correction_level(setup.uri.as_bytes(), EcLevel::M).expect("made");
         let dark = code.to_colors().iter().filter(|color| **color == Color::Dark).count();
         let runs = setup.qr_path.split('h').skip(1).step_by(2).map(|part| part.split('v').next().expect("a run"));

@@ -1,4 +1,5 @@
-//! Lists and ends sessions. A listing contains nothing that could replace the cookie, and ending a session is audited.
+//! Lists and ends sessions. A listing contains nothing that could be used as a session cookie. Ending a session is
+//! audited.
 
 use crate::{
     actor::Actor,
@@ -9,14 +10,11 @@ use crate::{
 };
 use quorate_domain::{SessionId, UserId, users::SessionSummary};
 
-/// The most characters of a browser's own words that are kept.
+/// An unrecognized user agent is truncated to this many characters.
 const MAX_USER_AGENT_CHARS: usize = 60;
 
 impl Auth {
-    /// The actor's own sessions, last used first; `this` is the one that asks.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the actor's sessions, most recently used first. `current` is the session that makes the request.
     pub async fn own_sessions(
         &self,
         actor: &Actor,
@@ -25,18 +23,11 @@ impl Auth {
         self.session_summaries(Some(&actor.user), current).await
     }
 
-    /// Ends one of the actor's own sessions.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn end_own_session(&self, actor: &Actor, id: &SessionId) -> Result<(), CoreError> {
         self.end_session_by_id(actor, &actor.user, id).await
     }
 
-    /// Ends the actor's own sessions but `this`; answers how many.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Ends all of the actor's sessions except `current`, and returns how many were ended.
     pub async fn end_other_sessions(&self, actor: &Actor, current: Option<&SessionId>) -> Result<u64, CoreError> {
         let mut tx = self.store.begin().await?;
         let ended = tx.delete_other_sessions(&actor.user, current).await?;
@@ -46,10 +37,8 @@ impl Auth {
         Ok(ended)
     }
 
-    /// The sessions of a user, or of all, last used first; `this` is the one that asks.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Lists the sessions of one user or of all users, most recently used first. `current` is the session that makes
+    /// the request.
     pub async fn sessions(
         &self,
         _permit: &Permit<act::ViewUsers>,
@@ -59,10 +48,6 @@ impl Auth {
         self.session_summaries(user, current).await
     }
 
-    /// Ends a session of a user.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn end_session(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -72,14 +57,11 @@ impl Auth {
         self.end_session_by_id(permit.actor(), user, id).await
     }
 
-    /// Ends all sessions of a user; answers how many.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Ends all sessions of a user, and returns how many were ended.
     pub async fn end_sessions(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<u64, CoreError> {
         let mut tx = self.store.begin().await?;
         let row = load_user(&mut tx, user).await?;
-        // A login that is halfway ends, too.
+        // Raising the epoch also invalidates pending logins.
         tx.increment_epoch(user).await?;
         let ended = tx.delete_sessions_of(user).await?;
         let draft = AuditDraft::by(permit.actor(), "session.end_all", &row.name).detail(&ended.to_string());
@@ -124,9 +106,10 @@ impl Auth {
     }
 }
 
-/// A browser in words: `Firefox on Linux`. What nobody knows is kept as it calls itself, cut and without control characters.
+/// Describes a user agent, for example `Firefox on Linux`. An unrecognized one is returned truncated and without
+/// control characters.
 pub fn describe_user_agent(agent: &str) -> String {
-    // In this order: most browsers also claim to be Safari, and some to be Chrome.
+    // Order matters: most browsers also claim to be Safari, and some claim to be Chrome.
     let browsers = [
         ("Firefox/", "Firefox"),
         ("Edg/", "Edge"),

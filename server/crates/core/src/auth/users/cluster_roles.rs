@@ -1,6 +1,6 @@
 //! Cluster roles. Changing them replaces all of a user's cluster roles and ends the user's sessions.
 //!
-//! They keep a global admin from mistakes and not from taking them back: whoever manages users can change the own ones.
+//! For a console admin, cluster roles only prevent mistakes: an admin who manages users can change their own roles.
 
 use super::{load_user, restricts_admin};
 use crate::{
@@ -13,14 +13,10 @@ use quorate_domain::{ClusterId, ClusterRole, Problem, Role, RoleAssignment, Snap
 use quorate_operations::Plan;
 use quorate_store::{RoleInheritance, Tx};
 
-/// The most clusters in which one user has a role of its own.
+/// The maximum number of cluster roles per user.
 const MAX_CLUSTER_ROLES: usize = 500;
 
 impl Auth {
-    /// The clusters in which a user has a role of its own.
-    ///
-    /// # Errors
-    /// `NotFound`.
     pub async fn cluster_roles(
         &self,
         _permit: &Permit<act::ViewUsers>,
@@ -30,12 +26,8 @@ impl Auth {
         Ok(self.store.cluster_roles(user).await?)
     }
 
-    /// Says in which clusters a user has a role of its own, and which; everywhere else it is the one in the console. All
-    /// sessions of the user end. Making an admin of a cluster takes the own password again.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `roles` or at one's `cluster`; `Conflict` where it would narrow the last active admin;
-    /// `Reauthenticate`.
+    /// Replaces a user's cluster roles and ends the user's sessions. The console role applies in all other clusters.
+    /// Granting admin in a cluster requires re-authentication.
     pub async fn set_cluster_roles(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -69,7 +61,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Whether `roles` make `user`, who is no admin in the console, one in a cluster in which that was not so.
+    /// Returns whether `roles` newly grant admin in a cluster to a user who is not a console admin.
     async fn grants_cluster_admin(&self, user: &UserId, roles: &[RoleAssignment]) -> Result<bool, CoreError> {
         if self.store.user(user).await?.is_none_or(|row| row.role == Role::Admin) {
             return Ok(false);
@@ -80,9 +72,11 @@ impl Auth {
 }
 
 impl Auth {
-    /// The clusters whose roles count in a cluster that `plan` brings into the console: that of the snapshot it is made from, and
-    /// those that carried its name. Who did not see that cluster does not see it because it has another id now; who was more in one
-    /// that had this name alone is not, or everybody could choose a name and be it.
+    /// Returns the clusters whose roles are inherited by the new cluster that `plan` creates: the cluster of the source
+    /// snapshot, and earlier clusters with the same name.
+    ///
+    /// A hidden cluster must not become visible just because it gets a new ID. A matching name passes on only
+    /// restrictions, because otherwise any user could gain rights by choosing a name.
     pub(crate) async fn predecessor_clusters(
         &self,
         plan: &Plan,
@@ -102,7 +96,8 @@ impl Auth {
     }
 }
 
-/// What is wrong, all of it. A cluster that is gone may stay where it stood: its snapshots and operations may be there yet.
+/// Validates the roles and reports all errors. An existing role for a removed cluster may stay, because that cluster's
+/// snapshots and operations may still exist.
 async fn validate_roles(
     tx: &mut Tx,
     roles: &[RoleAssignment],
@@ -124,7 +119,7 @@ async fn validate_roles(
     Ok(if errors.is_empty() { Ok(()) } else { Err(Problem::invalid(errors)) })
 }
 
-/// `orders: none, payments: operator`, as rows of the trail say it.
+/// Describes the roles for the audit log, for example `orders: none, payments: operator`.
 async fn describe_roles(tx: &mut Tx, roles: &[RoleAssignment]) -> Result<String, CoreError> {
     if roles.is_empty() {
         return Ok("none: the console role applies to all clusters".to_owned());

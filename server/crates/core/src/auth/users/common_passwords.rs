@@ -1,6 +1,6 @@
 //! Rejects common passwords of twelve or more characters.
 
-/// Words that make a common password when only digits and signs stand around them (`Password2024!`).
+/// Words that make a common password when only digits and symbols surround them (`Password2024!`).
 const COMMON_WORDS: &[&str] = &[
     "password",
     "passwort",
@@ -114,7 +114,7 @@ const COMMON_WORDS: &[&str] = &[
     "initial",
 ];
 
-/// Well-known passwords and phrases of twelve or more characters, letters and digits only, in small letters.
+/// Well-known passwords and phrases, in lowercase and with only letters and digits.
 const COMMON_PASSWORDS: &[&str] = &[
     "1q2w3e4r5t6y",
     "1q2w3e4r5t6y7u",
@@ -258,7 +258,7 @@ const COMMON_PASSWORDS: &[&str] = &[
     "serverpassword",
 ];
 
-/// Rows that fingers run along.
+/// Keyboard, digit and alphabet sequences.
 const SEQUENCES: &[&str] = &[
     "012345678901234567890123456789",
     "abcdefghijklmnopqrstuvwxyz",
@@ -269,10 +269,7 @@ const SEQUENCES: &[&str] = &[
     "1234567890abcdefghij",
 ];
 
-/// Judges a password of the user `name`.
-///
-/// # Errors
-/// A sentence for the field.
+/// Rejects an easily guessed password for the user `name`. The error is a message for the form field.
 pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
     let lowercase = password.to_lowercase();
     let alphanumeric: String = lowercase.chars().filter(|c| c.is_alphanumeric()).collect();
@@ -284,7 +281,7 @@ pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
         return Err("The password must not contain your user name".into());
     }
     let decoded = decode_leetspeak(&lowercase);
-    // Digits and signs at the ends are decoration ("2024!"), those inside stand for letters ("p@ssw0rd").
+    // Digits and symbols at the ends are padding ("2024!"). Those inside replace letters ("p@ssw0rd").
     let core = decode_leetspeak(lowercase.trim_matches(|c: char| !c.is_alphabetic()));
     let stems = [alphanumeric.trim_matches(|c: char| c.is_ascii_digit()), core.as_str()];
     let is_listed = |word: &str| COMMON_WORDS.contains(&word) || COMMON_PASSWORDS.contains(&word);
@@ -320,7 +317,7 @@ fn decode_leetspeak(text: &str) -> String {
     text.chars().map(letter).filter(|c| c.is_alphanumeric()).collect()
 }
 
-/// The shortest piece that `text` is a repetition of; none when it is none.
+/// Returns the shortest substring that `text` is a repetition of, if any.
 fn repeated_unit(text: &str) -> Option<&str> {
     (1..=text.len() / 2)
         .filter(|n| text.len().is_multiple_of(*n) && text.is_char_boundary(*n))

@@ -1,11 +1,12 @@
 //! Limits the work that unauthenticated clients can cause: password hashing and requests to the single sign-on
-//! provider. Each network runs one at a time, whatever the user name, so that the limit reveals no names.
+//! provider. Each network runs one request at a time, regardless of the user name, so the limit reveals no names.
 //!
-//! Whoever waits longest is next, so that somebody who logs in waits for each guesser once and not for all that they send: if whoever came
-//! last were next, two guessers who take turns would keep all others waiting for ever. Once too many wait, the one who does so longest is
-//! sent away, and may come again. That is all that can be done for strangers of one network, who look alike: while one of them sends
-//! new names faster than they are hashed (some tens a second), another one is sent away as well now and then, or often. Browsers that the
-//! user was logged in with before do not pass here, and hardly anybody of another network waits.
+//! The queue is FIFO, so a legitimate login waits for each attacker at most once. With LIFO, two alternating attackers
+//! could starve everyone else. When the queue is full, the oldest request is rejected and can be retried.
+//!
+//! Clients in one network cannot be told apart. If one sends requests faster than they are hashed (a few dozen per
+//! second), others in that network are also rejected at times. Known browsers bypass this limiter, and other networks
+//! are rarely affected.
 
 use super::throttle::network_of;
 use crate::error::CoreError;
@@ -17,25 +18,26 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Networks share this many doors, by a hash that nobody outside can reckon.
+/// Networks are assigned to this many queues by a randomly keyed hash.
 const QUEUE_COUNT: usize = 64;
-/// So many wait before one door; hashing for all of them takes some seconds. People behind one address begin their day together.
+/// The capacity of a queue. It allows for many users behind one address who log in at the same time, and takes a few
+/// seconds to drain.
 const MAX_WAITING: usize = 64;
 
-/// A stranger's turn; the next one's comes when it is dropped.
+/// The right to run one request. Dropping it passes it to the next waiting request.
 #[derive(Debug)]
 pub(crate) struct LoginSlot(Arc<LoginQueue>);
 
 impl Drop for LoginSlot {
     fn drop(&mut self) {
         if let Some(next) = self.0.next_waiter() {
-            // Whoever has hung up gives it on: what cannot be sent is dropped.
+            // If the waiting client has disconnected, the unsent slot is dropped and so passes to the next one.
             drop(next.send(LoginSlot(Arc::clone(&self.0))));
         }
     }
 }
 
-/// One door a network.
+/// A fixed set of queues, selected by the client's network.
 #[derive(Debug)]
 pub(crate) struct LoginLimiter {
     queues: Vec<Arc<LoginQueue>>,
@@ -49,10 +51,7 @@ impl Default for LoginLimiter {
 }
 
 impl LoginLimiter {
-    /// Waits until it is the turn of somebody who comes from `source`.
-    ///
-    /// # Errors
-    /// `Throttled` when too many came from there meanwhile.
+    /// Waits for a slot for a client at `source`. Returns `Throttled` if the request is evicted from a full queue.
     pub(crate) async fn acquire(&self, source: &str) -> Result<LoginSlot, CoreError> {
         let hash = self.hasher.hash_one(network_of(source));
         let index = usize::try_from(hash % QUEUE_COUNT as u64).unwrap_or_default();
@@ -65,17 +64,15 @@ impl LoginLimiter {
 #[derive(Debug, Default)]
 struct LoginQueue(Mutex<QueueState>);
 
-/// Who is at a door.
 #[derive(Debug, Default)]
 struct QueueState {
-    /// Somebody has the turn.
     is_busy: bool,
-    /// Who came first stands first.
+    /// Oldest first.
     waiting: VecDeque<oneshot::Sender<LoginSlot>>,
 }
 
 impl LoginQueue {
-    /// Where the turn comes to, at once if nobody has it; it breaks off for whoever is sent away.
+    /// Joins the queue. The receiver gets the slot, immediately if it is free, and is closed if the request is evicted.
     fn enqueue(self: &Arc<Self>) -> oneshot::Receiver<LoginSlot> {
         let (sender, receiver) = oneshot::channel();
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,14 +84,14 @@ impl LoginQueue {
             }
         } else {
             state.is_busy = true;
-            // A turn that is dropped looks for the next one here.
+            // Release the lock first, because dropping a slot locks the queue.
             drop(state);
             drop(sender.send(LoginSlot(Arc::clone(self))));
         }
         receiver
     }
 
-    /// Who has the turn after this one; without anybody the door is free.
+    /// Removes and returns the next waiting request. If there is none, the slot becomes free.
     fn next_waiter(&self) -> Option<oneshot::Sender<LoginSlot>> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let next = state.waiting.pop_front();
@@ -131,7 +128,7 @@ mod tests {
         drop(first);
         let slot = waiting.pop_front().expect("the next").now_or_never().expect("its turn").expect("a turn");
         assert!(waiting.iter_mut().all(|waiter| waiter.as_mut().now_or_never().is_none()));
-        // Who hangs up while waiting, or with the turn on its way, leaves it to the others.
+        // A client that disconnects while waiting, or just as it gets the slot, passes the slot on.
         drop(waiting.pop_front());
         drop(slot);
         drop(waiting.pop_front());
@@ -147,7 +144,7 @@ mod tests {
         let mut login = Box::pin(limiter.acquire("10.0.0.1"));
         for _ in 0..2 {
             assert!(login.as_mut().now_or_never().is_none(), "one guess came before it");
-            // The one who has just been answered tries again while the other one's password is looked at.
+            // One attacker retries while the other attacker's password is being checked.
             let mut retry = Box::pin(limiter.acquire("10.0.0.1"));
             assert!(retry.as_mut().now_or_never().is_none());
             guesses.push_back(retry);

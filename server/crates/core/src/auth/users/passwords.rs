@@ -12,11 +12,11 @@ use secrecy::{ExposeSecret, SecretString};
 use std::sync::Arc;
 use tokio::sync::{OnceCell, Semaphore};
 
-/// OWASP's Argon2id setting: 19 MiB, two passes, one lane. Stored hashes carry their own.
+/// The OWASP Argon2id parameters: 19 MiB, two passes, one lane. Each stored hash includes its own parameters.
 const MEMORY_KIB: u32 = 19 * 1024;
 const PASSES: u32 = 2;
 
-/// Hashes and verifies; for a stranger in the turn of the network that the stranger comes from.
+/// Hashes and verifies passwords. Requests from unauthenticated clients pass in their slot from the login limiter.
 #[derive(Debug)]
 pub(crate) struct Passwords {
     slots: Arc<Semaphore>,
@@ -32,7 +32,7 @@ impl Default for Passwords {
 }
 
 impl Passwords {
-    /// The PHC string of a new password.
+    /// Hashes a new password and returns it in PHC string format.
     pub(crate) async fn hash(
         &self,
         password: &SecretString,
@@ -49,7 +49,7 @@ impl Passwords {
         .await
     }
 
-    /// Whether `password` is the one behind `stored`; with nothing stored the same work is done and it is not.
+    /// Returns whether `password` matches `stored`. Without a stored hash, does the same work and returns false.
     pub(crate) async fn verify(
         &self,
         stored: Option<&str>,
@@ -79,7 +79,7 @@ impl Passwords {
         let slot = slots.acquire_owned().await;
         let slot = slot.map_err(|error| CoreError::caused("password hashing has been shut down", error))?;
         let work = move || {
-            // Both are held until it is done: whoever hangs up has not made room for the next one.
+            // Hold both slots until hashing ends, so that a client cannot free them by disconnecting.
             let (_login_slot, _slot) = (login_slot, slot);
             work()
         };
@@ -95,10 +95,7 @@ fn argon2() -> Result<Argon2<'static>, CoreError> {
     Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
 }
 
-/// Judges a new password of the user `name`.
-///
-/// # Errors
-/// `Invalid` at the field `password`.
+/// Validates a new password for the user `name`.
 pub(crate) fn check_new(name: &str, password: &SecretString) -> Result<(), CoreError> {
     let password = password.expose_secret();
     check_password_length(password)

@@ -13,10 +13,7 @@ use quorate_domain::{
 use quorate_store::UserRow;
 
 impl Auth {
-    /// Makes a service user. One who is to be an admin takes the own password again.
-    ///
-    /// # Errors
-    /// `Invalid` name, `Conflict` when it is taken, `Reauthenticate`.
+    /// Creates a service account. Creating an admin requires re-authentication.
     pub async fn add_service_account(
         &self,
         permit: &Permit<act::ManageUsers>,
@@ -37,7 +34,7 @@ impl Auth {
     }
 }
 
-/// Refuses what makes sense for persons only.
+/// Rejects an action that does not apply to service accounts.
 pub(super) fn reject_service_account(row: &UserRow) -> Result<(), CoreError> {
     if row.kind.can_log_in() {
         return Ok(());
@@ -61,7 +58,8 @@ mod tests {
 
     const PASSWORD: &str = "tide lamp orbit fig";
 
-    /// A service user whose row has everything that opens a door to a person: the rule is asked, not the lack of a key.
+    /// Inserts a service account that has a valid password, so that tests exercise the rule and not the missing
+    /// credentials.
     async fn service_account_with_password(console: &Console, state: UserState) -> (UserId, i64) {
         let hash = console.auth.login.passwords.hash(&SecretString::from(PASSWORD), None).await.expect("a hash");
         let name = format!("bot-{state:?}").to_lowercase();

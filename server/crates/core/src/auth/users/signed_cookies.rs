@@ -1,5 +1,5 @@
-//! Signed values that browsers store for the console. A signature is valid for one purpose, its key is encrypted at
-//! rest, and no database row is needed.
+//! Signed cookie values. A signature is valid for one purpose only, the signing key is encrypted at rest, and the
+//! values need no database row.
 
 use crate::{
     auth::{Auth, sessions::LoggedIn},
@@ -14,39 +14,36 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::Sha256;
 
-/// The setting that holds the key.
 const KEY_SETTING: &str = "browsers_key";
-/// The purpose of what a browser is known by.
+/// The signature purpose of the known-browser cookie.
 const KNOWN_BROWSER_PURPOSE: &str = "known";
-/// For how long a browser is known that nobody logs in with, in seconds: half a year.
+/// How long a browser stays known after its last login: 180 days.
 pub const KNOWN_BROWSER_TTL_SECONDS: i64 = 180 * 24 * 3600;
 
-/// A browser that somebody was logged in with before. It proves nothing but that: its tries of a password are counted apart from
-/// those of strangers, until the account is changed. Whoever had the password may have made many such browsers, each with tries of its
-/// own; a new password makes all of them strangers.
+/// A browser from which a user has logged in before. It grants no access, but its password attempts are rate-limited
+/// separately from those of unknown clients.
+///
+/// An attacker who had the password could have created many known browsers, each with its own limit. Changing the
+/// password or the account therefore invalidates all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownBrowser {
-    /// Who was.
     user: UserId,
-    /// It is a stranger once the user's epoch moves on from this, and so is one that was kept without an epoch.
+    /// The browser becomes unknown when the user's epoch changes. A cookie without an epoch is also invalid.
     auth_epoch: i64,
-    /// What its tries are counted by.
+    /// The key for rate limiting.
     pub(crate) id: String,
     at: Timestamp,
 }
 
 impl KnownBrowser {
-    /// Whether the user of this row was logged in with it, as the account is now.
+    /// Returns whether this browser belongs to the user and the user's epoch is unchanged.
     pub(crate) fn belongs_to(&self, row: &UserRow) -> bool {
         (&self.user, self.auth_epoch) == (&row.id, row.auth_epoch)
     }
 }
 
 impl Auth {
-    /// What a browser keeps that somebody logged in with just now.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Returns the known-browser cookie value for a user who has just logged in.
     pub async fn remember_browser(&self, login: &LoggedIn) -> Result<String, CoreError> {
         let (id, at) = (URL_SAFE_NO_PAD.encode(random::bytes::<12>()), self.clock.now());
         self.sign_cookie(
@@ -56,19 +53,13 @@ impl Auth {
         .await
     }
 
-    /// The browser that kept `text`, if it is known.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Parses a known-browser cookie. Returns `None` if it is invalid or has expired.
     pub async fn known_browser(&self, text: &str) -> Result<Option<KnownBrowser>, CoreError> {
         let known: Option<KnownBrowser> = self.verify_cookie(KNOWN_BROWSER_PURPOSE, text).await?;
         Ok(known.filter(|known| self.clock.now() < known.at.plus_millis(KNOWN_BROWSER_TTL_SECONDS * 1000)))
     }
 
-    /// `what` as a text that can stand in a cookie, signed for `purpose`. Whoever has it reads it.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Serializes `value` for a cookie and signs it for `purpose`. The value is not encrypted.
     pub async fn sign_cookie(&self, purpose: &str, value: &(impl Serialize + Sync)) -> Result<String, CoreError> {
         let json =
             serde_json::to_vec(value).map_err(|error| CoreError::caused("cannot serialize the cookie value", error))?;
@@ -77,10 +68,7 @@ impl Auth {
         Ok(format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// What such a text says; none for one that this console did not write for `purpose`.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Verifies and parses a signed cookie value. Returns `None` unless this console signed it for `purpose`.
     pub async fn verify_cookie<T: DeserializeOwned>(&self, purpose: &str, text: &str) -> Result<Option<T>, CoreError> {
         let Some((text, signature)) = text.split_once('.') else { return Ok(None) };
         let (Ok(json), Ok(signature)) = (URL_SAFE_NO_PAD.decode(text), URL_SAFE_NO_PAD.decode(signature)) else {

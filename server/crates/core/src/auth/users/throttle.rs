@@ -1,11 +1,14 @@
 //! Rate limits for password guesses. An attempt is counted before it is checked. Attempts on one name do not slow other
 //! names, existing sessions or known browsers. The table is bounded and in memory.
 //!
-//! What is left of a guesser's day: a network gets five tries of a name and then longer and longer pauses, which an hour without a try
-//! ends; that makes 306 at most. All strangers together get 350 and then one each quarter of an hour, until a day after the first one:
-//! about 450 a day and 170,000 a year for a name, of passwords that have twelve characters and stand in no list of common ones. So
-//! nobody slows a name down for other networks from one alone; who has two can, for the rest of each day, but for browsers that are
-//! known. What work strangers may cause is bounded in `doors`; how the console's own machine lets somebody in all the same is in `unlock`.
+//! A network gets five attempts per name, then exponential backoff, which resets after an hour without attempts. That
+//! allows at most 306 attempts per day. All unauthenticated clients together get 350 attempts per name, then one every
+//! 15 minutes until a day after the first: about 450 per day and 170,000 per year, against passwords of at least twelve
+//! characters that are not common.
+//!
+//! One network alone therefore cannot slow a name for other networks. Two networks can, for the rest of each day,
+//! except for known browsers. `login_limiter` bounds the hashing work, and `unlock` lets an admin lift the limit from
+//! the CLI.
 
 use quorate_domain::Timestamp;
 use std::{
@@ -14,36 +17,34 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// The longest delay.
 const MAX_DELAY_MILLIS: i64 = 15 * 60 * 1000;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;
-/// More entries than this are not kept; one with few tries goes.
+/// When the table is full, the entry with the fewest attempts is evicted.
 const MAX_ENTRIES: usize = 10_000;
 
-/// When a count begins to slow down, and when it is forgotten.
+/// Defines when a counter starts to cause delays and when it expires.
 #[derive(Clone, Copy, Debug)]
 struct ThrottleRule {
-    /// Tries before the first delay.
+    /// The number of attempts before the first delay.
     free_attempts: u32,
-    /// How long it is kept.
     ttl_millis: i64,
-    /// After which try.
     ttl_from: TtlFrom,
 }
 
-/// The try that a count is kept for a while after.
+/// The attempt from which a counter's TTL is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TtlFrom {
-    /// Whoever goes on trying is not forgiven.
+    /// The counter does not expire while attempts continue.
     LastAttempt,
-    /// It ends whatever is tried meanwhile: nobody who goes on keeps others waiting for ever.
+    /// The counter expires even if attempts continue, so an attacker cannot block other clients indefinitely.
     FirstAttempt,
 }
 
-/// Where somebody types: who mistypes five times looks it up.
+/// The limit for a single client. Five attempts allow for typing errors.
 const PER_CLIENT: ThrottleRule =
     ThrottleRule { free_attempts: 5, ttl_millis: HOUR_MILLIS, ttl_from: TtlFrom::LastAttempt };
-/// Of one name by strangers from everywhere: more than one network has in a day, so that nobody locks a name for others alone.
+/// The limit for one name across all networks. It exceeds the daily maximum of one network, so a single network cannot
+/// lock a name for others.
 const PER_NAME: ThrottleRule =
     ThrottleRule { free_attempts: 350, ttl_millis: 24 * HOUR_MILLIS, ttl_from: TtlFrom::FirstAttempt };
 
@@ -56,27 +57,27 @@ struct Entry {
 }
 
 impl Entry {
-    /// One of its tries does not count.
+    /// Removes one attempt from the count and lifts the delay.
     fn refund(&mut self) {
         self.attempts = self.attempts.saturating_sub(1);
         self.blocked_until = Timestamp(0);
     }
 }
 
-/// Whose tries are counted together.
+/// The origin of an attempt, which selects the counters that it affects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Attempt<'a> {
-    /// Of a stranger who gives a name: that name from there, and that name from everywhere.
+    /// An unknown client. Counted per name and network, and per name across all networks.
     Unauthenticated { name: &'a str, source: &'a str },
-    /// Of a browser that this name was logged in with before.
+    /// A browser from which this user has logged in before.
     KnownBrowser { browser: &'a str },
-    /// Of whoever is logged in and proves it again.
+    /// A logged-in user who is re-authenticating.
     Session { name: &'a str, source: &'a str },
-    /// Of codes after a right password: from wherever, because addresses are cheap and a million codes are few.
+    /// A second-factor code. Counted across all networks, because addresses are cheap and there are only a million
+    /// codes.
     Code { name: &'a str },
 }
 
-/// What a count belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum CounterKey {
     NameAndNetwork(String, String),
@@ -105,15 +106,12 @@ impl Attempt<'_> {
     }
 }
 
-/// Counts of failed tries.
+/// Counters of failed attempts.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle(Mutex<HashMap<CounterKey, Entry>>);
 
 impl Throttle {
-    /// Counts a try.
-    ///
-    /// # Errors
-    /// The seconds to wait; the try was not counted.
+    /// Counts an attempt. If it is throttled, returns the number of seconds to wait and does not count it.
     pub(crate) fn count(&self, attempt: Attempt<'_>, now: Timestamp) -> Result<(), u64> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = attempt.keys();
@@ -128,7 +126,8 @@ impl Throttle {
         Ok(())
     }
 
-    /// It was right: its count starts anew. What strangers tried of that name elsewhere was not, and loses this one only.
+    /// Resets the counters after a successful attempt. The counter for the name across all networks loses only this
+    /// attempt, because it includes failures from other clients.
     pub(crate) fn succeeded(&self, attempt: Attempt<'_>) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in attempt.keys() {
@@ -142,7 +141,7 @@ impl Throttle {
         }
     }
 
-    /// It was counted, and then nobody looked at its password.
+    /// Removes an attempt that was counted but whose password was never checked.
     pub(crate) fn refund(&self, attempt: Attempt<'_>) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in attempt.keys() {
@@ -152,7 +151,7 @@ impl Throttle {
         }
     }
 
-    /// Forgets counts that began before `moment`. Says whether there was one.
+    /// Resets counters that started no later than `cutoff`. Returns whether there were any.
     pub(crate) fn reset_before(&self, attempt: Attempt<'_>, cutoff: Timestamp) -> bool {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = table.len();
@@ -165,7 +164,7 @@ impl Throttle {
     }
 }
 
-/// Whoever has one IPv6 address has all of its network (RFC 6177: a /64 at least).
+/// Maps an IPv6 address to its /64 network, because a client controls at least that many addresses (RFC 6177).
 pub(super) fn network_of(source: &str) -> String {
     match source.parse() {
         Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_none() => {
@@ -175,7 +174,7 @@ pub(super) fn network_of(source: &str) -> String {
     }
 }
 
-/// Names are bounded when users are made, but not when a stranger types one.
+/// Lowercases and truncates a name. A submitted name can be of any length.
 fn normalize_name(name: &str) -> String {
     name.chars().take(64).flat_map(char::to_lowercase).collect()
 }
@@ -183,7 +182,8 @@ fn normalize_name(name: &str) -> String {
 fn increment(table: &mut HashMap<CounterKey, Entry>, key: CounterKey, rule: ThrottleRule, now: Timestamp) {
     if !table.contains_key(&key) && table.len() >= MAX_ENTRIES {
         table.retain(|_, entry| entry.expires_at > now);
-        // Fewest tries first: whoever types thousands of names would else make the console forget the one that counts.
+        // Evict the entry with the fewest attempts. Otherwise an attacker could flush the targeted name by submitting
+        // thousands of others.
         let eviction_key =
             table.iter().min_by_key(|(_, entry)| (entry.attempts, entry.expires_at)).map(|(key, _)| key.clone());
         if table.len() >= MAX_ENTRIES
@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(throttle.count(Attempt::KnownBrowser { browser: "b" }, now), Ok(()));
     }
 
-    /// Goes on until `end` with an address for each try of a name; how many were let through.
+    /// Guesses one name until `end`, from a new address each time. Returns the number of attempts that were allowed.
     fn flood(throttle: &Throttle, now: &mut Timestamp, end: Timestamp) -> u32 {
         let mut guesses = 0;
         for n in 0_u32.. {
@@ -267,7 +267,7 @@ mod tests {
         let throttle = Throttle::default();
         let mut now = Timestamp(5);
         while now.0 < 10 * DAY {
-            // The most that it gets: some tries until the pauses are long, and then an hour without any.
+            // The best strategy: guess until the delays are long, then wait an hour for the reset.
             for _ in 0..14 {
                 while let Err(seconds) = throttle.count(unauthenticated("anna", "10.0.0.1"), now) {
                     now = now.plus_millis(i64::try_from(seconds).expect("small") * 1000);

@@ -11,19 +11,15 @@ use crate::{
 use quorate_domain::{Timestamp, UserId};
 use std::collections::BTreeMap;
 
-/// The setting that says for whom, and since when.
 const UNLOCKS_SETTING: &str = "opened_logins";
-/// How long: time to log in once.
+/// The duration of an unlock: long enough for one login.
 const UNLOCK_MILLIS: i64 = 10 * 60 * 1000;
 
-/// Since when the door is open, by user.
+/// The time at which each user was unlocked.
 type Unlocks = BTreeMap<UserId, Timestamp>;
 
 impl Auth {
-    /// Lets a user log in who would have to wait because of what others tried, for ten minutes from now on.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Lifts the login rate limit for a user for the next ten minutes.
     pub async fn unlock_user(&self, permit: &Permit<act::ManageUsers>, user: &UserId) -> Result<(), CoreError> {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;
@@ -37,10 +33,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Counts a try that is about `user`, or about a name that nobody has.
-    ///
-    /// # Errors
-    /// `Throttled`.
+    /// Counts an attempt and takes any active unlock of `user` into account. `user` is `None` for an unknown name.
     pub(crate) async fn count_attempt_for_user(
         &self,
         attempt: Attempt<'_>,

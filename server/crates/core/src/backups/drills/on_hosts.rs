@@ -21,16 +21,16 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// How often hosts are asked again on which something was left.
+/// How often to retry the removal of leftover drill files from hosts.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a drill may take on a host besides its bytes, and how many of them a second are expected at least of network and disk.
+/// The timeout of a drill on a host is this base plus the transfer time at `MIN_BYTES_PER_SECOND`.
 const BASE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const MIN_BYTES_PER_SECOND: u64 = 2 << 20;
 
-/// What a drill on a host came to: none if it was cancelled.
+/// The outcome of a drill on a host. `result` is `None` if the drill was cancelled.
 pub(super) struct HostDrillOutcome {
     pub(super) result: Option<Result<RestoredContent, TempEtcdFailure>>,
-    /// Something of it may still be there.
+    /// Whether files of the drill may remain on the host.
     pub(super) has_leftovers: bool,
 }
 
@@ -40,13 +40,12 @@ impl HostDrillOutcome {
     }
 }
 
-/// A host that can take a drill.
+/// A host that has passed the checks for a drill.
 pub(super) struct DrillHost {
     scratch_dir: HostScratchDir,
     arch: Arch,
 }
 
-/// How long all of it may take.
 fn drill_timeout(bytes: u64) -> Duration {
     BASE_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
@@ -59,11 +58,8 @@ impl Backups {
         });
     }
 
-    /// Which host it is, if the permit's holder may have drills of that cluster made there: hosts that carry no member of it are the
-    /// console's. `field` is where it was chosen.
-    ///
-    /// # Errors
-    /// `Invalid` at `field`; `Forbidden`, with an audit row.
+    /// Returns the ID and name of a drill host, if the actor may use it for this cluster. A host without a member of
+    /// the cluster requires the console role. `field` is the form field for errors.
     pub(crate) async fn drill_host_for<A: Act>(
         &self,
         permit: &Permit<A>,
@@ -88,10 +84,8 @@ impl Backups {
         Ok((row.id, row.name))
     }
 
-    /// Looks whether a host can take a drill now: trusted, reached, not worked on, with enough of its disk free.
-    ///
-    /// # Errors
-    /// Why not, in words.
+    /// Checks that a host can run a drill now: it is trusted and reachable, has no running operation, and has enough
+    /// free space.
     pub(super) async fn check_drill_host(
         &self,
         host: &HostId,
@@ -112,7 +106,7 @@ impl Backups {
         Ok(DrillHost { scratch_dir, arch })
     }
 
-    /// Goes through a snapshot on a host, when it is its turn.
+    /// Waits for the temporary etcd slot, runs the drill on a host and removes its files.
     pub(super) async fn run_drill_on_host(
         &self,
         snapshot: &Snapshot,
@@ -128,7 +122,7 @@ impl Backups {
             Ok(slot) => slot,
             Err(error) => return HostDrillOutcome::not_started(Some(error.to_string())),
         };
-        // What lies there of another one takes the room of this one.
+        // Remove the files of earlier drills first, because they use the space that this drill needs.
         let target = async {
             self.clean_up_drill_host(host).await;
             self.check_drill_host(host, &drill.id, snapshot.bytes.0).await
@@ -138,7 +132,7 @@ impl Backups {
             Some(Err(problem)) => return HostDrillOutcome::not_started(Some(problem)),
             Some(Ok(target)) => target,
         };
-        // Not given up in the middle: what is not there yet cannot be cleared.
+        // Not cancellable: cleanup could run before the directory exists, and would then miss it.
         let created = target.scratch_dir.create().await.map_err(|error| error.to_string());
         let result = match created {
             Err(problem) => Some(Err(problem.into())),
@@ -160,7 +154,7 @@ impl Backups {
         HostDrillOutcome { result, has_leftovers: true }
     }
 
-    /// Restores a snapshot on a host, and reads all of it from here.
+    /// Restores a snapshot on a host, and reads all its keys from the console.
     async fn restore_and_read_on_host(
         &self,
         snapshot: &Snapshot,
@@ -178,7 +172,7 @@ impl Backups {
         let etcd = HostTempEtcd::restore(&target.scratch_dir, &database, &programs, has_etcd_checksum, &access, limit);
         let etcd = etcd.await?;
         let recovery_time = started.elapsed();
-        // It lies there now.
+        // The host has its own copy now.
         if let Err(error) = local_dir.clean_up().await {
             tracing::warn!(error = %error, "cannot remove the local copy of a snapshot after uploading it to a host");
         }
@@ -188,7 +182,7 @@ impl Backups {
         Ok(RestoredContent { content_at, recovery_time })
     }
 
-    /// The release that wrote the snapshot, for a host; where nobody knows which that was, the newest that can be had.
+    /// Downloads the etcd release that wrote the snapshot, or the newest available release if the version is unknown.
     async fn host_binaries_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, String> {
         let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache());
         let version = self.release_for(snapshot.version, arch).await;
@@ -208,7 +202,7 @@ impl Backups {
         Ok(by_host)
     }
 
-    /// Removes what drills that have ended left on a host, if it is reached.
+    /// Removes the files of finished drills from a host, if it is reachable.
     async fn clean_up_drill_host(&self, host: &HostId) {
         if let Err(reason) = self.try_clean_up_drill_host(host).await {
             tracing::debug!(%host, why = reason, "cannot remove the files of earlier restore drills from a host; will retry");

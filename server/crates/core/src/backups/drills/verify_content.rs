@@ -16,23 +16,23 @@ use quorate_etcd::ContentAt;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
-/// How long it takes until one is tried again for the first time, and at most: what is in the way (programs that cannot be had, a full disk)
-/// takes a person.
+/// The initial and maximum retry delays. They are long because the usual causes, such as a failed download or a full
+/// disk, need an operator.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(600);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(24 * 3600);
-/// The setting that says which snapshots wait for a login.
+/// The setting that lists the snapshots whose content check needs working etcd credentials.
 const LOGIN_FAILURES_SETTING: &str = "snapshots_without_login";
 
-/// With which access of its cluster each was tried.
+/// For each snapshot, the cluster credentials that it rejected.
 type LoginFailures = BTreeMap<SnapshotId, Option<SecretId>>;
 
-/// How long after so many tries without success.
+/// Returns the backoff delay after this many failed attempts.
 fn retry_delay(attempts: u32) -> Duration {
     INITIAL_RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(MAX_RETRY_DELAY)
 }
 
 impl Backups {
-    /// Goes through a snapshot that has become good, some time soon, and notes what is in it.
+    /// Queues a background check of a good snapshot's content.
     pub(crate) fn check_content_soon(&self, id: &SnapshotId) {
         if !self.is_running() {
             return;
@@ -49,8 +49,8 @@ impl Backups {
         }));
     }
 
-    /// Goes through what nobody has gone through yet, newest first: what an ended console left, what could be decrypted only now, and what
-    /// did not work before, once its pause is over.
+    /// Queues all snapshots with unverified content, newest first. These include checks that a console stop
+    /// interrupted, snapshots that can now be decrypted, and failed checks whose retry delay has passed.
     pub(crate) async fn check_unverified_snapshots(&self) -> Result<(), CoreError> {
         let mut unverified = self.store.unverified_snapshots().await?;
         self.skip_login_failures(&mut unverified).await?;
@@ -64,7 +64,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Takes out those that wait for a login, unless their cluster has another access by now.
+    /// Removes snapshots whose login failed, unless their cluster has different credentials now.
     async fn skip_login_failures(&self, unverified: &mut Vec<Snapshot>) -> Result<(), CoreError> {
         let waiting: LoginFailures = self.store.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
         for (id, tried) in waiting {
@@ -77,7 +77,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Keeps, also for the next console, that one was tried in vain with this access. Those that need none any more are forgotten.
+    /// Stores, across restarts, that the snapshot rejected these credentials. Also removes entries that are no longer
+    /// needed.
     async fn store_login_failure(&self, id: &SnapshotId, tried: Option<SecretId>) -> Result<(), CoreError> {
         let unverified = self.store.unverified_snapshots().await?;
         let mut tx = self.store.begin().await?;
@@ -91,11 +92,12 @@ impl Backups {
 
     async fn check_content(&self, id: &SnapshotId) -> Result<(), CoreError> {
         let snapshot = self.snapshot_row(id).await?;
-        // Without an identity nobody looks into it; its row says so.
+        // The snapshot cannot be read, for example without an age identity. Its record already shows the reason.
         if snapshot.unreadable_reason().is_some() {
             return Ok(());
         }
-        // A restore needs this machine's disk and processors while its cluster is down: what it saved is among what is left afterwards.
+        // Defer the check while the operation that took the snapshot is running: a restore needs this machine's disk
+        // and CPU while its cluster is down. The periodic job checks the snapshot later.
         if let SnapshotOrigin::Operation { operation } = &snapshot.origin
             && self.store.operation_state(operation).await? == Some(OperationState::Running)
         {
@@ -112,12 +114,12 @@ impl Backups {
             self.store_login_failure(id, access).await?;
         }
         self.record_content(&snapshot, result.as_ref().map(|result| &result.content_at)).await?;
-        // An older one stayed for as long as nobody knew what is in this one.
+        // Retention keeps an older snapshot until this one is verified, so apply it again.
         self.apply_retention_after(&snapshot).await;
         Ok(())
     }
 
-    /// Notes that etcd would not take a snapshot.
+    /// Records that etcd rejected the snapshot.
     pub(super) async fn record_rejected_snapshot(&self, snapshot: &Snapshot, reason: &str) {
         let failure = TempEtcdFailure { reason: reason.to_owned(), rejected_by_etcd: true, login_failed: false };
         if let Err(error) = self.record_content(snapshot, Err(&failure)).await {
@@ -129,7 +131,7 @@ impl Backups {
         }
     }
 
-    /// Writes down what was found in a snapshot, or why it could not be gone through; what lies beside it in its vault says the same.
+    /// Stores the result of a content check in the snapshot's record and in its manifest.
     pub(super) async fn record_content(
         &self,
         snapshot: &Snapshot,
@@ -151,12 +153,12 @@ impl Backups {
         let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
         let name = names::manifest(&snapshot.name);
         let existing: Option<Manifest> = storage.get_json(&name).await.map_err(vault_problem)?;
-        // A place without one is not the vault (any more): what would be written there would stand for it.
+        // Without a manifest, this location may not be the real vault. Writing one would make it pass for the vault.
         let Some(Manifest { configurations, .. }) = existing else { return Ok(()) };
         let manifest = Manifest { snapshot, configurations };
         storage.put_json(&name, &manifest).await.map_err(vault_problem)?;
         if self.store.snapshot(&manifest.snapshot.id).await?.is_none() {
-            // It was deleted meanwhile, with all that lay beside it.
+            // The snapshot was deleted concurrently, so delete the manifest that was just rewritten.
             storage.delete(&name).await.map_err(vault_problem)?;
         }
         Ok(())

@@ -9,10 +9,10 @@ use quorate_domain::{
     snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
 };
 
-/// How many names are tried for snapshots of one second.
+/// The number of consecutive seconds that are tried to find an unused snapshot name.
 const MAX_NAME_ATTEMPTS: i64 = 60;
 
-/// Refuses `bytes` more where the budget has no room for them.
+/// Fails if `bytes` more would exceed the vault's size budget.
 pub(super) fn check_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> {
     let Some(budget) = vault.budget else { return Ok(()) };
     if vault.used.0.saturating_add(bytes) <= budget.0 {
@@ -29,13 +29,13 @@ pub(super) fn check_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> {
         .into())
 }
 
-/// Rounded up: what is a little too much must not read as if it fitted.
+/// Rounds up, so that a size just over the limit does not appear to fit.
 fn mebibytes(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 20)
 }
 
-/// The manifest that lies in a vault beside a snapshot, if it is this one's: another console, or another vault of the same place, may
-/// keep something under the same name.
+/// Reads the manifest for `name` if it belongs to this snapshot. Another console, or another vault at the same
+/// location, may use the same name.
 pub(super) async fn own_manifest(
     storage: &Storage,
     id: &SnapshotId,
@@ -52,8 +52,7 @@ async fn read_manifest(storage: &Storage, name: &str) -> Result<Option<Manifest>
     }
 }
 
-/// Deletes what a vault has of a snapshot. What another console, or another vault of the same place, keeps under its name stays: the
-/// manifest says whose it is.
+/// Deletes a snapshot's files, unless the manifest shows that they belong to another snapshot with the same name.
 pub(super) async fn delete_own_files(storage: &Storage, id: &SnapshotId, name: &str) -> Result<(), VaultError> {
     if read_manifest(storage, name).await?.is_some_and(|manifest| manifest.snapshot.id != *id) {
         return Ok(());
@@ -62,7 +61,7 @@ pub(super) async fn delete_own_files(storage: &Storage, id: &SnapshotId, name: &
 }
 
 impl Backups {
-    /// A snapshot of which there is nothing yet, of no cluster that is under management, under a name of its own.
+    /// Creates the record for a new snapshot, with an unused name and no cluster.
     pub(super) async fn new_snapshot_record(
         &self,
         vault: &Vault,
@@ -101,7 +100,7 @@ impl Backups {
         })
     }
 
-    /// A name that no snapshot of the vault has, nor had when it failed.
+    /// Returns a name that no snapshot in the vault uses, including failed snapshots.
     async fn free_name(
         &self,
         vault: &Vault,

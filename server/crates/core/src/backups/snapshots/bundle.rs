@@ -11,11 +11,11 @@ use quorate_operations::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// For all files of one host.
+/// The timeout for reading all files from one host.
 const DEADLINE: Duration = Duration::from_secs(15);
 
 impl Backups {
-    /// The files of all members, as far as their hosts gave them.
+    /// Reads the configuration files of all members. A failure is recorded per member.
     pub(super) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
             let read = timeout(DEADLINE, self.files_of(member)).await;
@@ -28,7 +28,7 @@ impl Backups {
         .await
     }
 
-    /// Path and text of each file, without the variables that can hold passwords.
+    /// Returns the path and text of each file, without the variables that can contain passwords.
     async fn files_of(&self, member: &ClusterMemberRecord) -> Result<Vec<(String, String)>, String> {
         let id = member.host.as_ref().ok_or("no host is registered for this member")?;
         member.layout.check_controllable()?;

@@ -14,10 +14,9 @@ use quorate_domain::{
 };
 use sha2::{Digest, Sha256};
 
-/// Nobody wants to begin later than that.
 const MAX_JITTER_SECONDS: u32 = 24 * 3600;
 
-/// What is wrong with a schedule, field by field.
+/// Validates a schedule and returns its field errors.
 pub(super) fn validate_schedule(settings: &NewSchedule) -> Vec<FieldError> {
     let mut expressions = vec![("cron", settings.cron.as_str())];
     if !settings.drill_cron.trim().is_empty() {
@@ -31,12 +30,12 @@ pub(super) fn validate_schedule(settings: &NewSchedule) -> Vec<FieldError> {
     errors
 }
 
-/// What is wrong with one line, whose field is called `cron`, in a time zone.
+/// Validates a time zone and one cron expression, whose field is named `cron`.
 pub(crate) fn validate_cron(cron: &str, time_zone: &str) -> Vec<FieldError> {
     validate_expressions(&[("cron", cron)], time_zone)
 }
 
-/// What is wrong with lines, each with the name of its field, in a time zone.
+/// Validates a time zone and cron expressions, each paired with the name of its field.
 fn validate_expressions(expressions: &[(&str, &str)], time_zone: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut add_error = |field: &str, message: String| errors.push(FieldError { field: field.into(), message });
@@ -61,12 +60,12 @@ fn validate_expressions(expressions: &[(&str, &str)], time_zone: &str) -> Vec<Fi
     errors
 }
 
-/// When a line in a zone (see [`problems`]) comes true for the first time after `now`; none if never, or for a line that is none.
+/// Returns the first occurrence after `now`, or `None` if there is none or the expression or time zone is invalid.
 pub(crate) fn next_occurrence(cron: &str, time_zone: &str, now: Timestamp) -> Option<Timestamp> {
     occurrence_after(&parse_cron(cron)?, parse_zone(time_zone)?, now)
 }
 
-/// The first `many` moments after `now` at which a line comes true; `Err` says what is wrong, field by field.
+/// Returns the next `count` occurrences after `now`, or the field errors.
 pub(super) fn next_runs(
     cron: &str,
     time_zone: &str,
@@ -82,13 +81,13 @@ pub(super) fn next_runs(
     Ok(next.take(count).map(|at| NextRun { at, local: format_local(at, zone) }).collect())
 }
 
-/// A moment by the clocks of a zone.
+/// Formats a timestamp in the given time zone.
 fn format_local(at: Timestamp, zone: Tz) -> String {
     let at = DateTime::<Utc>::from_timestamp_millis(at.0).map(|at| at.with_timezone(&zone));
     at.map_or_else(String::new, |at| at.format("%a %-d %b %Y %H:%M %Z").to_string())
 }
 
-/// When a schedule's run that is due at `due` begins.
+/// Returns the start time of a run that is due at `due`, including jitter.
 pub(super) fn with_jitter(schedule: &Schedule, due: Timestamp) -> Timestamp {
     due.plus_millis(jitter_millis(&schedule.id, schedule.settings.jitter_seconds, due))
 }
@@ -126,7 +125,7 @@ mod tests {
         Timestamp(DateTime::parse_from_rfc3339(text).expect("a moment").timestamp_millis())
     }
 
-    /// The next so many, in UTC.
+    /// Returns the next `count` occurrences in UTC.
     fn occurrences(cron: &str, zone: &str, from: &str, count: usize) -> Vec<String> {
         let mut now = at(from);
         let mut times = Vec::new();
@@ -197,7 +196,7 @@ mod tests {
     fn next_runs_are_formatted_in_the_schedule_time_zone() {
         let now = at("2026-10-24T12:00:00Z");
         let upcoming = next_runs("0 6 * * *", "Europe/Berlin", now, 2).expect("runs");
-        // Clocks go back in the night between the two.
+        // Daylight saving time ends on the night before the first run.
         let local: Vec<&str> = upcoming.iter().map(|run| run.local.as_str()).collect();
         assert_eq!(local, ["Sun 25 Oct 2026 06:00 CET", "Mon 26 Oct 2026 06:00 CET"]);
         assert_eq!(upcoming[0].at, at("2026-10-25T05:00:00Z"));

@@ -17,19 +17,18 @@ use quorate_domain::{
 };
 use std::{ops::Range, path::Path, sync::Arc};
 
-/// For so long a later part of a download belongs to it.
+/// Range requests within this time count as the same download.
 const DOWNLOAD_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
 
-/// What of a file is wanted.
+/// The requested part of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DownloadRange {
-    /// All of it.
     All,
-    /// These bytes; the end is not one of them.
+    /// A byte range with an exclusive end.
     Part(Range<u64>),
 }
 
-/// A snapshot that somebody may download. Nothing was read yet.
+/// An authorized snapshot download that has not started yet.
 pub struct Download {
     service: Backups,
     storage: Storage,
@@ -41,26 +40,23 @@ pub struct Download {
 }
 
 impl Download {
-    /// Name of the file; `.age` at its end where it is encrypted.
+    /// The file name, which ends in `.age` if the file is encrypted.
     pub fn name(&self) -> &str {
         &self.snapshot.name
     }
 
-    /// Bytes of the whole file.
+    /// The size of the entire file.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What it is called as long as its bytes are the same: the database's SHA-256.
+    /// The HTTP entity tag, based on the database's SHA-256.
     pub fn etag(&self) -> String {
         let kind = if self.snapshot.encrypted { ".age" } else { "" };
         format!("\"{}{kind}\"", self.snapshot.sha256)
     }
 
-    /// The bytes, as they come from the vault. While the stream lives, the snapshot counts as read.
-    ///
-    /// # Errors
-    /// The vault does not answer, or the file is gone.
+    /// Streams the file from the vault. The snapshot counts as being read until the stream is dropped.
     pub async fn read(
         self,
         requested: DownloadRange,
@@ -86,17 +82,15 @@ impl Download {
 }
 
 impl Backups {
-    /// A good snapshot, to be downloaded.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for one that is not good, or whose file is not what it was.
+    /// Prepares the download of a good snapshot.
     pub async fn download_snapshot(
         &self,
         permit: &Permit<act::ReadSnapshots>,
         id: &SnapshotId,
     ) -> Result<Download, CoreError> {
         self.snapshot_for(permit, id).await?;
-        // First said, then looked: whoever deletes it looks the other way round.
+        // Register as a reader before checking the record. A deletion also registers first, so one of the two always
+        // sees the other.
         let reading = self.hold_snapshot(id)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await?;
         let bytes = match storage.size(&snapshot.name).await {
@@ -114,14 +108,11 @@ impl Backups {
         Ok(Download { service: self.clone(), storage, snapshot, bytes, label, draft, reading })
     }
 
-    /// A good snapshot in a file of the console's machine: decrypted, its digest right. A second call for the same file finds it there;
-    /// the caller, who never names two snapshots alike, removes it.
-    ///
-    /// # Errors
-    /// In words.
+    /// Fetches a good snapshot to a local file, decrypts it and verifies its checksum. An existing file is reused, so
+    /// the caller must use a distinct path for each snapshot, and must remove the file.
     pub(crate) async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String> {
-        // It got its name when it was whole. Each host of a restore asks: to read the vault anew for each takes as many times as long, and
-        // as much of this disk.
+        // The file is renamed to this path only when it is complete. A restore calls this once per host, and fetching
+        // it again each time would multiply the time and disk space.
         if tokio::fs::try_exists(to).await.unwrap_or_default() {
             return Ok(());
         }
@@ -134,10 +125,8 @@ impl Backups {
         }
     }
 
-    /// What lies beside a good snapshot, read now; a row of the audit trail says who did: configurations may hold secrets.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` for one that is not good; the vault does not answer.
+    /// Reads the manifest and member configuration files of a good snapshot. This is audited, because the files may
+    /// contain secrets.
     pub async fn snapshot_bundle(
         &self,
         permit: &Permit<act::ReadSnapshots>,

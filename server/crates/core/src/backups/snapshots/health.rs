@@ -1,4 +1,4 @@
-//! How the backups of all clusters stand. Invariant: the same as asking for each of them, in a few statements however many they are.
+//! Backup health for all clusters, using a fixed number of queries. The result is the same as querying each cluster.
 
 use crate::{backups::Backups, error::CoreError};
 use quorate_domain::{
@@ -9,7 +9,6 @@ use quorate_store::BackupRows;
 use std::collections::HashMap;
 
 impl Backups {
-    /// How the backups of all clusters stand.
     pub(crate) async fn all_backup_healths(&self) -> Result<Vec<(ClusterId, BackupHealth)>, CoreError> {
         let rows = self.store.backup_rows().await?;
         let (good, newest) = (snapshots_by_cluster(&rows.good_snapshots), snapshots_by_cluster(&rows.newest_snapshots));

@@ -12,21 +12,21 @@ use quorate_domain::{
 use std::time::Duration;
 use tokio::{task::JoinHandle, time::timeout};
 
-/// How long a disk may go without a byte, and so many bytes a second are the slowest that is waited for: the last sync tells nothing on
-/// its way.
+/// The stall timeout is this base plus the time to write the snapshot at `MIN_BYTES_PER_SECOND`, because the final sync
+/// reports no progress.
 const BASE_STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const MIN_BYTES_PER_SECOND: u64 = 5 << 20;
 
-/// What a task is said to have come to that broke.
+/// The error stored when the snapshot task panics.
 pub(super) const TASK_FAILED_MESSAGE: &str = "Internal error; see the console's log";
 
-/// How long a snapshot of about so many bytes may show nothing new.
+/// Returns how long a snapshot of this size may make no progress.
 pub(super) fn stall_timeout(bytes: u64) -> Duration {
     BASE_STALL_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
 
 impl Backups {
-    /// What came of taking a snapshot, or that its vault does not answer. Stores have deadlines of their own.
+    /// Waits for a snapshot task, and fails if local storage stalls. S3 requests have their own deadlines.
     pub(super) async fn wait_unless_stalled(
         &self,
         id: &SnapshotId,
@@ -45,7 +45,7 @@ impl Backups {
             match self.snapshot_row(id).await {
                 Ok(row) if row.bytes.0 == last_bytes => break,
                 Ok(row) => last_bytes = row.bytes.0,
-                // Nobody knows how far it is.
+                // The progress is unknown, so keep waiting.
                 Err(error) => {
                     tracing::warn!(snapshot = %id, error = chain(&error), "cannot read the progress of a snapshot")
                 }
@@ -62,8 +62,8 @@ impl Backups {
         Err(message)
     }
 
-    /// What hangs there takes away what it wrote once the disk answers; then the vault is open again. One thread or two stay until then for
-    /// each snapshot that was on its way.
+    /// Suspends writes to the vault until the hung task ends. When the disk responds again, that task removes its
+    /// partial files. Until then, each hung snapshot blocks one or two threads.
     async fn suspend_until_task_ends(
         &self,
         vault: &Vault,
@@ -75,7 +75,7 @@ impl Backups {
             let _guard = guard;
             let _ = task.await;
         });
-        // Operations take another vault, where there is one.
+        // Operations use another vault, if there is one, while this vault has a problem.
         self.set_vault_problem(&vault.id, message).await?;
         Ok(())
     }

@@ -3,13 +3,11 @@
 
 use quorate_domain::cluster::{CORRUPT, ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
 
-/// A follower this many entries behind the leader is caught up, as far as a snapshot goes: what comes in while one is begun.
+/// A follower may lag by this many entries and still count as caught up. About as many can arrive while a snapshot
+/// starts.
 const MAX_LAG: u64 = 1000;
 
-/// Whom to ask, best first.
-///
-/// # Errors
-/// Why there is nobody, in words.
+/// Returns the eligible members, best first, or a message that explains why there are none.
 pub(super) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String> {
     if view.leader.is_none() {
         return Err("no leader has a quorum, so the member with the latest data is unknown".into());
@@ -30,10 +28,8 @@ pub(super) fn candidates(view: &ClusterView) -> Result<Vec<&MemberView>, String>
     }
 }
 
-/// The member of this name, whatever it is like, if it answers: what is saved before a restore is better than nothing.
-///
-/// # Errors
-/// In words.
+/// Returns the named member if it is reachable, regardless of its state. Before a restore, any snapshot is better than
+/// none.
 pub(super) fn reachable_by_name<'a>(view: &'a ClusterView, name: &str) -> Result<&'a MemberView, String> {
     let member = view.members.iter().find(|member| member.name == name);
     let member = member.ok_or_else(|| format!("the cluster has no member {name}"))?;
@@ -43,7 +39,7 @@ pub(super) fn reachable_by_name<'a>(view: &'a ClusterView, name: &str) -> Result
     }
 }
 
-/// What a member said, if it says something now.
+/// Returns the member's status if the member is reachable.
 fn status(member: &MemberView) -> Option<&MemberStatus> {
     member.status.as_ref().filter(|_| member.reachability == Reachability::Answering)
 }
@@ -58,7 +54,7 @@ fn ineligibility_reason(view: &ClusterView, member: &MemberView, term: u64) -> O
     if status.leader != view.leader || status.raft_term.0 < term {
         return Some("it is partitioned from the other members".into());
     }
-    // NOSPACE does not affect the data, and a backup is wanted most before space is reclaimed.
+    // NOSPACE does not affect the data, and a backup is most needed just before space is reclaimed.
     if member.has_alarm(CORRUPT) {
         return Some("it has a CORRUPT alarm".into());
     }

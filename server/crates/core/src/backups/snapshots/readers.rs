@@ -8,7 +8,6 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// What a running console knows of them.
 #[derive(Default)]
 pub(super) struct Readers(Mutex<ReaderState>);
 
@@ -19,7 +18,7 @@ struct ReaderState {
 }
 
 impl Readers {
-    /// One more reads it; false if it is about to go.
+    /// Adds a reader. Returns false if the snapshot is being deleted.
     fn start_read(&self, id: &SnapshotId) -> bool {
         let mut state = locked(&self.0);
         let is_available = !state.deleting.contains(id);
@@ -39,10 +38,8 @@ impl Readers {
         }
     }
 
-    /// It is about to go, and nobody begins to read it any more.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Marks the snapshot as being deleted, which blocks new readers. The error is the end of a sentence about the
+    /// snapshot.
     fn start_delete(&self, id: &SnapshotId, allow_readers: bool) -> Result<(), &'static str> {
         let mut state = locked(&self.0);
         if !allow_readers && state.reading.contains_key(id) {
@@ -56,7 +53,7 @@ impl Readers {
     }
 }
 
-/// While it lives, somebody reads a snapshot.
+/// Marks a snapshot as being read until dropped.
 pub(crate) struct SnapshotReadGuard {
     service: Backups,
     id: SnapshotId,
@@ -68,7 +65,7 @@ impl Drop for SnapshotReadGuard {
     }
 }
 
-/// While it lives, nobody begins to read a snapshot.
+/// Blocks new readers of a snapshot until dropped.
 pub(crate) struct SnapshotDeleteGuard {
     service: Backups,
     id: SnapshotId,
@@ -81,10 +78,7 @@ impl Drop for SnapshotDeleteGuard {
 }
 
 impl Backups {
-    /// Marks a snapshot as being read, until the answer is dropped.
-    ///
-    /// # Errors
-    /// `Conflict` when it is about to go.
+    /// Marks a snapshot as being read until the guard is dropped. Returns `Conflict` if it is being deleted.
     pub(crate) fn hold_snapshot(&self, id: &SnapshotId) -> Result<Arc<SnapshotReadGuard>, CoreError> {
         if !self.snapshots.readers.start_read(id) {
             return Err(CoreError::conflict("The snapshot is being deleted"));
@@ -92,10 +86,8 @@ impl Backups {
         Ok(Arc::new(SnapshotReadGuard { service: self.clone(), id: id.clone() }))
     }
 
-    /// Marks one as about to go, until the answer is dropped.
-    ///
-    /// # Errors
-    /// `Conflict` while somebody deletes it, or reads it unless `though_read`.
+    /// Marks a snapshot as being deleted until the guard is dropped. Returns `Conflict` if it is already being deleted,
+    /// or if it is being read and `allow_readers` is false.
     pub(super) fn lock_for_deletion(
         &self,
         row: &Snapshot,

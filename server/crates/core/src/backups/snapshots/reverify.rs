@@ -1,5 +1,5 @@
-//! Verifies a failed snapshot again. It becomes good only if the whole file matches the checksum in its manifest or its
-//! row.
+//! Verifies a failed snapshot again. It becomes good only if the entire file matches the checksum in its manifest or
+//! its record.
 
 use super::{budget, locked};
 use crate::{
@@ -16,10 +16,10 @@ use quorate_domain::{
     snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
 };
 
-/// What a row says while it is looked at.
+/// The status message of a snapshot while it is being verified.
 const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";
 
-/// While it lives, a snapshot is being checked.
+/// Marks a snapshot as being verified until dropped.
 struct VerificationGuard(Backups, SnapshotId);
 
 impl Drop for VerificationGuard {
@@ -29,12 +29,8 @@ impl Drop for VerificationGuard {
 }
 
 impl Backups {
-    /// Begins to read a failed snapshot from its vault, to its end; it is good again if it is whole. Answers its row as it is meanwhile;
-    /// tabs are told what came of it.
-    ///
-    /// # Errors
-    /// `Conflict` for one that did not fail or is being checked, when its vault is not there, or when it cannot be decrypted;
-    /// `NotFound`.
+    /// Starts verifying a failed snapshot in the background; it becomes good again if it is intact. Returns the
+    /// in-progress record. The result is published to open pages.
     pub async fn check_snapshot(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -66,7 +62,7 @@ impl Backups {
         let mut tx = self.store.begin().await?;
         tx.fail_snapshot(id, BEING_CHECKED).await?;
         AuditDraft::by(permit.actor(), "snapshot.check", &row.name).write(&mut tx, self.clock.now()).await?;
-        // Read and published before the task starts, so that the task's result cannot come first.
+        // Read and publish the record before the task starts, so that the task's result cannot be published first.
         let in_progress = tx.snapshot(id).await?.ok_or_else(|| CoreError::not_found("snapshot", id))?;
         tx.commit().await?;
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(in_progress.clone()) });
@@ -92,21 +88,21 @@ impl Backups {
     ) -> Result<(), CoreError> {
         let result = verify_file(row, storage).await;
         let mut tx = self.store.begin().await?;
-        // Whoever deletes it waits; whoever forgets it does not.
+        // A normal deletion waits for the verification, but a record-only deletion does not.
         if tx.snapshot(&row.id).await?.is_none() {
             return Ok(());
         }
         match &result {
             Ok(good) => {
                 tx.mark_snapshot_good_again(good).await?;
-                // Of an upload that never was good, only its manifest says for which cluster it came.
+                // For an upload that never completed, only the manifest records its cluster.
                 if let (SnapshotOrigin::Upload, Some(cluster)) = (&good.origin, &good.cluster) {
                     super::ignore_not_found(tx.assign_snapshot(&good.id, cluster).await)?;
                 }
             }
             Err(error) => tx.fail_snapshot(&row.id, &error.to_string()).await?,
         }
-        // Before the commit, so that a caller who sees the result can start another check.
+        // Release the guard before the commit, so that a caller who sees the result can start another check.
         drop(guard);
         tx.commit().await?;
         let updated = self.publish_snapshot(&row.id).await?;
@@ -119,7 +115,7 @@ impl Backups {
         Ok(())
     }
 
-    /// What lies beside it says the same as its row.
+    /// Rewrites the manifest to match the snapshot's record.
     async fn rewrite_manifest(&self, snapshot: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
         let existing = budget::own_manifest(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
         let configurations = existing.and_then(|manifest| manifest.configurations);
@@ -128,7 +124,7 @@ impl Backups {
     }
 }
 
-/// The snapshot as it is when it is good; why it is not, else.
+/// Verifies the file's checksum, and returns the snapshot in the state `Good`.
 async fn verify_file(row: &Snapshot, storage: &Storage) -> Result<Snapshot, VaultError> {
     let manifest = budget::own_manifest(storage, &row.id, &row.name).await?.map(|manifest| manifest.snapshot);
     let expected = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));

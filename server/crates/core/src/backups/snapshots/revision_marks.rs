@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const MARK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The newest revision that a member tells now; none while no majority answers.
+/// Returns the highest revision that a reachable member reports, or `None` without a quorum.
 fn revision(view: &ClusterView) -> Option<JsonU64> {
     if !view.tolerance.has_quorum() {
         return None;
@@ -26,10 +26,7 @@ impl Backups {
         });
     }
 
-    /// Notes how far every cluster that answers has come. A running console does so by itself, every minute.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Records the current revision of every cluster that has a quorum. A job calls this every minute.
     pub async fn mark_revisions(&self) -> Result<(), CoreError> {
         let now = self.clock.now();
         let revisions: Vec<_> = self.live()?.views();

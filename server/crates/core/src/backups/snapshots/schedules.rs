@@ -22,9 +22,9 @@ use quorate_domain::{
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// So long a run waits for somebody to ask: a console that has just begun to look, an election, a cluster that is restarted.
+/// How long a run waits for an available member. This covers a console start, a leader election or a cluster restart.
 const MAX_MEMBER_WAIT_MILLIS: u64 = 10 * 60_000;
-/// How many of the next runs are told to whoever makes a schedule.
+/// The number of upcoming runs that the schedule form shows.
 const PREVIEW_RUNS: usize = 3;
 
 impl Backups {
@@ -38,17 +38,11 @@ impl Backups {
     }
 
     /// The schedules of the permit's cluster, oldest first.
-    ///
-    /// # Errors
-    /// The storage failed.
     pub async fn schedules(&self, permit: &Permit<act::ViewSnapshots>) -> Result<Vec<Schedule>, CoreError> {
         Ok(self.store.schedules_of(permit.cluster()?).await?)
     }
 
-    /// When a cron line comes true next in a time zone, for whoever makes a schedule.
-    ///
-    /// # Errors
-    /// `Invalid` at a field.
+    /// Returns the next occurrences of a cron expression in a time zone, as a preview for the schedule form.
     pub fn schedule_runs(
         &self,
         _permit: &Permit<act::ViewSnapshots>,
@@ -59,10 +53,7 @@ impl Backups {
         runs.map_err(|errors| Problem::invalid(errors).into())
     }
 
-    /// Makes a schedule for the permit's cluster.
-    ///
-    /// # Errors
-    /// `Invalid` at a field; `NotFound` for the cluster or the vault; `Forbidden` for a host that the permit does not reach.
+    /// Creates a schedule for the permit's cluster.
     pub async fn create_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -89,10 +80,8 @@ impl Backups {
         self.schedule_of(permit, &schedule.id).await
     }
 
-    /// Changes a schedule of the permit's cluster; what is due is reckoned anew from now on, and what its rules do not keep any more goes.
-    ///
-    /// # Errors
-    /// As [`Backups::create_schedule`]; `NotFound` for one of another cluster.
+    /// Updates a schedule of the permit's cluster. The next run is calculated from the current time, and the new
+    /// retention is applied immediately.
     pub async fn edit_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -111,7 +100,7 @@ impl Backups {
         draft.detail(&describe_schedule(&schedule.settings)).write(&mut tx, now).await?;
         tx.commit().await?;
         let (service, id, stop) = (self.clone(), schedule.id.clone(), self.stop.clone());
-        // A store may take its time to delete.
+        // Deleting from remote storage can be slow, so run it in the background.
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             if let Err(error) = service.apply_retention(&id).await {
                 tracing::warn!(schedule = %id, error = chain(&error), "cannot delete old snapshots");
@@ -120,10 +109,7 @@ impl Backups {
         self.schedule_of(permit, &schedule.id).await
     }
 
-    /// Drops a schedule of the permit's cluster; its snapshots stay.
-    ///
-    /// # Errors
-    /// `NotFound`.
+    /// Deletes a schedule of the permit's cluster. Its snapshots remain.
     pub async fn delete_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -171,7 +157,8 @@ impl Backups {
         schedule.ok_or_else(|| CoreError::not_found("schedule", id))
     }
 
-    /// `before`: what it was given so far. Who changes something else may leave a host that somebody with more rights chose.
+    /// Validates a schedule. The drill host is authorized only if it differs from `before`, so a user can keep a host
+    /// that a user with more rights chose.
     async fn check_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -205,7 +192,7 @@ impl Backups {
     }
 
     async fn start_scheduled_run(&self, schedule: &Schedule, due: Timestamp, now: Timestamp) -> Result<(), CoreError> {
-        // All runs that were missed are this one: the next is in the future.
+        // One run replaces all missed runs, so the next run is in the future.
         let run = ScheduledRun { schedule: schedule.id.clone(), due, next: next_run(&schedule.settings, now) };
         let vault = self.vault_row(&schedule.settings.vault).await?;
         let (cluster, origin) = (schedule.cluster.clone(), SnapshotOrigin::Schedule { schedule: schedule.id.clone() });
@@ -231,18 +218,19 @@ impl Backups {
         Ok(())
     }
 
-    /// Whether a run that finds nobody to ask is tried again. It counts from its first try: one that was missed may be days old.
+    /// Returns whether a run without an available member should be retried. The wait counts from the first attempt,
+    /// because a missed run may be days old.
     fn may_wait(&self, run: &ScheduledRun, now: Timestamp) -> Result<bool, CoreError> {
         let mut waiting = locked(&self.snapshots.waiting_runs);
         let (due, since) = waiting.entry(run.schedule.clone()).or_insert((run.due, now));
         if *due != run.due {
-            // The schedule was changed meanwhile: this is another run.
+            // The schedule has changed, so this is a different run.
             (*due, *since) = (run.due, now);
         }
         Ok(now.since(*since) < MAX_MEMBER_WAIT_MILLIS)
     }
 
-    /// A run that came to nothing is seen where snapshots are.
+    /// Stores a run that could not start as a failed snapshot, so that it appears in the snapshot list.
     async fn record_failed_run(
         &self,
         schedule: &Schedule,
@@ -263,8 +251,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Deletes the snapshots of a schedule that its rules do not keep. What is read or needed now goes the next time, and so does what is
-    /// left where a deletion broke off: its bytes count in no budget any more, and nobody would look for them.
+    /// Deletes the snapshots that exceed a schedule's retention. Snapshots in use are retried next time. Interrupted
+    /// deletions are also resumed, because their files no longer count toward the budget and would go unnoticed.
     pub(super) async fn apply_retention(&self, id: &ScheduleId) -> Result<(), CoreError> {
         if let Some(schedule) = self.store.schedule(id).await? {
             let interrupted = self.store.unfinished_deletions(id).await?;
@@ -274,8 +262,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Deletes what the rules of a schedule do not keep, because its vault has no room for the next of its snapshots. Where that is not
-    /// enough, also what they will not keep beside that one, if then there is room.
+    /// Frees space for a schedule's next snapshot by deleting expired snapshots. If that is not enough, also deletes
+    /// snapshots that the next one will expire, but only if that frees enough space.
     pub(super) async fn free_space_for(&self, id: &ScheduleId, bytes: u64) -> Result<(), CoreError> {
         let Some(schedule) = self.store.schedule(id).await? else { return Ok(()) };
         self.delete_expired(&self.expired_snapshots(&schedule, false).await?).await;
@@ -295,8 +283,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Good snapshots of a schedule that its rules do not keep, oldest first; `beside_next`: once another one is there. The newest stays
-    /// until then.
+    /// Returns the good snapshots that exceed a schedule's retention, oldest first. With `including_next`, retention is
+    /// evaluated as if the next snapshot existed. The newest snapshot is never returned.
     async fn expired_snapshots(&self, schedule: &Schedule, including_next: bool) -> Result<Vec<Snapshot>, CoreError> {
         let (mut snapshots, now) = (self.store.good_snapshots_of(&schedule.id).await?, self.clock.now());
         let next = including_next.then(|| RetentionCandidate {
@@ -308,7 +296,8 @@ impl Backups {
             |row: &Snapshot| RetentionCandidate { id: row.id.clone(), at: row.at, protected: row.protected };
         let candidates: Vec<RetentionCandidate> = snapshots.iter().map(to_candidate).chain(next).collect();
         let expired = schedule.settings.retention.expired(&candidates, now);
-        // Whole bytes can be of a database that does not come back: the newest that was gone through stays until a newer one was.
+        // A file with a valid checksum can still fail to restore, so keep the newest snapshot whose content was
+        // verified.
         let verified = snapshots.iter().find(|row| row.content.is_some());
         let keep: Vec<SnapshotId> = verified.into_iter().chain(snapshots.first()).map(|row| row.id.clone()).collect();
         snapshots.retain(|row| expired.contains(&row.id) && !keep.contains(&row.id));
@@ -320,7 +309,7 @@ impl Backups {
         for row in rows {
             let draft =
                 AuditDraft::by_console("snapshot.delete", &row.name).detail("expired under the schedule's retention");
-            // What broke off is in the trail since it was begun.
+            // An interrupted deletion was already audited when it started.
             let draft = Some(draft).filter(|_| row.is_good());
             if let Err(error) = self.delete_snapshot_and_files(row, draft).await {
                 tracing::info!(
@@ -333,12 +322,12 @@ impl Backups {
     }
 }
 
-/// When a schedule next begins after `now`; none while it is off.
+/// Returns the schedule's next run after `now`, or `None` if it is disabled.
 pub(crate) fn next_run(settings: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
     calendar::next_occurrence(&settings.cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }
 
-/// When the next drill of a schedule is due after `now`; none without drills.
+/// Returns the schedule's next drill after `now`, or `None` if it has no drills.
 pub(crate) fn next_drill(settings: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
     calendar::next_occurrence(&settings.drill_cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }

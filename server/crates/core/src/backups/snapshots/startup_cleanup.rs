@@ -1,6 +1,6 @@
-//! What an ended console left, looked through at the next start. Invariant: a snapshot that was whole in its vault is good, also when the
-//! console ended before its row said so; of any other nothing stays; nobody writes into a folder before it was looked through, and
-//! a disk or a store that does not answer keeps no console from starting.
+//! Startup cleanup of snapshots that a console stop interrupted. A snapshot that is complete in its vault becomes good,
+//! and the files of any other are deleted. A directory accepts no writes until it is cleaned up. Unresponsive storage
+//! does not block startup.
 
 use super::{budget, locked};
 use crate::{
@@ -18,11 +18,11 @@ use quorate_store::VaultRow;
 use std::{io, os::unix::fs::DirBuilderExt, time::Duration};
 use tokio::time::timeout;
 
-/// How long a start waits for a disk.
+/// How long startup waits for a local disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
 
-/// While it lives, nobody writes into a vault.
+/// Suspends writes to a vault until dropped.
 pub(super) struct CleanupGuard(Backups, VaultId);
 
 impl Drop for CleanupGuard {
@@ -32,14 +32,14 @@ impl Drop for CleanupGuard {
 }
 
 impl Backups {
-    /// Nobody writes into a vault from now on, until the answer is dropped.
+    /// Suspends writes to a vault until the guard is dropped.
     pub(super) fn suspend_vault(&self, vault: &VaultId) -> Result<CleanupGuard, CoreError> {
         locked(&self.snapshots.suspended_vaults).insert(vault.clone());
         Ok(CleanupGuard(self.clone(), vault.clone()))
     }
 
-    /// What an ended console was taking is made good or gone. Before anything is taken; stores are asked in the background, and disks
-    /// are waited for a while.
+    /// Recovers or deletes interrupted snapshots. Must run before any snapshot starts. S3 vaults are handled in the
+    /// background, and local disks are awaited up to a timeout.
     pub(crate) async fn clean_up_snapshots(&self) -> Result<(), CoreError> {
         self.clear_scratch().await?;
         let (interrupted, mut disks) = (self.store.snapshots_in_progress().await?, Vec::new());
@@ -59,7 +59,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Looks through a folder; answers when that is done, or takes too long. Then it goes on, and rows wait no longer.
+    /// Cleans up a local vault. After the timeout, the cleanup continues in the background and the interrupted
+    /// snapshots are marked as failed.
     async fn clean_up_local_vault(&self, vault: VaultRow, interrupted: Vec<Snapshot>) {
         let Ok(guard) = self.suspend_vault(&vault.vault.id) else { return };
         let (service, rows, name) = (self.clone(), interrupted.clone(), vault.vault.name.clone());
@@ -115,7 +116,7 @@ impl Backups {
         }
     }
 
-    /// Good if all of it is there, else gone.
+    /// Marks the snapshot as good if all its files are present. Otherwise deletes them and marks it as failed.
     async fn recover_or_delete(&self, row: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
         if let Some(manifest) = complete_manifest(storage, row).await.map_err(vault_problem)? {
             return self.recover_snapshot(manifest.snapshot).await;
@@ -125,12 +126,12 @@ impl Backups {
         Ok(())
     }
 
-    /// It ended well, and only its row does not say so.
+    /// Marks a snapshot as good whose files were complete before its record was updated.
     async fn recover_snapshot(&self, good: Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         match tx.snapshot(&good.id).await?.map(|row| row.state) {
             Some(SnapshotState::Taking) => tx.finish_snapshot(&good).await?,
-            // Its vault took its time to answer.
+            // The vault responded only after the startup timeout.
             Some(SnapshotState::Failed) => tx.mark_snapshot_good_again(&good).await?,
             Some(SnapshotState::Good) | None => return Ok(()),
         }
@@ -146,7 +147,7 @@ impl Backups {
         Ok(())
     }
 
-    /// It came to nothing; `why` more is known, if more is.
+    /// Marks an interrupted snapshot as failed. `reason` adds details and may be empty.
     async fn fail_interrupted(&self, row: &Snapshot, reason: &str) {
         let message = if reason.is_empty() {
             INTERRUPTED_MESSAGE.to_owned()
@@ -167,7 +168,7 @@ impl Backups {
         }
     }
 
-    /// A console that was killed removed nothing.
+    /// Empties the scratch directory, where a killed console may have left files.
     async fn clear_scratch(&self) -> Result<(), CoreError> {
         let scratch = self.scratch_dir();
         let cleared = tokio::task::spawn_blocking(move || {
@@ -183,8 +184,8 @@ impl Backups {
     }
 }
 
-/// The manifest of a snapshot of which all is there. Its digests were right before it had a name, and it had a name before it had a
-/// manifest: only whether it is still as long is looked at.
+/// Returns the snapshot's manifest if all its files are present. Only the size is checked: the checksums were verified
+/// before the file got its final name, and the manifest was written after that.
 async fn complete_manifest(storage: &Storage, row: &Snapshot) -> Result<Option<Manifest>, VaultError> {
     let Some(manifest) = budget::own_manifest(storage, &row.id, &row.name).await? else { return Ok(None) };
     let good = &manifest.snapshot;
@@ -193,7 +194,7 @@ async fn complete_manifest(storage: &Storage, row: &Snapshot) -> Result<Option<M
         size => size.map(Some),
     };
     let size_matches = size_if_present(storage.size(&row.name).await)?.is_some_and(|bytes| match good.encrypted {
-        // Encryption adds to it.
+        // Encryption adds overhead.
         true => bytes > good.bytes.0,
         false => bytes == good.bytes.0,
     });

@@ -16,22 +16,22 @@ use quorate_domain::{
 };
 use quorate_store::{SnapshotFilter, Tx};
 
-/// So many of the newest good snapshots are looked for.
+/// The number of recent good snapshots whose manifests are checked if the marker file is missing.
 const MAX_MANIFESTS_CHECKED: u32 = 20;
 
-/// The setting that says that a vault carries its mark.
+/// Returns the key of the setting which records that a vault has a marker file.
 fn marker_setting(vault: &VaultId) -> String {
     format!("vault_marked:{vault}")
 }
 
-/// What is told of a place that is not the vault.
+/// The error for a location that does not contain the vault.
 fn vault_missing_problem(vault: &Vault) -> Problem {
     let advice = match &vault.location {
         VaultLocation::Local { .. } => "Check that the disk is mounted.",
         VaultLocation::S3 { .. } => "Check the bucket and prefix, and whether the bucket was emptied.",
     };
     let location = describe_location(&vault.location);
-    // One without snapshots may as well begin anew, which only a person can say.
+    // A vault without snapshots can be initialized again, but only a user can decide that.
     let reinitialize_hint =
         if vault.snapshots == 0 { " If the location is correct, save the storage settings again." } else { "" };
     let title = format!("Backup storage {} not found at {location}. {advice}{reinitialize_hint}", vault.name);
@@ -42,10 +42,7 @@ fn vault_missing_problem(vault: &Vault) -> Problem {
 }
 
 impl Backups {
-    /// Whether the place is this vault.
-    ///
-    /// # Errors
-    /// It is not reached, or the storage failed.
+    /// Returns whether the location contains this vault, based on its marker file or the manifests of its snapshots.
     pub(super) async fn is_vault_present(&self, vault: &Vault, storage: &Storage) -> Result<bool, CoreError> {
         let was_marked = self.store.setting::<bool>(&marker_setting(&vault.id)).await?.is_some();
         if storage.has_marker(&vault.id).await.map_err(vault_problem)? {
@@ -68,19 +65,13 @@ impl Backups {
         Ok(is_present)
     }
 
-    /// Marks a place that is known to be this vault.
-    ///
-    /// # Errors
-    /// It cannot be written, or the storage failed.
+    /// Writes the marker file to a location that is known to be this vault.
     pub(crate) async fn mark_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         storage.write_marker(&vault.id).await.map_err(vault_problem)?;
         self.store_marker_setting(&vault.id).await
     }
 
-    /// A vault that is forgotten carries no mark that anybody knows of.
-    ///
-    /// # Errors
-    /// The storage failed.
+    /// Deletes the record of the marker file when a vault is removed.
     pub(crate) async fn delete_marker_setting(tx: &mut Tx, vault: &VaultId) -> Result<(), CoreError> {
         tx.delete_setting(&marker_setting(vault)).await?;
         Ok(())
@@ -93,20 +84,14 @@ impl Backups {
         Ok(())
     }
 
-    /// A place that was found to work is this vault, too: a mount point without its disk works as well, whether there are snapshots yet
-    /// or not.
-    ///
-    /// # Errors
-    /// Neither its mark nor its snapshots are there, or it is not reached.
+    /// Fails unless the location contains this vault. A successful write test is not enough, because an empty mount
+    /// point is also writable.
     pub(crate) async fn verify_vault_location(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         if self.is_vault_present(vault, storage).await? { Ok(()) } else { Err(vault_missing_problem(vault).into()) }
     }
 
-    /// Refuses what would be wrong where the place is not the vault, which then says so in its row. The command line asks too, which has
-    /// nothing to look through.
-    ///
-    /// # Errors
-    /// `Conflict`; it is not reached.
+    /// Fails if the vault is suspended, missing or unreachable. The last two are stored as the vault's problem. Also
+    /// used by the CLI, which runs no startup cleanup.
     pub(crate) async fn require_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         if locked(&self.snapshots.suspended_vaults).contains(&vault.id) {
             return Err(self.vault_suspended_error(vault));
@@ -121,7 +106,7 @@ impl Backups {
         Err(problem.into())
     }
 
-    /// The same for what is about one snapshot: its manifest is proof enough.
+    /// Like `require_vault`, for one snapshot. Finding that snapshot's manifest is sufficient.
     pub(super) async fn require_vault_of(
         &self,
         row: &Snapshot,
@@ -137,7 +122,7 @@ impl Backups {
         self.require_vault(vault, storage).await
     }
 
-    /// What is told of a vault that was not looked through since the start, or hangs since then.
+    /// The error for a vault whose startup cleanup has not finished or whose disk hangs.
     pub(super) fn vault_suspended_error(&self, vault: &Vault) -> CoreError {
         let title = format!("Backup storage {} is not responding", vault.name);
         Problem::new(ProblemKind::Unavailable, title)
@@ -147,7 +132,8 @@ impl Backups {
             .into()
     }
 
-    /// A file that is gone or changed makes its snapshot a failed one; a vault that does not answer, or is not there, does not.
+    /// Marks the snapshot as failed if its file is missing or corrupt. An unreachable or missing vault does not change
+    /// the snapshot.
     pub(super) async fn handle_read_error(
         &self,
         snapshot: &Snapshot,

@@ -1,5 +1,5 @@
-//! From a member into a vault. Invariant: bytes are handed on as they come and nothing is kept of them; whoever cancels, a member that
-//! falls silent and a vault that is full all end in words, and nothing of it stays visible in the vault.
+//! Streams a snapshot from a member into a vault without buffering it. Cancellation, a stalled member and a full vault
+//! all produce an error message and leave no visible file in the vault.
 
 use crate::{
     backups::Backups,
@@ -17,12 +17,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// For the way to a member, its status, and its first word.
+/// The timeout for each of connecting to a member, reading its status and opening the stream.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the next bytes may be on their way: a member that is busy with its disk sends none for a while.
+/// The timeout for each chunk. A member with a busy disk can pause for a while.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A member that has begun to send.
+/// An open snapshot stream whose first chunk has arrived.
 pub(super) struct SnapshotSource {
     stream: SnapshotStream,
     first: SnapshotChunk,
@@ -33,12 +33,12 @@ pub(super) struct SnapshotSource {
 }
 
 impl SnapshotSource {
-    /// Bytes of the whole.
+    /// The total size of the snapshot.
     pub(super) fn bytes(&self) -> u64 {
         self.first.remaining.saturating_add(self.first.bytes.len() as u64)
     }
 
-    /// What it says about the snapshot.
+    /// Copies the member's details and the expected size into the snapshot record.
     pub(super) fn fill_in(&self, snapshot: &mut Snapshot) {
         snapshot.member.clone_from(&self.member);
         snapshot.etcd_cluster.clone_from(&self.etcd_cluster);
@@ -48,16 +48,14 @@ impl SnapshotSource {
     }
 }
 
-/// Why nothing came of it.
 pub(super) enum SnapshotFailure {
-    /// Somebody cancelled it, or the console stops.
+    /// A user cancelled the snapshot, or the console is stopping.
     Cancelled,
-    /// In words.
     Failed(String),
 }
 
 impl Backups {
-    /// The first of these members that begins to send; nothing was written before.
+    /// Opens a snapshot stream from the first of `members` that sends data. Nothing is written to the vault yet.
     pub(super) async fn open_snapshot_source(
         &self,
         record: &ClusterRecord,
@@ -75,7 +73,8 @@ impl Backups {
         Err(SnapshotFailure::Failed(format!("No member sent a snapshot ({}). Try again", problems.join("; "))))
     }
 
-    /// A connection of its own: much goes through it, and what else is asked of the member does not wait behind it.
+    /// Opens a snapshot stream on a dedicated connection, so that the transfer does not delay other requests to the
+    /// member.
     async fn open_member_stream(&self, record: &ClusterRecord, member: &MemberView) -> Result<SnapshotSource, String> {
         let (name, host) = (member.name.clone(), member.host.clone());
         let address = MemberAddress { name, host, client_urls: member.client_urls.clone() };
@@ -100,7 +99,7 @@ impl Backups {
         })
     }
 
-    /// Everything that `source` sends, whole and verified in the vault under the snapshot's name.
+    /// Writes the entire stream to the vault under the snapshot's name and verifies it.
     pub(super) async fn write_snapshot(
         &self,
         source: SnapshotSource,

@@ -1,6 +1,6 @@
-//! Taking a snapshot. Invariant: one of a cluster at a time, which is a claim in the database; none begins while a restore or a
-//! rescue works on the cluster; a row is good only after the database, the members' files and the manifest are in the vault, in
-//! this order; whatever goes wrong, the row says it in words and the vault has nothing of it.
+//! Takes snapshots. A claim in the database allows one snapshot per cluster at a time, and none starts during a restore
+//! or quorum recovery. A snapshot becomes good only after the database, the members' files and the manifest are in the
+//! vault, in that order. On failure, the record contains the error and the files are removed.
 
 use super::{
     budget,
@@ -31,26 +31,23 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How often tabs and the row are told how far one is.
+/// How often progress is stored and published.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long until the database is asked again that could not be written.
+/// The delay before a failed write to the console's database is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How many members are tried.
 const MAX_MEMBERS_TRIED: usize = 3;
 
-/// What is to be taken.
 pub(super) struct SnapshotRequest {
     pub cluster: ClusterId,
     pub vault: VaultRow,
     pub origin: SnapshotOrigin,
     pub actor: String,
-    /// This member, whatever it is like; the best one if none.
+    /// Use this member regardless of its state. `None` selects the best member.
     pub member: Option<String>,
-    /// The run of a schedule that this is.
+    /// Set if a schedule started the snapshot.
     pub run: Option<ScheduledRun>,
 }
 
-/// One run of a schedule.
 #[derive(Clone)]
 pub(super) struct ScheduledRun {
     pub schedule: ScheduleId,
@@ -58,13 +55,13 @@ pub(super) struct ScheduledRun {
     pub next: Option<Timestamp>,
 }
 
-/// Why none was begun.
+/// The reason why a snapshot did not start.
 pub(super) enum SnapshotStartError {
-    /// Something else has to end first.
+    /// Another snapshot or a restore must finish first.
     Busy(CoreError),
-    /// Nobody can be asked just now: the console has only begun to look, a leader is being elected, or a disk does not answer.
+    /// A temporary condition: the console has just started, a leader election is running, or a disk is not responding.
     Unavailable(CoreError),
-    /// It would not come to anything.
+    /// A failure that waiting will not fix.
     Failed(CoreError),
 }
 
@@ -90,7 +87,7 @@ impl From<StoreError> for SnapshotStartError {
     }
 }
 
-/// A snapshot that is being taken.
+/// A snapshot in progress.
 struct SnapshotJob {
     record: ClusterRecord,
     members: Vec<MemberView>,
@@ -100,11 +97,10 @@ struct SnapshotJob {
 }
 
 impl Backups {
-    /// Begins a snapshot of the permit's cluster and answers its row; tabs are told how it comes on.
+    /// Starts a snapshot of the permit's cluster and returns its record. Progress is published to open pages.
     ///
-    /// # Errors
-    /// `Conflict` while another one is taken, while a restore works on the cluster, when nobody can be asked, or when the vault's
-    /// budget is too small; `NotFound`.
+    /// Returns `Conflict` if another snapshot or a restore is running, no member is eligible, or the vault's budget is
+    /// too small.
     pub async fn take_snapshot(
         &self,
         permit: &Permit<act::TakeSnapshots>,
@@ -121,10 +117,7 @@ impl Backups {
         Ok(self.start_snapshot(request, draft).await?.0)
     }
 
-    /// Ends one that is being taken; its row says so.
-    ///
-    /// # Errors
-    /// `NotFound`; `Conflict` when it is not being taken (any more).
+    /// Cancels a snapshot in progress.
     pub async fn cancel_snapshot(&self, permit: &Permit<act::TakeSnapshots>, id: &SnapshotId) -> Result<(), CoreError> {
         let row = self.snapshot_for(permit, id).await?;
         let token = locked(&self.snapshots.running).get(id).cloned();
@@ -135,11 +128,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Takes a snapshot of one member for an operation into a vault with which nothing is wrong, and waits for it; a second call of the
-    /// same operation finds the first one's. Dropping the future does not end it.
-    ///
-    /// # Errors
-    /// In words.
+    /// Takes a snapshot of one member for an operation, into a healthy vault, and waits for it. A repeated call for the
+    /// same operation returns the existing snapshot. Dropping the future does not cancel the snapshot.
     pub(crate) async fn save_snapshot(
         &self,
         operation_id: &OperationId,
@@ -175,12 +165,13 @@ impl Backups {
                     }
                 }
             }
-            // Another one of this cluster, or of this operation, is on its way.
+            // Another snapshot of this cluster or operation is in progress. Wait for it to end.
             ended.changed().await.map_err(|_| "the console is shutting down".to_owned())?;
         }
     }
 
-    /// Claims the cluster, keeps a row and begins; `draft` makes the audit row for a name.
+    /// Claims the cluster, stores the record and starts the snapshot task. `draft` builds the audit record from the
+    /// snapshot's name.
     pub(super) async fn start_snapshot(
         &self,
         mut request: SnapshotRequest,
@@ -249,13 +240,13 @@ impl Backups {
         }
     }
 
-    /// Sees to it that its row says how it ended, even where its vault hangs.
+    /// Runs the snapshot and records its result, even if the vault hangs.
     async fn run_snapshot_job(&self, job: SnapshotJob, cancel: CancellationToken) {
         let (id, name, vault) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.vault.vault.clone());
         let (stall_limit, service, token) = (stall_timeout(job.snapshot.expected.0), self.clone(), cancel.clone());
         let task = tokio::spawn(async move { service.take_or_clean_up(job, token).await });
         let result = self.wait_unless_stalled(&id, &vault, stall_limit, task).await;
-        // What hangs does not go on once its disk answers.
+        // Stop a hung task from continuing when its disk responds again.
         cancel.cancel();
         let stored = self.store_snapshot_result(&id, result.as_ref().map_err(String::as_str)).await;
         locked(&self.snapshots.running).remove(&id);
@@ -263,14 +254,15 @@ impl Backups {
         match (stored, result) {
             (Ok(()), Ok(good)) => self.after_success(&good).await,
             (Ok(()), Err(_)) => {}
-            // Its row stays as it is; the next start finds it.
+            // The record stays in progress until the cleanup at the next start.
             (Err(error), _) => {
                 tracing::error!(snapshot = name, error = chain(&error), "cannot record the result of a snapshot");
             }
         }
     }
 
-    /// Takes it in a task of its own, so that even a panic ends in words; then nothing of it is left in the vault.
+    /// Takes the snapshot in a separate task, so that a panic also becomes an error message. Deletes the files on
+    /// failure.
     async fn take_or_clean_up(&self, job: SnapshotJob, cancel: CancellationToken) -> Result<Snapshot, String> {
         let (id, name, storage) = (job.snapshot.id.clone(), job.snapshot.name.clone(), job.storage.clone());
         let service = self.clone();
@@ -289,8 +281,8 @@ impl Backups {
         Err(message)
     }
 
-    /// Writes how one ended: good, or why not. Again and again while the database cannot be written, because until then it counts as
-    /// being taken, and no other one of its cluster begins; until the console stops.
+    /// Stores the result of a snapshot, and retries until the console stops. While the record is in progress, it blocks
+    /// further snapshots of the cluster.
     async fn store_snapshot_result(&self, id: &SnapshotId, result: Result<&Snapshot, &str>) -> Result<(), CoreError> {
         self.retry_write(|| async move {
             match result {
@@ -301,7 +293,7 @@ impl Backups {
         .await
     }
 
-    /// Makes a change until it lands, or is refused, or the console stops.
+    /// Retries a database write on transient errors, until the console stops.
     pub(super) async fn retry_write<F>(&self, change: impl Fn() -> F) -> Result<(), CoreError>
     where
         F: Future<Output = Result<(), CoreError>>,
@@ -328,7 +320,7 @@ impl Backups {
         self.report_progress(&snapshot).await.map_err(to_failure)?;
         let vault_check = cancel.run_until_cancelled(self.require_vault(&vault.vault, &storage)).await;
         vault_check.ok_or(SnapshotFailure::Cancelled)?.map_err(to_failure)?;
-        // What is there now counts this one by what it will be.
+        // The reloaded usage already includes this snapshot's expected size.
         let vault = self.vault_row(&vault.vault.id).await.map_err(to_failure)?;
         budget::check_budget(&vault.vault, 0).map_err(to_failure)?;
         let written = self.write_snapshot(source, &storage, &mut snapshot, cancel).await?;
@@ -337,7 +329,7 @@ impl Backups {
         snapshot.etcd_checksum_valid = written.etcd_checksum_valid;
         snapshot.alarms = written.alarms;
         snapshot.revision = written.revision.map(JsonU64);
-        // A member that does not tell its version still writes down its line.
+        // If the member reports no version, use the major and minor version stored in its database.
         snapshot.version = snapshot.version.or(written.storage_version);
         snapshot.state = SnapshotState::Good;
         let files = cancel.run_until_cancelled(self.member_files(&record)).await.ok_or(SnapshotFailure::Cancelled)?;
@@ -385,7 +377,7 @@ impl Backups {
         }
     }
 
-    /// Keeps and shows how far it is.
+    /// Stores and publishes the snapshot's progress.
     async fn report_progress(&self, snapshot: &Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.update_snapshot_progress(snapshot).await?;
@@ -394,7 +386,7 @@ impl Backups {
         Ok(())
     }
 
-    /// The same, now and then; that it was not kept stops nothing.
+    /// Reports progress at most once per interval. Errors are only logged.
     pub(super) async fn report_progress_throttled(&self, snapshot: &Snapshot, last_report: &mut Instant) {
         if last_report.elapsed() < PROGRESS_INTERVAL {
             return;
@@ -405,13 +397,13 @@ impl Backups {
         *last_report = Instant::now();
     }
 
-    /// What a new good snapshot is the occasion for.
+    /// Queues the content check and applies retention after a successful snapshot.
     pub(super) async fn after_success(&self, good: &Snapshot) {
         self.check_content_soon(&good.id);
         self.apply_retention_after(good).await;
     }
 
-    /// Deletes what the schedule of a snapshot does not keep beside it.
+    /// Applies the retention of the schedule that took the snapshot, if any.
     pub(crate) async fn apply_retention_after(&self, good: &Snapshot) {
         if let SnapshotOrigin::Schedule { schedule } = &good.origin
             && let Err(error) = self.apply_retention(schedule).await

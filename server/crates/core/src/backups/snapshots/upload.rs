@@ -24,43 +24,38 @@ use std::{io, time::Duration};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// How long the next bytes may be on their way.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-/// What a file is named after that nobody named.
+/// The name for an upload that has neither a cluster nor a name.
 const DEFAULT_NAME: &str = "uploaded";
 
 type Body = BoxStream<'static, io::Result<Bytes>>;
 
-/// What somebody brings.
+/// The parameters of a snapshot upload.
 #[derive(Clone, Debug, Default)]
 pub struct NewUpload {
-    /// The cluster it is of, if the console knows it.
+    /// The cluster that the snapshot belongs to, if the console manages it.
     pub cluster: Option<ClusterId>,
-    /// Where it goes; the oldest vault if none.
+    /// `None` selects the oldest vault.
     pub vault: Option<VaultId>,
-    /// What it is called where it is of no cluster.
+    /// Used as the cluster name if `cluster` is `None`.
     pub name: String,
-    /// Bytes of the file, where they are known.
+    /// The file size, if known.
     pub bytes: Option<u64>,
 }
 
-/// An upload on its way.
 struct UploadJob {
     vault: Vault,
     storage: Storage,
     snapshot: Snapshot,
     cluster: Option<ClusterId>,
-    /// Whoever cancels it, and the console when it stops.
+    /// Triggered by a user or by a console stop.
     cancel: CancellationToken,
     draft: AuditDraft,
 }
 
 impl Backups {
-    /// Takes a database in, decompressing it if necessary, and answers when it is good. What is in it is not known before it was checked. Dropping the future
-    /// does not end it; the end of `body` does.
-    ///
-    /// # Errors
-    /// `Invalid` at `file` for what is no whole database; `Conflict` when the vault has no room; `NotFound`.
+    /// Stores an uploaded database, decompressing it if necessary, and returns when the snapshot is good. Its content
+    /// is verified later. Dropping the future does not cancel the upload; the end of `body` ends it.
     pub async fn upload_snapshot<E: std::fmt::Display + Send + 'static>(
         &self,
         permit: &Permit<act::ManageSnapshots>,
@@ -69,7 +64,7 @@ impl Backups {
     ) -> Result<Snapshot, CoreError> {
         let job = self.start_upload(permit, &request).await?;
         let (service, body) = (self.clone(), checked_body(body, request.bytes));
-        // In a task of its own: whoever hangs up drops the request, and what came so far has to go all the same.
+        // Use a separate task: a client disconnect drops the request, but the partial file must still be deleted.
         let task = tokio::spawn(async move { service.run_upload(job, request.bytes, body).await });
         task.await.map_err(|error| CoreError::caused("the upload task failed", error))?
     }
@@ -94,7 +89,8 @@ impl Backups {
         let storage = self.open_storage(&row).await?;
         self.require_vault(&row.vault, &storage).await?;
         let started_by = (permit.actor().label(), SnapshotOrigin::Upload);
-        // It claims no cluster while it comes: a slow line must not stop schedules. Whose it will be counts from now on.
+        // An upload does not claim the cluster, because a slow connection must not block schedules. The cluster's roles
+        // already apply to it.
         let blank = self.new_snapshot_record(&row.vault, cluster_name, self.clock.now(), started_by).await?;
         let expected = JsonU64(request.bytes.unwrap_or_default());
         let snapshot = Snapshot { roles_of: request.cluster.clone(), expected, ..blank };
@@ -175,7 +171,7 @@ impl Backups {
         Ok(())
     }
 
-    /// A body in a writer, to its end.
+    /// Copies the entire body to the writer, and enforces the vault's budget.
     async fn write_body(
         &self,
         mut writer: Writer,
@@ -218,7 +214,7 @@ impl Backups {
     }
 }
 
-/// `body`, with an error if it stalls, fails or does not have the announced length.
+/// Wraps `body` so that it returns an error if it stalls, fails or does not have the announced length.
 fn checked_body<E: Send + 'static>(
     body: impl Stream<Item = Result<Bytes, E>> + Send + Unpin + 'static,
     announced: Option<u64>,
@@ -240,7 +236,7 @@ fn read_error(error: io::Error) -> CoreError {
     Problem::field("file", format!("Cannot read the file: {error}")).into()
 }
 
-/// What is wrong with a file is said at the file.
+/// Reports a corrupt file as an error at the field `file`.
 fn upload_error(error: VaultError) -> CoreError {
     match error {
         VaultError::Corrupt { reason: detail, .. } => {

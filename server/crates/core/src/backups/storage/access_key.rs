@@ -1,5 +1,5 @@
-//! The secret access key and its session token. A token is valid only with the key that it was issued for, so both are replaced
-//! together and stored as one secret, separated by a line break.
+//! The secret access key and its session token. A token is valid only with the key that it was issued for, so both are
+//! replaced together and stored as one secret, separated by a line break.
 
 use super::NewVaultSecrets;
 use quorate_domain::{Problem, snapshots::VaultLocation};

@@ -14,17 +14,14 @@ use std::{
 };
 use tokio::{task::spawn_blocking, time::timeout};
 
-/// A disk that does not answer is compared by the name it was given.
+/// If a disk does not respond in time, its path is compared without resolving links.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Vaults that a place was held against.
+/// The vaults that a location was compared with.
 pub(super) struct OverlapCheck(Vec<(VaultId, VaultLocation)>);
 
 impl OverlapCheck {
-    /// Refuses where there are others by now.
-    ///
-    /// # Errors
-    /// `Conflict`; the storage failed.
+    /// Fails if the vaults have changed since the check.
     pub(super) async fn ensure_current(&self, tx: &mut Tx) -> Result<(), CoreError> {
         let current: Vec<_> = tx.vaults().await?.into_iter().map(|row| (row.vault.id, row.vault.location)).collect();
         if current == self.0 {
@@ -35,10 +32,7 @@ impl OverlapCheck {
 }
 
 impl Backups {
-    /// Refuses a place that another vault has, or that lies within another's or around it.
-    ///
-    /// # Errors
-    /// `Invalid` at the field; the storage failed.
+    /// Rejects a location that equals, contains or is inside the location of another vault.
     pub(super) async fn check_no_overlap(&self, new: &Vault) -> Result<OverlapCheck, CoreError> {
         let rows = self.store.vaults().await?;
         let others: Vec<&Vault> = rows.iter().map(|row| &row.vault).filter(|vault| vault.id != new.id).collect();
@@ -60,7 +54,7 @@ impl Backups {
     }
 }
 
-/// A place as the disk names it.
+/// Resolves symbolic links in a local location.
 async fn canonical_location(place: &VaultLocation) -> VaultLocation {
     let VaultLocation::Local { directory } = place else { return place.clone() };
     let path = PathBuf::from(directory);
@@ -69,7 +63,7 @@ async fn canonical_location(place: &VaultLocation) -> VaultLocation {
     VaultLocation::Local { directory }
 }
 
-/// What there is of a path without links, and the rest of it as it is.
+/// Canonicalizes the existing part of a path, and appends the rest unchanged.
 fn resolve_links(path: &Path) -> String {
     let existing = path.ancestors().find_map(|ancestor| Some((ancestor, ancestor.canonicalize().ok()?)));
     let Some((ancestor, real)) = existing else { return path.display().to_string() };

@@ -45,7 +45,8 @@ impl Backups {
         Ok(tx.commit().await?)
     }
 
-    /// For commands. The path is not stored, because a running console may see the same directory under another path.
+    /// Applies the relocation in memory, for CLI commands. The path is not stored, because a running console may see
+    /// the same directory under another path.
     pub(crate) async fn at_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {
         if let Some(place) = self.relocated_place(&row.vault, &self.former_data_directories().await?).await? {
             row.vault.location = place;
@@ -77,7 +78,8 @@ impl Backups {
         Ok(directories)
     }
 
-    /// Release 0.1.0 did not record its data directory. It is the parent of the default storage, unless a user changed that path.
+    /// Release 0.1.0 did not record its data directory. It is the parent of the default storage, unless a user changed
+    /// that path.
     async fn unrecorded_data_directory(&self) -> Result<Option<PathBuf>, CoreError> {
         let store = &self.store;
         let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
@@ -116,7 +118,7 @@ mod tests {
     use quorate_domain::{Scope, snapshots::NewVault};
     use std::process::Command;
 
-    /// The storage-related part of a start.
+    /// Runs the storage-related part of startup.
     async fn start(data_dir: &Path) -> Console {
         std::fs::create_dir_all(data_dir).expect("directory");
         let console = console_in(data_dir).await;

@@ -1,4 +1,4 @@
-//! The state of notification channels. A failing channel cannot report itself, so Prometheus should.
+//! Metrics for notification channels. A failing channel cannot deliver its own alert, so Prometheus must monitor it.
 
 use super::{flag, text::MetricsWriter};
 use quorate_domain::notifications::Channel;

@@ -1,4 +1,4 @@
-//! What a scraper reads.
+//! Tests for the Prometheus output.
 
 use super::*;
 use crate::live::fixtures;

@@ -1,19 +1,18 @@
-//! Prometheus' text form, version 0.0.4. Invariant: what a label's value holds cannot leave its quotes.
+//! The Prometheus text format, version 0.0.4. Label values are always escaped.
 
 use std::fmt::Write;
 
-/// Lines of gauges.
+/// A writer for gauge metrics.
 #[derive(Default)]
 pub(super) struct MetricsWriter(String);
 
 impl MetricsWriter {
-    /// Begins the lines of a name; they follow without others in between.
+    /// Starts a metric family. All its samples must follow before the next family starts.
     pub fn family(&mut self, name: &str, help: &str) {
         // Writing to a string never fails.
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} gauge");
     }
 
-    /// One value.
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: f64) {
         self.0.push_str(name);
         for (index, (label, text)) in labels.iter().enumerate() {
@@ -23,13 +22,12 @@ impl MetricsWriter {
         let _ = writeln!(self.0, "{end} {value}");
     }
 
-    /// A name with one value.
+    /// Writes a metric family with a single unlabelled sample.
     pub fn single_gauge(&mut self, name: &str, help: &str, value: f64) {
         self.family(name, help);
         self.sample(name, &[], value);
     }
 
-    /// All of it.
     pub fn finish(self) -> String {
         self.0
     }

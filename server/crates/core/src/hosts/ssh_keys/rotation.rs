@@ -19,16 +19,16 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-/// The setting that holds the console's private SSH key, sealed.
+/// The setting that stores the console's encrypted private SSH key.
 const SSH_KEY_SETTING: &str = "ssh_key";
-/// The setting that says who changed it last.
+/// The setting that records the rotation in progress.
 const ROTATION_SETTING: &str = "ssh_key_renewed";
-/// What rows of the audit trail about it are about.
+/// The object name in audit records about the console's key.
 const AUDIT_OBJECT: &str = "console's SSH key";
-/// So many hosts are worked on at once: each costs some ssh processes.
+/// Limits how many hosts are changed at once, because each needs several ssh processes.
 static HOST_SLOTS: Semaphore = Semaphore::const_new(32);
 
-/// An operation that changed the key and may take that back.
+/// The operation that replaced the key, and the previous key that a rollback restores.
 #[derive(Serialize, Deserialize)]
 struct KeyRotation {
     #[serde(rename = "by")]
@@ -37,10 +37,9 @@ struct KeyRotation {
     previous_key: SshKeyId,
 }
 
-/// The console's own keys.
 struct ConsoleKeys {
     current: ConsoleKey,
-    /// Those of before that are kept, newest first.
+    /// The previous keys that are still stored, newest first.
     previous: Vec<(SshKeyId, ConsoleKey)>,
 }
 
@@ -49,7 +48,7 @@ fn key_error(error: RemoteError) -> CoreError {
 }
 
 impl Hosts {
-    /// The console's own key; the first start makes it.
+    /// Returns the console's key, and generates it at the first start.
     pub(crate) async fn own_ssh_key(&self) -> Result<ConsoleKey, CoreError> {
         if let Some(pem) = self.store.encrypted_setting(SSH_KEY_SETTING).await? {
             return ConsoleKey::from_pem(&pem).map_err(key_error);
@@ -62,7 +61,7 @@ impl Hosts {
         Ok(key)
     }
 
-    /// Lets hosts be entered with every key that they may know.
+    /// Gives the connection pool the current key and all previous keys, because a host may still have any of them.
     pub(crate) async fn offer_own_keys(&self) -> Result<(), CoreError> {
         let own = self.own_keys().await?;
         let previous: Vec<ConsoleKey> = own.previous.into_iter().map(|(_, key)| key).collect();
@@ -70,7 +69,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Keys that were the console's own before and are kept, newest first.
+    /// Lists the console's previous keys that are still stored, newest first.
     pub(crate) async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyRow>, CoreError> {
         let mut rows = self.store.ssh_keys().await?;
         rows.retain(|row| row.own_until.is_some());
@@ -88,8 +87,9 @@ impl Hosts {
         Ok(ConsoleKeys { current: self.own_ssh_key().await?, previous })
     }
 
-    /// What is noted of a host whose login is to be entered with `wanted`: one that may have the key of before keeps it until a rotation has
-    /// taken it out, because the console's own means both.
+    /// Returns the key to store for a host when a user selects `requested`. A host that may still have a previous
+    /// console key keeps that reference until a rotation removes the key, because selecting the console's key covers
+    /// both.
     pub(crate) async fn effective_host_key(
         &self,
         host: &HostSummary,
@@ -99,7 +99,7 @@ impl Hosts {
         Ok(requested.or_else(|| host.key.clone().filter(|key| previous.iter().any(|row| row.id == *key))))
     }
 
-    /// Refuses to forget a key of before while a rotation may need it.
+    /// Fails while a key rotation is unfinished, because it may need a previous key.
     pub(super) async fn ensure_no_rotation_running(&self) -> Result<(), CoreError> {
         match self
             .store
@@ -115,10 +115,8 @@ impl Hosts {
         }
     }
 
-    /// Does a part of a rotation, and says what came of it; a second call changes nothing.
-    ///
-    /// # Errors
-    /// The storage failed. A host that is not reached or refuses is no error: it stays as it is.
+    /// Runs one step of a key rotation and returns its output lines. It is idempotent. A host that is unreachable or
+    /// rejects the login is left unchanged, which is not an error.
     pub(crate) async fn run_rotation_step(
         &self,
         operation: &OperationId,
@@ -152,13 +150,13 @@ impl Hosts {
             .ok_or_else(|| CoreError::internal("the console has no SSH key"))?;
         let old = ConsoleKey::from_pem(&pem).map_err(key_error)?;
         let previous = self.store_previous_key(&mut tx, &old, &pem, now).await?;
-        // Hosts that wait for trust, too: they may have lost it, or somebody put the key there before giving it.
+        // Include untrusted hosts: they may have been trusted before, or a user may have installed the key in advance.
         for host in tx.hosts().await?.iter().filter(|host| host.key.is_none()) {
             tx.set_host_key(&host.id, Some(&previous)).await?;
         }
         tx.set_encrypted_setting(SSH_KEY_SETTING, &new.to_pem().map_err(key_error)?).await?;
         tx.set_setting(ROTATION_SETTING, &KeyRotation { operation: operation.clone(), previous_key: previous }).await?;
-        // A copy of before would bring back a console that no host lets in.
+        // Back up the console now. An older backup would restore a key that no host accepts.
         if let Some(backup_schedule) = backup_schedule {
             tx.set_console_schedule(&ConsoleSchedule { next_at: Some(now), ..backup_schedule }).await?;
         }
@@ -190,7 +188,7 @@ impl Hosts {
         let pem = tx.encrypted_setting(SSH_KEY_SETTING).await?.ok_or_else(missing_key)?;
         let new = ConsoleKey::from_pem(&pem).map_err(key_error)?;
         let hosts = tx.hosts().await?;
-        // They know the new key only: the old one could not be brought back to them, or they came since.
+        // These hosts have only the new key: the old key could not be restored on them, or they were added later.
         let new_key_only: Vec<&HostSummary> = hosts.iter().filter(|host| host.key.is_none()).collect();
         if !new_key_only.is_empty() {
             let retained = self.store_previous_key(&mut tx, &new, &pem, now).await?;
@@ -211,7 +209,7 @@ impl Hosts {
         Ok(format!("the console's key is now {message}"))
     }
 
-    /// Keeps a key that is not the console's own any more.
+    /// Stores a key that is no longer the console's current key.
     async fn store_previous_key(
         &self,
         tx: &mut Tx,
@@ -259,7 +257,7 @@ impl Hosts {
         Ok(output)
     }
 
-    /// Lets a key in on a host, or shuts it out; notes which key the host has, and says what came of it.
+    /// Authorizes or revokes a key on a host, records which key the host has, and returns the output line.
     async fn change_key_on_host(
         &self,
         operation: &OperationId,
@@ -273,7 +271,7 @@ impl Hosts {
             return Ok("skipped: the host is no longer registered".into());
         };
         let recorded = host.key.as_ref().map(|key| own.previous.iter().find(|(key_id, _)| key_id == key));
-        // The one that it has, or else the newest.
+        // Use the previous key that the host has, or else the newest previous key.
         let (previous_key, previous_id) = match (recorded, own.previous.first()) {
             (Some(None), _) => return Ok("skipped: the host now uses a different SSH key".into()),
             (Some(Some((id, key))), _) | (None, Some((id, key))) => (Some(key), Some(id)),
@@ -311,7 +309,7 @@ impl Hosts {
         }
     }
 
-    /// Notes which key a host has, unless somebody changed how it is entered meanwhile.
+    /// Records which key a host has, unless its target or key was changed concurrently.
     async fn record_host_key(
         &self,
         operation: &OperationId,
@@ -333,7 +331,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// A row of the audit trail for whoever started the operation.
+    /// Creates an audit record for the actor who started the operation.
     async fn rotation_audit_draft(
         &self,
         operation: &OperationId,

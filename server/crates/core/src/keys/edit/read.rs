@@ -1,5 +1,4 @@
-//! Reading keys through whichever member answers. Invariant: what is read is confirmed by a majority; a member that is silent
-//! is left for another one, and a refusal of etcd's is nobody's silence.
+//! Linearizable key reads. An unreachable member causes a failover to another member; an error from etcd does not.
 
 use crate::{
     error::CoreError,
@@ -9,14 +8,12 @@ use quorate_domain::{ClusterId, ids::LeaseId, json_u64::JsonU64, keys::KeyMeta};
 use quorate_etcd::{EtcdError, Pair, Range, RangeReply};
 use std::time::Duration;
 
-/// How long one answer may take.
 pub(in crate::keys) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why nothing was read.
 pub(in crate::keys) enum KeyReadError {
-    /// etcd, or the way to it.
+    /// etcd or the connection to it failed.
     Etcd(EtcdError),
-    /// The console, or nobody to ask.
+    /// The console failed, or no member is reachable.
     Console(CoreError),
 }
 
@@ -36,7 +33,7 @@ impl From<KeyReadError> for CoreError {
 }
 
 impl Keys {
-    /// Reads a range, asking another member when one is silent or follows no leader.
+    /// Reads a range. Retries on another member if the member is unreachable or has no leader.
     pub(in crate::keys) async fn read_range(
         &self,
         cluster: &ClusterId,
@@ -45,7 +42,7 @@ impl Keys {
         self.try_read_with_failover(cluster, async |client| client.range(range, REQUEST_TIMEOUT).await).await
     }
 
-    /// One key as it was at `revision` (0 for now), and the revision of the cluster.
+    /// Returns the key at `revision` (0 for the latest) and the cluster's current revision.
     pub(in crate::keys) async fn read_key(
         &self,
         cluster: &ClusterId,
@@ -57,17 +54,16 @@ impl Keys {
     }
 }
 
-/// A revision as it is shown; etcd's are never negative.
+/// Converts an etcd revision, which is never negative, to the API type.
 pub(in crate::keys) fn to_api_revision(revision: i64) -> JsonU64 {
     JsonU64(u64::try_from(revision).unwrap_or_default())
 }
 
-/// A revision as etcd takes it; what no revision can be is one that never comes.
+/// Converts an API revision to etcd's type. An out-of-range value becomes a future revision that is never reached.
 pub(in crate::keys) fn to_etcd_revision(revision: JsonU64) -> i64 {
     i64::try_from(revision.0).unwrap_or(i64::MAX)
 }
 
-/// What is known of a key besides its value.
 pub(in crate::keys) fn meta_of(pair: &Pair) -> KeyMeta {
     KeyMeta {
         create_revision: to_api_revision(pair.create_revision),

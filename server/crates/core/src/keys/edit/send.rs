@@ -1,6 +1,7 @@
-//! How a change of keys is sent. Invariant: what it overwrites is kept, sealed, and its audit row stands before etcd hears of
-//! it; a change is never sent again when its answer was lost: the keys are read instead, and what they say is told. Which
-//! change it is says `edit`.
+//! Sends a change of a single key to etcd.
+//!
+//! The overwritten value is stored encrypted, and the audit record is committed, before the request is sent. If the
+//! response is lost, the change is never resent: the keys are read to determine the outcome.
 
 use super::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision};
 use crate::{
@@ -23,11 +24,11 @@ use quorate_store::StoreError;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long it is tried to learn what became of a change whose answer was lost.
+/// How long to try to determine the outcome of a change whose response was lost.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
-/// How soon the keys are read again. Longer than an election, after which a change that was under way is there or lost.
+/// Longer than a leader election, after which a pending change is either applied or lost.
 const OUTCOME_POLL_INTERVAL: Duration = Duration::from_millis(1500);
-/// How many members are tried while nothing was sent.
+/// How many members are tried, as long as the change has certainly not been applied.
 const MAX_ATTEMPTS: usize = 3;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 
@@ -35,43 +36,41 @@ const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 pub(in crate::keys) struct Edit {
     pub actor: Actor,
     pub cluster: ClusterId,
-    /// As the audit trail says it, `key.put`.
+    /// The audit action, such as `key.put`.
     pub action: &'static str,
-    /// The key that it is about.
     pub key: Key,
-    /// What else the audit rows say.
+    /// Additional detail for the audit records.
     pub detail: String,
-    /// What is there now.
+    /// The key's state before the change.
     pub before: Option<Pair>,
-    /// Whether that is overwritten or goes, and so is kept.
+    /// Whether `before` is overwritten or deleted, and must be stored for undo.
     pub store_undo: bool,
     pub change: GuardedTxn,
-    /// The kept change that is used up once this one is done.
+    /// The undo record to delete once this change succeeds.
     pub undoes: Option<KeyUndoId>,
-    /// What the answer says when all went well.
+    /// A note for the response if the change succeeds.
     pub note: String,
 }
 
-/// How the sending ended.
 enum SendOutcome {
     Applied {
         revision: i64,
         note: String,
     },
-    /// Not done, because the keys were not as seen.
+    /// Not applied, because the keys did not have the expected revisions.
     Conflict {
         revision: i64,
         note: String,
     },
-    /// Not done: etcd, or nobody who could be asked.
+    /// Not applied, because etcd rejected the change or no member is reachable.
     Rejected(CoreError),
-    /// Perhaps done, or still to be.
+    /// The change may have been applied, or may still be applied.
     Unknown(CoreError),
 }
 
 impl Keys {
-    /// Logs a change, sends it, and says what became of it. Goes on to its end when whoever asked is gone, so that what became
-    /// of it is noted.
+    /// Audits and sends a change, and returns its outcome. Runs to completion even if the caller cancels, so that the
+    /// outcome is always recorded.
     pub(in crate::keys) async fn send_edit(&self, edit: Edit) -> Result<EditResult, CoreError> {
         let service = self.clone();
         let task = tokio::spawn(async move { service.log_and_send(&edit).await });
@@ -118,7 +117,6 @@ impl Keys {
         }
     }
 
-    /// Writes down that a change was made.
     async fn record_success(
         &self,
         edit: &Edit,
@@ -129,7 +127,7 @@ impl Keys {
         let mut tx = self.store.begin().await?;
         if let Some(id) = undo {
             match tx.set_key_undo_revision(id, to_api_revision(revision)).await {
-                // There is no room for it any more, or its time is over.
+                // The undo record was evicted or has expired.
                 Ok(()) | Err(StoreError::NotFound { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -141,7 +139,7 @@ impl Keys {
         Ok(tx.commit().await?)
     }
 
-    /// The answer of a change that was not done because the key is not as it was seen.
+    /// Builds the response for a conflict. It contains the key's current value.
     pub(in crate::keys) async fn conflict_response(
         &self,
         actor: &Actor,
@@ -164,7 +162,7 @@ impl Keys {
         })
     }
 
-    /// Keeps what is there and writes the first audit row, before anything is sent.
+    /// Stores the undo record and writes the first audit record. Runs before anything is sent.
     async fn log_edit(&self, edit: &Edit, object: &str) -> Result<Option<KeyUndoId>, CoreError> {
         let hours = self.key_settings_of(&edit.cluster).await?.undo_hours;
         let now = self.clock.now();
@@ -240,7 +238,7 @@ impl Keys {
         }
     }
 
-    /// Reads what became of a change whose answer was lost.
+    /// Determines the outcome of a change whose response was lost, by reading its keys.
     async fn determine_outcome(&self, edit: &Edit, send_error: &EtcdError) -> SendOutcome {
         let deadline = Instant::now() + OUTCOME_TIMEOUT;
         let mut was_unchanged = false;
@@ -264,7 +262,7 @@ impl Keys {
                     );
                     return SendOutcome::Conflict { revision, note };
                 }
-                // A change on its way can still arrive: what is not there now is looked for once more after a pause.
+                // A change in flight can still be applied, so unchanged keys are read once more after a pause.
                 Ok(ReadBack::Unchanged) if was_unchanged => {
                     return SendOutcome::Unknown(unconfirmed_problem(send_error));
                 }
@@ -306,14 +304,14 @@ impl Edit {
     fn audit_draft(&self, object: &str, outcome: AuditOutcome, summary: &str) -> AuditDraft {
         let detail = match self.detail.as_str() {
             "" => summary.to_owned(),
-            // The last, where a long row is cut.
+            // The extra detail comes last, because long audit records are truncated at the end.
             extra => format!("{summary}; {extra}"),
         };
         AuditDraft::by(&self.actor, self.action, object).outcome(outcome).detail(&detail)
     }
 }
 
-/// Whether one single change lies between the two.
+/// Whether exactly one change separates the two states.
 fn changed_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
     match (before, current) {
         (Some(before), Some(current)) => {
@@ -324,19 +322,20 @@ fn changed_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
     }
 }
 
-/// What the keys of a change say.
+/// The state of a change's keys after its response was lost.
 enum ReadBack {
     Applied(i64),
-    /// All are as they were seen.
+    /// All keys still have their expected revisions.
     Unchanged,
-    /// `between`: they were changed more than once, so that one of the changes may have been this one.
+    /// Another client changed the keys. If they changed more than once, this change may have been applied and
+    /// overwritten.
     ChangedByOther {
         revision: i64,
         maybe_overwritten: bool,
     },
 }
 
-/// Whether `there` is what `change` makes of `key`.
+/// Whether `current` is the state that `change` would give `key`.
 fn is_applied(change: &GuardedTxn, key: &[u8], expected_revision: i64, current: Option<&Pair>) -> bool {
     let write = change.writes.iter().find(|write| match write {
         Write::Put { key: written_key, .. } | Write::Delete { key: written_key } => written_key == key,
@@ -345,12 +344,12 @@ fn is_applied(change: &GuardedTxn, key: &[u8], expected_revision: i64, current: 
         (Some(Write::Put { value, .. }), Some(pair)) => pair.mod_revision > expected_revision && pair.value == *value,
         (Some(Write::Put { .. }), None) => false,
         (Some(Write::Delete { .. }), current) => current.is_none(),
-        // Only guarded: it stays as it is.
+        // The key is only a guard of the transaction, so it must be unchanged.
         (None, current) => current.map_or(0, |pair| pair.mod_revision) == expected_revision,
     }
 }
 
-/// What etcd's refusal means to whoever sent a change: only a form with a value and a lease has these fields.
+/// Converts etcd's rejection to a problem. Only the put form has `value` and `lease_id` fields to attach it to.
 fn rejection_problem(action: &str, error: EtcdError) -> CoreError {
     let field = match action {
         "key.put" if error.is_lease_not_found() => "lease_id",

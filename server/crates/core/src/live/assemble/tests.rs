@@ -1,4 +1,4 @@
-//! Views out of answers: single cases first, then what must hold for every row of answers.
+//! Tests of view assembly: examples first, then properties of arbitrary response sequences.
 
 use super::*;
 use crate::live::events::events_between;
@@ -20,11 +20,11 @@ pub(in crate::live) fn record(size: u8) -> ClusterRecord {
     ClusterRecord { members: (1..=size).map(member).collect(), ..quorate_domain::fixtures::cluster_record() }
 }
 
-/// What a member says in a test: follows `leader` in `term`.
+/// A member's reported Raft term and leader.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::live) struct RaftState(pub u64, pub Option<u8>);
 
-/// A stage on which views follow one another.
+/// Assembles consecutive views of a simulated cluster.
 pub(in crate::live) struct ViewFixture {
     pub record: ClusterRecord,
     pub members: Vec<KnownMember>,
@@ -41,7 +41,7 @@ impl ViewFixture {
         let record = record(size);
         let mut members: Vec<KnownMember> =
             record.members.iter().map(|m| KnownMember::from_record(m, &record.token)).collect();
-        // Short ids, so that a test can name a leader by its number.
+        // Short IDs let a test refer to a leader by its number.
         members.iter_mut().zip(1..).for_each(|(k, n)| k.id = MemberId(n));
         let (units, cluster_id) = (BTreeMap::new(), Some(CLUSTER));
         Self { record, members, cluster_id, units, now: 1_000_000, leaderless_since: None, lead: None, view: None }
@@ -64,8 +64,8 @@ impl ViewFixture {
         }
     }
 
-    /// The next view, `millis` later, in which member n answered `answers[n - 1]`: `None` = not in time yet,
-    /// `Some(None)` = refused.
+    /// Assembles the next view, `millis` later. `responses[n - 1]` is the response of member n: `None` means still
+    /// pending, and `Some(None)` means connection refused.
     pub fn step(&mut self, millis: i64, responses: &[Option<Option<RaftState>>]) -> ClusterView {
         let outcomes = responses.iter().zip(&self.members).map(|(response, member)| {
             response.map(|state| state.map(|s| self.reply(member.id, s)).ok_or_else(|| "connection refused".to_owned()))

@@ -1,4 +1,4 @@
-//! What two views in a row are told as.
+//! Tests of the events that consecutive views produce.
 
 use super::*;
 use crate::live::assemble::tests::{LATE, REFUSED, ViewFixture, follows, no_leader};

@@ -1,4 +1,4 @@
-//! Subscriptions: the whole picture first, after lag again, never an older view.
+//! Tests of subscriptions: the full state comes first and after lag, and views never regress.
 
 use super::*;
 use crate::live::assemble::tests::{LATE, ViewFixture};

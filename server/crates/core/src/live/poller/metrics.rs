@@ -1,4 +1,5 @@
-//! Reads the members' `/metrics` once a minute. A scrape runs beside the polling and never affects a member's reachability.
+//! Reads the members' `/metrics` once a minute. A scrape runs beside the polling and never affects a member's
+//! reachability.
 
 use super::Poller;
 use crate::live::{
@@ -19,7 +20,8 @@ impl Poller {
         let first = || (now + first_scrape_delay(&self.record.id, self.hub.cluster_count()), SECOND_SCRAPE_DELAY);
         let (due, interval) = *self.next_scrape.get_or_insert_with(first);
         let Some(late) = now.checked_duration_since(due) else { return };
-        // Samples carry their scheduled time. With the time of the poll, a minute would sometimes be skipped and show as a gap.
+        // Samples carry their scheduled time. With the time of the poll, a minute would sometimes be skipped and show
+        // as a gap.
         let late = if late < interval { late } else { Duration::ZERO };
         let at = self.clock.now().plus_millis(-(late.as_millis() as i64));
         self.next_scrape = Some((now - late + interval, SCRAPE_INTERVAL));

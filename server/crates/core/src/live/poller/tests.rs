@@ -1,4 +1,4 @@
-//! The pure rules of the poller; polling itself is tested with real processes in `tests/`.
+//! Tests of the poller's pure functions. Polling is tested against real processes in `tests/`.
 
 use super::{
     super::poll_schedule::{FAST_INTERVAL, MAX_INTERVAL, poll_interval},

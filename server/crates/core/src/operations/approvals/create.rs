@@ -17,7 +17,7 @@ use quorate_operations::Plan;
 use quorate_store::ApprovalRow;
 use serde_json::Value;
 
-/// What a request asks for, before it is one.
+/// The content of a new approval request.
 pub(super) struct NewApprovalRequest<'a> {
     pub(super) cluster: &'a ClusterId,
     pub(super) cluster_name: &'a str,
@@ -30,7 +30,7 @@ pub(super) struct NewApprovalRequest<'a> {
 }
 
 impl Operations {
-    /// Makes a request to start `plan`; asking again for the same is the same request.
+    /// Requests approval to start `plan`. An identical open request is reused.
     pub(crate) async fn request_approval(
         &self,
         actor: &Actor,
@@ -55,7 +55,7 @@ impl Operations {
         self.create_request(actor, new_request, reason).await
     }
 
-    /// Makes a request; asking again for the same is the same request.
+    /// Creates a request, or returns the ID of the actor's identical open request.
     pub(super) async fn create_request(
         &self,
         actor: &Actor,

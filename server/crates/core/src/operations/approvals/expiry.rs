@@ -15,7 +15,6 @@ use quorate_domain::{
 use quorate_store::{ApprovalDecision, Tx};
 use std::time::Duration;
 
-/// How often it is looked for them.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Operations {
@@ -45,7 +44,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Ends a request by the console, unless it was decided meanwhile.
+    /// Closes a request on behalf of the console, unless it has already been decided.
     pub(super) async fn end_by_console(
         &self,
         request: &ApprovalRequest,
@@ -60,7 +59,7 @@ impl Operations {
     }
 }
 
-/// Ends a request by the console within `tx`, with its audit row, unless it was decided meanwhile.
+/// Closes a request on behalf of the console in `tx`, with an audit record, unless it has already been decided.
 pub(super) async fn close_request(
     tx: &mut Tx,
     request: &ApprovalRequest,
@@ -78,8 +77,8 @@ pub(super) async fn close_request(
     Ok(())
 }
 
-/// Decides a request within `tx`, with the audit row of whoever did, or of the console. Says whether it did: not where the request
-/// was decided meanwhile.
+/// Stores a decision and its audit record in `tx`. `decided_by` is `None` for the console. Returns false if the request
+/// has already been decided.
 pub(super) async fn store_decision(
     tx: &mut Tx,
     request: &ApprovalRequest,
@@ -106,7 +105,7 @@ pub(super) async fn store_decision(
     Ok(true)
 }
 
-/// Voids all open requests of a cluster, or of all, within `tx`; answers them.
+/// Voids all open requests of one cluster or of all clusters in `tx`, and returns them.
 pub(crate) async fn void_open_requests(
     tx: &mut Tx,
     cluster: Option<&ClusterId>,

@@ -1,5 +1,6 @@
-//! Who may decide an approval request. It takes two people, both authorized in the approving transaction. A service
-//! account never approves, and a token's request counts as that of the token's creator.
+//! Rules for who may decide an approval request. It takes two users, who must both be authorized in the approving
+//! transaction. A service account never approves, and a request made with a token counts as made by the token's
+//! creator.
 
 use super::ApprovalContext;
 use crate::{
@@ -15,27 +16,28 @@ use quorate_domain::{
 };
 use quorate_store::ApprovalRow;
 
-/// Somebody as the database has them: whatever takes rights or a token away, or ends all sessions, makes this another one.
+/// A user's access as stored in the database. It compares unequal after a change of rights, a token revocation or the
+/// end of all sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UserAccess {
-    /// As rows name them.
+    /// The actor's name in audit records.
     label: String,
     token: Option<TokenId>,
     epoch: i64,
-    /// What they may do, and nothing of how they came.
+    /// Only the identity and rights are meaningful, not the authentication method.
     pub(super) actor: Actor,
 }
 
 impl Operations {
-    /// Refuses whoever is no second person for a request; that is a row.
+    /// Fails, and audits the denial, if `actor` may not approve the request.
     pub(super) async fn check_approver(&self, actor: &Actor, row: &ApprovalRow) -> Result<(), CoreError> {
         let Some(reason) = self.approver_denial_reason(actor, row).await? else { return Ok(()) };
         self.audit.record_denial(actor, "approval.approve", &row.request.title, &reason).await;
         Err(Problem::new(ProblemKind::Forbidden, reason).into())
     }
 
-    /// Why `actor` is no second person for a request: the one who asked, also through a program; a program; an account that was made
-    /// for it. None for whoever is one.
+    /// Returns why `actor` may not approve the request, or `None` if it may. Excluded are the requester (also through a
+    /// token), service accounts, and accounts that were created after the request.
     pub(super) async fn approver_denial_reason(
         &self,
         actor: &Actor,
@@ -60,7 +62,7 @@ impl Operations {
         Ok((token_creator.as_ref() == Some(&actor.user)).then(|| message.to_owned()))
     }
 
-    /// Whoever approves, as of now, who has to be what the permit was given for.
+    /// Loads the approver's current access, which must match the rights that the permit was issued for.
     pub(super) async fn approver_access(&self, actor: &Actor) -> Result<UserAccess, CoreError> {
         let token = match &actor.auth_method {
             AuthMethod::Token { id, .. } => Some(id),
@@ -70,7 +72,7 @@ impl Operations {
         if current.actor.rights == actor.rights { Ok(current) } else { Err(access_changed_error(&current)) }
     }
 
-    /// Whoever made a request, as of now. One who may not any more voids it.
+    /// Loads the requester's current access. Voids the request if the requester is no longer authorized.
     pub(super) async fn requester_access_or_void(
         &self,
         request: &ApprovalRequest,
@@ -82,7 +84,7 @@ impl Operations {
         }
     }
 
-    /// The same, or why they may not any more.
+    /// Loads the requester's current access, or the reason why the requester is no longer authorized.
     pub(super) async fn requester_access(
         &self,
         request: &ApprovalRequest,
@@ -99,7 +101,7 @@ impl Operations {
         })
     }
 
-    /// Somebody as the database has them now, by a token or in person; or why they are nobody any more.
+    /// Loads the current access of a user or token, or the reason why it has none.
     async fn load_access(
         &self,
         label: &str,
@@ -126,8 +128,8 @@ impl Operations {
         Ok(Ok(UserAccess { label, token, epoch, actor }))
     }
 
-    /// Whether both are still what they were when it was seen that they may. To be asked while a change is open: nobody else changes
-    /// anything then until it has landed.
+    /// Fails if the access of either user has changed since it was checked. Call it inside a write transaction, which
+    /// blocks other changes until the commit.
     pub(super) async fn ensure_access_unchanged(&self, approval: &ApprovalContext<'_>) -> Result<(), CoreError> {
         for checked in [approval.requester_access, approval.approver_access] {
             let current = self.load_access(&checked.label, &checked.actor.user, checked.token.as_ref()).await?;
@@ -138,7 +140,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Voids a request by the console, and answers what to say of it.
+    /// Voids a request on behalf of the console, and returns the error for the caller.
     pub(super) async fn void_request(&self, request: &ApprovalRequest, reason: &str) -> Result<CoreError, CoreError> {
         self.end_by_console(request, ApprovalState::Void, reason).await?;
         let title = format!("This request is void: {reason}");
@@ -171,7 +173,7 @@ mod tests {
         }
     }
 
-    /// What is taken away after the plan was made and before it lands.
+    /// The access that is revoked between planning and the commit.
     #[derive(Clone, Copy, Debug)]
     enum Revoked {
         Nothing,

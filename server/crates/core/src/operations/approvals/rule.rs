@@ -1,5 +1,5 @@
-//! Switches a cluster's two-person rule. One person enables it; two people, or the command line, disable it. Disabling
-//! it ends its open requests.
+//! Enables and disables a cluster's two-person rule. One user can enable it. Disabling it takes two users or the CLI,
+//! and voids all open requests.
 
 use super::{ApprovalContext, create::NewApprovalRequest, expiry::void_open_requests};
 use crate::{
@@ -18,14 +18,12 @@ use quorate_domain::{
 };
 use quorate_store::{NewClusterEvent, Tx};
 
-/// Why requests are void once the rule is off.
+/// The reason given for requests that are voided when the rule is disabled.
 const VOID_REASON: &str = "the two-person rule was disabled";
 
 impl Operations {
-    /// Switches the rule of the permit's cluster on; or, where it is on, asks somebody else to switch it off.
-    ///
-    /// # Errors
-    /// `NotFound`; `Reauthenticate`; `Invalid` at `reason`; `Conflict` where nobody else could approve anything.
+    /// Enables the rule for the permit's cluster, or creates an approval request to disable it. Enabling returns
+    /// `Conflict` if no other user could approve requests.
     pub async fn set_two_person_rule(
         &self,
         permit: &Permit<act::RunDangerous>,
@@ -71,11 +69,8 @@ impl Operations {
         Ok(TwoPersonRuleStatus { on: true, request: None })
     }
 
-    /// Switches the rule of a cluster off from the console's own machine, where nobody else is asked: the way back in when the
-    /// second person is not to be had. A console that runs shows it within seconds.
-    ///
-    /// # Errors
-    /// `NotFound`; `Invalid` at `reason`; `Conflict` when it is off.
+    /// Disables the rule from the CLI without approval, for emergencies in which no second user is available. A running
+    /// console shows the change within seconds.
     pub async fn override_two_person_rule(&self, id: &ClusterId, reason: &str) -> Result<(), CoreError> {
         let record = self.clusters.record_of(id).await?;
         let reason = normalize_reason(reason).map_err(|message| Problem::field("reason", message))?;
@@ -92,7 +87,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Switches the rule off by two.
+    /// Disables the rule after a second user has approved.
     pub(super) async fn disable_rule_with_approval(&self, approval: &ApprovalContext<'_>) -> Result<(), CoreError> {
         let (request, approver) = (approval.request, approval.approver);
         let mut tx = self.store.begin().await?;
@@ -115,7 +110,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Switches it off within `tx`: the event, and the requests that are void by it.
+    /// Disables the rule in `tx`. Returns the cluster event and the IDs of the voided requests.
     async fn disable_rule(
         &self,
         tx: &mut Tx,
@@ -147,7 +142,7 @@ impl Operations {
         }
     }
 
-    /// Refuses a rule under which nothing could be started: another person has to be there who may.
+    /// Fails unless another user could approve requests. Otherwise the rule would block all dangerous operations.
     async fn ensure_other_approver_exists(&self, actor: &Actor, record: &ClusterRecord) -> Result<(), CoreError> {
         let (scope, current_user) = (Scope::Cluster(record.id.clone()), self.auth.responsible_user(actor).await?);
         for user in self.store.users().await? {

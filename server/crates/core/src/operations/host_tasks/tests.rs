@@ -1,4 +1,4 @@
-//! Whose turn it is, how long is waited, and a fence that got stuck.
+//! Tests for task states, backoff and paused fences.
 
 use super::*;
 use crate::testing::test_console;

@@ -1,4 +1,4 @@
-//! Every role in every cluster, by table and by chance.
+//! Table-driven and property-based tests of per-cluster roles.
 
 use super::*;
 use proptest::prelude::*;
@@ -99,7 +99,7 @@ fn cluster_token_is_limited_by_owner_role_and_clusters() {
         ..Rights::from_role(Role::Admin)
     };
     let token = rights(&scope);
-    // 3 is the owner's and not the token's; 6 is nobody's choice.
+    // Cluster 3 is visible to the owner but outside the token's scope. Neither of them names cluster 6.
     let expected_roles = [
         (1, None),
         (2, Some(Role::Viewer)),

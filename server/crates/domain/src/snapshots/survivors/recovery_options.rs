@@ -1,6 +1,8 @@
-//! What each way out of a lost quorum would lose, and which loses least. Invariant: pure; a log that etcd itself would refuse is never a
-//! way out; ways are compared by the revision that they reach, and only within one life of the cluster, because a restore begins
-//! another one with revisions of its own. What nobody can know is said instead of being reckoned.
+//! Lists the options for a quorum recovery and describes the data loss of each.
+//!
+//! A WAL that etcd would reject is never an available option. Options are compared by the revision that they reach, and
+//! only within one etcd cluster ID, because a restore starts a new history. Loss that cannot be calculated is reported
+//! as unknown.
 
 use super::{RecoveryOption, SurvivingData, Survivor, WalState};
 use crate::{
@@ -12,17 +14,16 @@ use crate::{
 };
 use std::cmp::Reverse;
 
-/// What nobody who is left can know.
 const UNDETECTABLE_LOSS: &str = "Writes that were committed only on the lost members cannot be detected.";
-/// Of data whose revisions say nothing about the others'.
+/// For data whose revisions cannot be compared with the other members'.
 const DIFFERENT_HISTORY: &str =
     "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
 
-/// A way and the revision that it reaches, where that can be compared with the others'.
+/// An option and the revision that it reaches, if that is comparable with the others.
 type RankedOption = (Option<JsonU64>, RecoveryOption);
 
-/// All ways out of `cluster`: a survivor's log, a survivor's database, snapshots. The one that loses least first. `marks` are the revisions
-/// that the console saw, oldest first.
+/// Returns all recovery options for `cluster`, least data loss first: each survivor's WAL, each survivor's database,
+/// and the snapshots. `marks` are the revisions that the console observed, oldest first.
 pub fn recovery_options(
     cluster: &ClusterId,
     members: &[Survivor],
@@ -36,8 +37,8 @@ pub fn recovery_options(
     sort_options(options.into_iter().flatten().collect())
 }
 
-/// Open ones by how far they reach, and then those that are not open. Ways that reach as far as each other stay as they are, and one of
-/// which nobody knows it overtakes none.
+/// Sorts the available options by descending revision, followed by the refused ones. Ties keep their order, and an
+/// option with an unknown revision never moves ahead of an earlier one.
 fn sort_options(options: Vec<RankedOption>) -> Vec<RecoveryOption> {
     let (available, refused): (Vec<RankedOption>, Vec<RankedOption>) =
         options.into_iter().partition(|(_, option)| option.refused.is_empty());
@@ -54,33 +55,33 @@ fn sort_options(options: Vec<RankedOption>) -> Vec<RecoveryOption> {
     available.into_iter().map(|(_, option)| option).chain(refused.into_iter().map(|(_, option)| option)).collect()
 }
 
-/// etcd's numbers of the cluster, as what is left names them.
+/// Returns the etcd cluster IDs in the surviving data.
 fn etcd_cluster_ids(members: &[Survivor]) -> impl DoubleEndedIterator<Item = &str> {
     let data = members.iter().filter_map(|member| member.data.as_ref());
     data.map(|data| data.etcd_cluster.as_str()).filter(|etcd_id| !etcd_id.is_empty())
 }
 
-/// The one that most of them name; of two the one whose first member knows more.
+/// Returns the most common etcd cluster ID. A tie goes to the ID of the higher-ranked member.
 fn most_common_cluster_id(members: &[Survivor]) -> Option<&str> {
     etcd_cluster_ids(members)
         .rev()
         .max_by_key(|etcd_id| etcd_cluster_ids(members).filter(|other| other == etcd_id).count())
 }
 
-/// What is known of a cluster that lost its quorum.
+/// The information about a cluster that has lost quorum.
 struct RecoveryContext<'a> {
     cluster: &'a ClusterId,
     members: &'a [Survivor],
     snapshots: &'a [Snapshot],
     marks: &'a [(Timestamp, JsonU64)],
     now: Timestamp,
-    /// etcd's number of the cluster before it lost its quorum; none where nothing that is left names it.
+    /// etcd's cluster ID before the quorum loss; `None` if no surviving data records it.
     etcd_cluster_id: Option<&'a str>,
 }
 
 impl RecoveryContext<'_> {
-    /// Ways that begin with a log. etcd keeps only what a member itself knows to be confirmed: a shorter log that knows more of itself
-    /// loses less.
+    /// Returns the options that use a member's WAL. etcd keeps only entries that the member knows to be committed, so a
+    /// shorter WAL with a higher commit index loses less.
     fn wal_options(&self) -> Vec<RankedOption> {
         let source = |survivor: &Survivor, data: &SurvivingData| {
             let refused = match data.log_end {
@@ -96,7 +97,7 @@ impl RecoveryContext<'_> {
         self.member_options(SurvivingData::committed, source)
     }
 
-    /// Ways that begin with a database alone.
+    /// Returns the options that use only a member's database.
     fn database_options(&self) -> Vec<RankedOption> {
         let source = |survivor: &Survivor, data: &SurvivingData| {
             let (source, refused) =
@@ -108,7 +109,7 @@ impl RecoveryContext<'_> {
         self.member_options(|data| data.consistent_index, source)
     }
 
-    /// What `way` makes of each member that has data, the one with most of `by` first.
+    /// Builds an option for each member that has data, in descending order of `sort_key`.
     fn member_options(
         &self,
         sort_key: fn(&SurvivingData) -> Option<JsonU64>,
@@ -120,7 +121,7 @@ impl RecoveryContext<'_> {
         members.into_iter().filter_map(|(survivor, data)| build(survivor, data)).collect()
     }
 
-    /// Snapshots in their order.
+    /// Returns an option for each snapshot, in the given order.
     fn snapshot_options(&self) -> Vec<RankedOption> {
         let build = |snapshot: &Snapshot| {
             let option = RecoveryOption {
@@ -134,17 +135,17 @@ impl RecoveryContext<'_> {
         self.snapshots.iter().map(build).collect()
     }
 
-    /// Whether nothing says that a member's data is of another life.
+    /// Whether the data belongs to the current history. An unknown cluster ID counts as current.
     fn is_current(&self, data: &SurvivingData) -> bool {
         data.etcd_cluster.is_empty() || self.etcd_cluster_id.is_none_or(|etcd_id| etcd_id == data.etcd_cluster)
     }
 
-    /// Whether its revisions are known to go on from, or to, those of what is left.
+    /// Whether the snapshot is known to belong to the current history.
     fn is_current_snapshot(&self, snapshot: &Snapshot) -> bool {
         snapshot.cluster.as_ref() == Some(self.cluster) && self.etcd_cluster_id == Some(snapshot.etcd_cluster.as_str())
     }
 
-    /// The newest revision that was seen of the cluster before, and by what, in words.
+    /// Returns the newest revision in a snapshot or a mark, and the start of a sentence that names that source.
     fn newest_observed(&self) -> Option<(JsonU64, String)> {
         let from_snapshots = self.snapshots.iter().filter(|snapshot| self.is_current_snapshot(snapshot));
         let from_snapshots =
@@ -156,7 +157,7 @@ impl RecoveryContext<'_> {
         from_snapshots.chain(mark).max_by_key(|(revision, _)| *revision)
     }
 
-    /// What was seen beyond the revision that a member's data reaches, in words; none if nothing was.
+    /// Describes the observed revisions that the member's data lacks, if there are any.
     fn revision_loss(&self, data: &SurvivingData, reached: Option<JsonU64>) -> Option<String> {
         if !self.is_current(data) {
             return Some(DIFFERENT_HISTORY.to_owned());
@@ -170,7 +171,8 @@ impl RecoveryContext<'_> {
         })
     }
 
-    /// How many entries beyond `index` of a member's log others know to be confirmed; logs of two lives have nothing in common.
+    /// Returns the number of entries after `index` that other members know to be committed. Logs of different histories
+    /// are not compared.
     fn missing_entries(&self, data: &SurvivingData, index: JsonU64) -> u64 {
         if !self.is_current(data) {
             return 0;
@@ -180,7 +182,7 @@ impl RecoveryContext<'_> {
         commits.max().unwrap_or_default().0.saturating_sub(index.0)
     }
 
-    /// What may be lost beyond what is counted, because nobody could look; none if all that are reached were looked at.
+    /// Describes the possible loss on reachable members whose data could not be read, if there are any.
     fn unknown_loss(&self) -> Option<String> {
         let reasons: Vec<String> = self.members.iter().filter_map(Survivor::unknown_data_reason).collect();
         (!reasons.is_empty()).then(|| {
@@ -188,7 +190,7 @@ impl RecoveryContext<'_> {
         })
     }
 
-    /// What is lost if the cluster begins again from a survivor's data and log.
+    /// Describes the data loss of a recovery from a survivor's database and WAL.
     fn wal_loss(&self, data: &SurvivingData) -> String {
         let committed = data.committed().unwrap_or_default();
         let last = data.last.map_or(0, |last| last.index.0);
@@ -206,7 +208,7 @@ impl RecoveryContext<'_> {
             sentences.push("No entries known to be committed are lost.".into());
         }
         if last > committed.0 {
-            // etcd leaves out what it does not know to be confirmed when it begins a cluster of one.
+            // etcd discards uncommitted entries when it starts a new single-member cluster.
             let discarded = format_entries(last - committed.0);
             sentences.push(format!("etcd discards {discarded} beyond the commit index in this WAL."));
         }
@@ -214,7 +216,7 @@ impl RecoveryContext<'_> {
         sentences.join(" ")
     }
 
-    /// What is lost if the cluster begins again from a survivor's database, without its log.
+    /// Describes the data loss of a recovery from a survivor's database without its WAL.
     fn database_loss(&self, data: &SurvivingData) -> String {
         let known_loss = match data.consistent_index.map(|index| self.missing_entries(data, index)) {
             None => Some("The lag between the database and the WAL is unknown.".to_owned()),
@@ -231,7 +233,7 @@ impl RecoveryContext<'_> {
         sentences.join(" ")
     }
 
-    /// What is lost if the cluster begins again from a snapshot.
+    /// Describes the data loss of a recovery from a snapshot.
     fn snapshot_loss(&self, snapshot: &Snapshot) -> String {
         if snapshot.cluster.as_ref() != Some(self.cluster) {
             let name = &snapshot.cluster_name;
@@ -265,7 +267,7 @@ impl RecoveryContext<'_> {
         if different_history { format!("{loss} {DIFFERENT_HISTORY}") } else { loss }
     }
 
-    /// The newest revision that anything knows of.
+    /// Returns the newest revision in any surviving data, snapshot or mark.
     fn newest_revision(&self) -> Option<JsonU64> {
         let data = self.members.iter().filter_map(|member| member.data.as_ref());
         let revisions = data.filter(|data| self.is_current(data)).filter_map(|data| data.revision);

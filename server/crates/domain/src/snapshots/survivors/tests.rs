@@ -1,8 +1,8 @@
-//! Ranking and advice, by cases that a person has to decide about at night.
+//! Tests of survivor ranking and restart advice.
 
 use super::*;
 
-/// A member whose log ends in this term at this index, with what it knows to be confirmed and what its database has of it.
+/// Builds a member. `position` is its last term, last index, commit index and consistent index.
 pub(super) fn member(n: u8, state: SurvivorState, position: Option<(u64, u64, u64, u64)>) -> Survivor {
     let data = position.map(|(term, index, commit, consistent)| SurvivingData {
         last: Some(LogPosition { term: JsonU64(term), index: JsonU64(index) }),
@@ -30,7 +30,7 @@ pub(super) fn member(n: u8, state: SurvivorState, position: Option<(u64, u64, u6
     }
 }
 
-/// One whose host is up without the disk of its data.
+/// Builds a member whose host is reachable but whose data disk is not mounted.
 fn unmounted(n: u8, state: SurvivorState) -> Survivor {
     let problem = "/var/lib/etcd is not mounted".into();
     Survivor { problem, unmounted: "/var/lib/etcd".into(), ..member(n, state, None) }
@@ -90,7 +90,7 @@ fn unreadable_data_counts_unless_etcd_failed_to_start() {
         [member(1, SurvivorState::Running, position), unreadable.clone(), member(3, SurvivorState::Unreachable, None)];
     assert_eq!((members[1].read_error(), members[2].read_error()), (Some("Input/output error"), None));
     assert!(restart_advice(&members, &Default::default(), &[]).is_none(), "etcd itself could not use it");
-    // One that was not tried can be good: starting it tells, and costs nothing.
+    // The data of a stopped member may be valid, and starting it to find out is harmless.
     let members = [members[0].clone(), Survivor { state: SurvivorState::Stopped, ..unreadable }, members[2].clone()];
     let advice = restart_advice(&members, &Default::default(), &[]).expect("advice");
     assert!(

@@ -1,4 +1,4 @@
-//! The files in `tests/cases`, which release 0.1.0 garbled or refused.
+//! Tests with the sample files in `tests/cases`, which come from other tools and are easy to misread.
 
 use super::*;
 use std::{collections::BTreeMap, fs, path::PathBuf};

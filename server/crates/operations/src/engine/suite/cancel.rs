@@ -1,4 +1,4 @@
-//! Cancels: at the end of a step, within one, and by a console that dies over it. Every kind's plan goes through all of them.
+//! Cancellation at the end of a step, within a step, and with a crash.
 
 use super::{Fault, Fixture, can_roll_back, fault_plans};
 use crate::{
@@ -15,7 +15,7 @@ use quorate_domain::{
 use std::{collections::BTreeSet, sync::Arc};
 
 impl Fixture {
-    /// Presses cancel while a step runs that waits for the test, and lets it go on until the operation rests or dies.
+    /// Cancels while a step is blocked, then resumes the step until the operation pauses or the engine crashes.
     async fn cancel_during(&self, fault: Fault) {
         let engine = self.engine(fault, None);
         let cancel = async {
@@ -29,7 +29,7 @@ impl Fixture {
         tokio::select! { _outcome = self.run_confirming(&engine) => {}, () = cancel => {} }
     }
 
-    /// Steps that have done something.
+    /// The steps that have applied at least one lane.
     fn started_steps(&self) -> BTreeSet<usize> {
         self.applied_lanes().into_iter().map(|(step, _)| step).collect()
     }
@@ -98,7 +98,7 @@ async fn crash_during_a_cancel_pauses_the_operation_after_restart() {
 #[tokio::test]
 async fn cancel_interrupts_a_long_wait() {
     let fixture = Fixture::new(promote_member::tests::sample_plan()).await;
-    // Nobody is asked, so nobody ever agrees.
+    // A cluster without members never satisfies the condition.
     let empty_cluster =
         ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members: Vec::new() };
     let task = StepContext {

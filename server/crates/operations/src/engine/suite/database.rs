@@ -1,5 +1,5 @@
-//! The database that each bench of the suite begins with. Invariant: it is a real one, brought to the present schema once for all benches
-//! of a test; there are hundreds, and the schema is not what they are about.
+//! Creates databases for the engine tests. A test needs hundreds, so the migrations run once and the resulting files
+//! are copied.
 
 use quorate_store::{MasterKey, Store};
 use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt};
@@ -9,7 +9,7 @@ use tokio::sync::OnceCell;
 /// The files of a new data directory.
 static TEMPLATE: OnceCell<Vec<(OsString, Vec<u8>)>> = OnceCell::const_new();
 
-/// An empty store of its own, and the directory that it is in.
+/// Returns an empty store and its directory.
 pub(super) async fn empty_store() -> (TempDir, Store) {
     let dir = tempfile::tempdir().expect("a directory");
     for (name, bytes) in TEMPLATE.get_or_init(create_template).await {

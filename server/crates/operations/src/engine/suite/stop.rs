@@ -1,4 +1,4 @@
-//! A console that is stopped while a step runs: nothing is said of the step, and the next console does it again.
+//! A shutdown during a step logs no result, so the next start repeats the step.
 
 use super::{Fault, Fixture, fault_plans};
 use quorate_domain::operation::OperationState;
@@ -6,7 +6,7 @@ use quorate_domain::operation::OperationState;
 #[tokio::test]
 async fn shutdown_during_a_step_resumes_after_restart() {
     for plan in fault_plans() {
-        // Where a person is asked the engine rests, and comes to no later step by itself.
+        // The engine pauses at a confirmation, so it cannot reach later steps.
         let confirmation_step = plan.steps.iter().position(|step| step.confirmation.is_some());
         for step in 0..confirmation_step.unwrap_or(plan.steps.len()) {
             let fixture = Fixture::new(plan.clone()).await;

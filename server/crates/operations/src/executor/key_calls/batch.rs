@@ -1,5 +1,5 @@
-//! What one batch changes. Invariant: planned from what is there right before, and guarded by it; what is so already, and what
-//! must stay, is counted and not touched.
+//! Builds the transaction for one batch, conditional on the keys just read. Keys that are up to date or must be skipped
+//! are only counted.
 
 use super::REQUEST_TIMEOUT;
 use quorate_domain::keys::{ImportAction, ImportMode};
@@ -10,23 +10,19 @@ use quorate_keys::{
 };
 use std::collections::BTreeMap;
 
-/// How records are written.
 pub(super) struct PutOptions {
     pub(super) mode: ImportMode,
     pub(super) revision: Option<u64>,
-    /// Keys that are made get the lease that they had; those whose lease has ended are not made.
+    /// Attaches new keys to their original lease, and skips keys whose lease has expired.
     pub(super) restore_leases: bool,
 }
 
-/// What is done with the records of a batch.
 pub(super) enum BatchAction<'a> {
-    /// They are written.
     Put(PutOptions),
-    /// That is taken back; what was there before, in their order.
+    /// Rolls back a put. Holds the previous record of each key, in batch order.
     RollBack(&'a [Option<KeyRecord>]),
 }
 
-/// A batch.
 #[derive(Default)]
 pub(super) struct BatchPlan {
     pub(super) change: GuardedTxn,
@@ -35,7 +31,7 @@ pub(super) struct BatchPlan {
 }
 
 impl BatchAction<'_> {
-    /// Looks at what is there, and plans.
+    /// Reads the current keys and builds the transaction.
     pub(super) async fn plan(&self, client: &MemberClient, batch: &[KeyRecord]) -> Result<BatchPlan, EtcdError> {
         let existing = bulk::read_existing(client, batch, REQUEST_TIMEOUT).await?;
         match self {
@@ -66,7 +62,8 @@ async fn plan_put(
             (_, Some(pair)) if pair.lease != 0 => PutLease::Keep,
             (_, None) if options.restore_leases => match restored_lease(client, record, &mut live_leases).await? {
                 Some(lease) => lease,
-                // It would be gone by itself. Without a lease it would be there for good: a lock that nobody gives back.
+                // The key would have expired. Without its lease it would be permanent, such as a lock that is never
+                // released.
                 None => {
                     planned.skipped += 1;
                     continue;
@@ -96,11 +93,10 @@ fn plan_rollback(batch: &[KeyRecord], previous: &[Option<KeyRecord>], existing: 
     planned
 }
 
-/// What becomes of one key when a put is taken back.
 enum KeyRollback {
     Unchanged,
     Skipped,
-    /// With the `mod_revision` that was seen.
+    /// The write, and the `mod_revision` that it is conditional on.
     Write(Write, i64),
 }
 
@@ -123,7 +119,7 @@ fn key_rollback(written: &KeyRecord, previous: Option<&KeyRecord>, current: Opti
     }
 }
 
-/// The lease that a key is made with; none when the one that it had has ended. Each is asked for once.
+/// The lease for a restored key, or `None` if its lease has expired. Caches the lookups in `live_leases`.
 async fn restored_lease(
     client: &MemberClient,
     record: &KeyRecord,

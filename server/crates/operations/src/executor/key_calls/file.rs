@@ -1,5 +1,4 @@
-//! Files of keys while a step reads or writes them. Invariant: at most one part is in memory; a file that is being written is
-//! nobody's until it is ended.
+//! Reads and writes key files with at most one part in memory. A new file is invisible until it is finished.
 
 use crate::context::Inventory;
 use quorate_domain::{KeyFileId, keys::Key};
@@ -10,7 +9,7 @@ use quorate_keys::{
 use secrecy::{ExposeSecret, SecretString};
 use std::{collections::VecDeque, sync::Arc};
 
-/// A file that is read from its beginning.
+/// Reads a key file sequentially.
 pub(super) struct KeyFileReader {
     inventory: Arc<dyn Inventory>,
     id: KeyFileId,
@@ -22,7 +21,7 @@ pub(super) struct KeyFileReader {
 }
 
 impl KeyFileReader {
-    /// Opens it; none when it is not kept.
+    /// Returns `None` if the file is not stored.
     pub(super) async fn open(inventory: &Arc<dyn Inventory>, id: &KeyFileId) -> Result<Option<Self>, String> {
         let Some(stored) = inventory.key_file(id).await? else { return Ok(None) };
         Ok(Some(Self {
@@ -36,7 +35,6 @@ impl KeyFileReader {
         }))
     }
 
-    /// How many keys it has.
     pub(super) fn key_count(&self) -> u64 {
         self.key_count
     }
@@ -52,7 +50,7 @@ impl KeyFileReader {
         Ok(self.batches.pop_front())
     }
 
-    /// The next record, if it is of this key.
+    /// Returns the next record if it has this key.
     pub(super) async fn next_if_key(&mut self, key: &Key) -> Result<Option<KeyRecord>, String> {
         while self.records.is_empty() {
             match self.read_part().await? {
@@ -73,7 +71,6 @@ impl KeyFileReader {
     }
 }
 
-/// A file that is being written.
 pub(super) struct KeyFileWriter {
     inventory: Arc<dyn Inventory>,
     id: KeyFileId,
@@ -94,7 +91,7 @@ impl KeyFileWriter {
         }
     }
 
-    /// Ends it: its id, and how many keys it has.
+    /// Completes the file and returns its ID and key count.
     pub(super) async fn finish(mut self) -> Result<(KeyFileId, u64), String> {
         if let Some(part) = self.writer.take_last_part() {
             self.store_part(part).await?;

@@ -1,19 +1,18 @@
-//! Asking and changing through one member at a time. Invariant: a request that changed nothing for sure may be tried again; one
-//! whose answer was lost is planned anew from what is there then.
+//! Sends bulk key requests through one member at a time, with retries. A request is resent only if it certainly changed
+//! nothing; after a lost response, the batch is planned again.
 
 use super::{BulkRun, REQUEST_TIMEOUT, batch::BatchAction};
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, RangeReply, TxnOutcome};
 use quorate_keys::{RangeReader, bulk, files::KeyRecord};
 use std::{collections::BTreeMap, time::Duration};
 
-/// How long a member has to prove that it is there.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a page or a batch is tried; an election takes a few of them.
+/// Attempts per page or batch; enough to outlast a leader election.
 const MAX_ATTEMPTS: u32 = 12;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl BulkRun<'_> {
-    /// Plans a batch and sends it, again from the beginning while others are faster or answers are lost.
+    /// Plans and commits a batch. Starts again after a conflict or a lost response.
     pub(super) async fn apply_batch(&mut self, batch: &[KeyRecord], action: &BatchAction<'_>) -> Result<(), String> {
         let mut attempt = 0;
         loop {
@@ -38,7 +37,7 @@ impl BulkRun<'_> {
         }
     }
 
-    /// Sends a change; none when it has to be looked at again what became of it.
+    /// Sends a transaction. Returns `None` if the outcome is unknown and the keys must be checked again.
     pub(super) async fn try_change(&mut self, change: &GuardedTxn, attempt: u32) -> Result<Option<TxnOutcome>, String> {
         let client = self.connect().await?;
         match client.guarded_txn(change, REQUEST_TIMEOUT).await {
@@ -50,8 +49,8 @@ impl BulkRun<'_> {
         }
     }
 
-    /// The next page of a reading, of another member when one is silent. Where only what is `unchanged` counts, the newest revision does as
-    /// well as one that is compacted away.
+    /// Reads the next page, switching members if one does not respond. If only unchanged keys count, a compacted
+    /// revision is replaced by the current one.
     pub(super) async fn next_page(
         &mut self,
         reader: &mut RangeReader,
@@ -70,7 +69,7 @@ impl BulkRun<'_> {
         }
     }
 
-    /// What there is under the keys of a batch.
+    /// Reads the current values of a batch's keys.
     pub(super) async fn read_existing(&mut self, batch: &[KeyRecord]) -> Result<BTreeMap<Vec<u8>, Pair>, String> {
         let mut attempt = 0;
         loop {
@@ -82,13 +81,13 @@ impl BulkRun<'_> {
         }
     }
 
-    /// Waits before the next try, unless trying again is of no use.
+    /// Waits before the next attempt, or fails if a retry cannot help.
     async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), String> {
         if attempt >= MAX_ATTEMPTS || !(error.is_transient() || error.may_have_happened() || error.is_lease_not_found())
         {
             return Err(explain(error));
         }
-        // Without a leader or a majority it may be this member alone that is cut off.
+        // Only this member may be partitioned, so try another one.
         if error.is_unresponsive() || matches!(error, EtcdError::NoLeader | EtcdError::NoMajority { .. }) {
             self.client = None;
         }
@@ -97,7 +96,7 @@ impl BulkRun<'_> {
         Ok(())
     }
 
-    /// A member that answers.
+    /// Returns the cached client, or connects to a responding member.
     async fn connect(&mut self) -> Result<MemberClient, String> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
@@ -108,7 +107,7 @@ impl BulkRun<'_> {
     }
 }
 
-/// What a person can do about a refusal.
+/// Adds advice to well-known etcd errors.
 fn explain(error: &EtcdError) -> String {
     if error.is_compacted() {
         return "the reviewed revision has been compacted. Roll back and create a new plan".into();

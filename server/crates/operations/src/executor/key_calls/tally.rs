@@ -1,4 +1,4 @@
-//! How far a step is, in lines of output. Invariant: counts only; no key and no value is told.
+//! Reports the progress of a bulk key step. The output contains only counts, never keys or values.
 
 use super::{BulkError, BulkRun};
 use crate::executor::REPORT_INTERVAL;
@@ -8,7 +8,6 @@ use quorate_domain::{
 };
 use std::time::Instant;
 
-/// What became of the keys of a step so far.
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) applied: u64,
@@ -37,10 +36,7 @@ impl BulkRun<'_> {
         (processed, self.tally.total.max(processed))
     }
 
-    /// Before each batch: whether it is still wanted.
-    ///
-    /// # Errors
-    /// Somebody cancelled. What was done by now stays done, and an undo takes it back.
+    /// Called before each batch. After a cancellation, completed batches stay applied until a rollback.
     pub(super) async fn check_cancelled(&self) -> Result<(), BulkError> {
         if !(self.executor.task.cancelled)().await {
             return Ok(());

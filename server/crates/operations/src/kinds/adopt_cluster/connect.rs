@@ -21,7 +21,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The cluster without its members.
+/// A target with the connection settings but no members.
 pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
     ClusterTarget { name: params.name.clone(), reach: params.reach, access: params.access.clone(), members: Vec::new() }
 }
@@ -97,7 +97,7 @@ async fn connect(
     })
 }
 
-/// The order of the members decides, so that plans are repeatable.
+/// Prefers the earliest endpoint in the list, not the fastest, so that plans are reproducible.
 async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), String> {
     let attempts = join_all(target.members.iter().map(|seed| try_connect(planner, target, seed))).await;
     let mut errors = Vec::new();

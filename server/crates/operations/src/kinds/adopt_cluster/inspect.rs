@@ -1,5 +1,5 @@
-//! What can be learned of a cluster that nobody here installed. Invariant: looks only; what is not reached becomes a check
-//! with its reason, and only what keeps everything from being learned is an error, at its field.
+//! Inspects a cluster for adoption without changing it. An unreachable member or host becomes a check; only a failure
+//! to reach the cluster at all is an error.
 
 use super::connect;
 use crate::{
@@ -19,57 +19,50 @@ use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberLis
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
-/// A key that a login without the right to it may not read; nothing is written there by looking.
+/// Read to test the user's permissions; never written.
 const PROBE_KEY: &[u8] = b"quorate/canary/adopt";
 
-/// A cluster as it is found.
 pub(super) struct ClusterInspection {
-    /// What the member that was asked first says of itself.
+    /// The status of the first member that responded.
     pub status: StatusReply,
-    /// All members.
     pub members: Vec<InspectedMember>,
-    /// Whether a majority confirms who they are, or why not.
+    /// Whether a majority confirmed the member list, or why not.
     pub confirmed: Result<(), String>,
-    /// The name under which it is managed already.
+    /// The cluster's name in the inventory, if it is already managed.
     pub managed_as: Option<String>,
-    /// Why the login cannot do what operations need.
+    /// Why the etcd user lacks the permissions that operations need.
     pub permission_error: Option<String>,
-    /// Whether the v2 store has keys.
     pub has_v2_keys: bool,
     /// Whether the connection mode was changed from direct to the SSH tunnel.
     pub fell_back_to_ssh: bool,
 }
 
-/// One member as it is found.
 pub(super) struct InspectedMember {
-    /// As listed.
     pub listed: ListedMember,
     /// The client URL that the console uses.
     pub client_url: String,
-    /// Why it does not answer; none when it does.
+    /// `None` if the member responds.
     pub status_error: Option<String>,
-    /// Its host.
     pub host: Option<HostSummary>,
-    /// The name of another cluster that has a member there.
+    /// The name of another cluster that has a member on the same host.
     pub other_cluster: Option<String>,
-    /// Its etcd on that host; none if the host has none for this member.
+    /// The member's etcd process, or `None` if its host has none.
     pub process: Result<Option<EtcdServer>, String>,
-    /// Who else looks after it.
+    /// Other tools that appear to manage this member.
     pub other_tools: Vec<&'static str>,
 }
 
 impl InspectedMember {
-    /// Its name; its id while it has none.
+    /// The member's name, or its ID if it has not started.
     pub fn name(&self) -> String {
         if self.listed.name.is_empty() { self.listed.id.to_string() } else { self.listed.name.clone() }
     }
 
-    /// Its etcd, where it was seen.
     pub fn process(&self) -> Option<&EtcdServer> {
         self.process.as_ref().ok()?.as_ref()
     }
 
-    /// Where clients reach it, in words.
+    /// The advertised client URLs, for display.
     pub fn client_urls(&self) -> String {
         match self.listed.client_urls.as_slice() {
             [] => "member not started yet".to_owned(),
@@ -77,7 +70,7 @@ impl InspectedMember {
         }
     }
 
-    /// Of a member whose etcd was not seen.
+    /// The layout to record when no etcd process was found.
     pub fn unknown_layout(&self) -> Layout {
         let unmanaged_reason = match (&self.host, &self.process) {
             (None, _) => "its host is not registered in the console".to_owned(),
@@ -89,16 +82,13 @@ impl InspectedMember {
 }
 
 /// Inspects the cluster, and writes the endpoint and the connection mode that work back to `params`.
-///
-/// # Errors
-/// No way in: at `endpoint`, `host` or `access`.
 pub(super) async fn inspect_cluster(
     planner: &Planner,
     params: &mut AdoptParams,
 ) -> Result<ClusterInspection, PlanError> {
     let hosts = planner.inventory.all_hosts().await?;
     let clusters = planner.inventory.all_clusters().await?;
-    // A secret never goes to another place than the one it was given for.
+    // Never send one cluster's credentials to another endpoint.
     if params.access.is_some()
         && let Some(holder) = clusters.iter().find(|c| c.access == params.access)
     {
@@ -159,7 +149,7 @@ pub(super) async fn inspect_cluster(
     })
 }
 
-/// Confirmed by a majority where there is one.
+/// The member list, confirmed by a majority if there is one.
 async fn member_list(client: &MemberClient) -> Result<MemberList, EtcdError> {
     match client.members(Consistency::Linearizable, DEADLINE).await {
         Ok(list) => Ok(list),
@@ -167,7 +157,7 @@ async fn member_list(client: &MemberClient) -> Result<MemberList, EtcdError> {
     }
 }
 
-/// Why a member does not respond; none if it does.
+/// Why a member does not respond, or `None` if it does.
 pub(super) async fn status_error(planner: &Planner, target: &ClusterTarget, member: &MemberTarget) -> Option<String> {
     match planner.client(target, member).await {
         Ok(client) => client.status(DEADLINE).await.err().map(|error| error.to_string()),
@@ -175,7 +165,7 @@ pub(super) async fn status_error(planner: &Planner, target: &ClusterTarget, memb
     }
 }
 
-/// Adds what the member's host reports.
+/// Adds the process and management tools found on the member's host.
 async fn inspect_host(
     planner: &Planner,
     clusters: &[ClusterRecord],
@@ -194,7 +184,7 @@ async fn inspect_host(
     Ok(InspectedMember { host: Some(host), process, ..member })
 }
 
-/// A cluster that has one of these members already.
+/// The name of a managed cluster that already has one of these members.
 fn managed_as(clusters: &[ClusterRecord], list: &MemberList) -> Option<String> {
     let shares_member = |c: &&ClusterRecord| {
         c.members.iter().any(|m| list.members.iter().any(|listed| listed.peer_urls.contains(&m.peer_url)))
@@ -202,7 +192,7 @@ fn managed_as(clusters: &[ClusterRecord], list: &MemberList) -> Option<String> {
     clusters.iter().find(shares_member).map(|c| c.name.clone())
 }
 
-/// Why this login cannot do what operations need; none when it can, or nobody says.
+/// Returns the error if etcd denies a test read. Other failures are ignored.
 async fn permission_error(client: &MemberClient) -> Option<String> {
     match client.canary_get(PROBE_KEY, DEADLINE).await {
         Err(error @ EtcdError::Refused { .. }) => Some(format!("cannot read a key: {error}")),

@@ -9,12 +9,12 @@ const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-u
 
 /// A member's configuration after each of the three passes. A pass with nothing to do repeats the previous one.
 pub(super) struct Stages {
-    /// It has TLS files and listens for both kinds of client. It still advertises HTTP, because Patroni and other clients
+    /// Has TLS files and listens for both HTTP and HTTPS. It still advertises HTTP, because Patroni and other clients
     /// that discover members switch to the advertised URLs, with or without a certificate.
     pub dual_protocol: MemberConfig,
-    /// Its peer URL uses HTTPS.
+    /// The peer URL uses HTTPS.
     pub peer_tls: MemberConfig,
-    /// It advertises and serves only HTTPS.
+    /// Advertises and serves only HTTPS.
     pub https_only: MemberConfig,
 }
 

@@ -1,4 +1,4 @@
-//! What is stopped on a host that is back, and what is left to a person.
+//! Tests which etcd installations are stopped and which are left to the user.
 
 use super::*;
 use crate::kinds::install_cluster::tests::host;
@@ -36,7 +36,7 @@ fn plan_for_task(
     super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")
 }
 
-/// The host of the third of three is back.
+/// The host of the removed member lab3 is back online.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(&leftover(Some(CONF), true), &MembershipStatus::NotMember)
 }

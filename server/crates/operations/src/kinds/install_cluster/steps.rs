@@ -1,4 +1,4 @@
-//! The steps of an install, in the guide's order. Invariant: pure; a lane per host, cluster-wide work from the console.
+//! The steps of an install. Pure. Host work has one lane per host, and cluster-wide work runs from the console.
 
 use crate::{
     certificates,
@@ -17,7 +17,6 @@ use quorate_domain::{
 
 const AGREE_SECONDS: u32 = 60;
 
-/// All steps.
 pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let mut steps = hosts.preparation_steps();
     steps.extend(certificate_authority(params, target));
@@ -33,12 +32,11 @@ pub(super) fn build(params: &InstallParams, hosts: &Provision<'_>, target: &Clus
     steps
 }
 
-/// All members answer.
 pub(in crate::kinds) fn agreement_step(target: &ClusterTarget) -> Step {
     cluster_step("members_agree", "Wait for all members to agree on a leader", target, wait_for_agreement(target))
 }
 
-/// The console takes the cluster over; undo forgets it.
+/// Adds the cluster to the inventory. The rollback removes it.
 pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTarget) -> Step {
     let mut step = cluster_step("register", "Add the cluster to the console", target, register(params, target));
     for lane in &mut step.lanes {
@@ -86,9 +84,11 @@ pub(in crate::kinds) fn write_files(
     })
 }
 
-/// A member of a new cluster first asks the others, in the order of their peer URLs, whether there is one already, and
-/// waits a second for each that listens and does not answer yet. Members started in the same moment all wait for each other,
-/// so the one that is asked first starts a moment earlier (`isMemberBootstrapped` in etcd's server package).
+/// Starts the member with the lowest peer URL first.
+///
+/// A bootstrapping member queries its peers in URL order to detect an existing cluster, and waits a second for each
+/// peer that listens but does not respond yet. Members started simultaneously would all wait for each other
+/// (`isMemberBootstrapped` in etcd's server package).
 fn start(hosts: &Provision<'_>, target: &ClusterTarget) -> Vec<Step> {
     let peer_url = |member_host: &&ProvisionHost<'_>| &target.members[member_host.index].peer_url;
     let Some(first) = hosts.hosts.iter().min_by_key(peer_url).filter(|_| hosts.hosts.len() > 1) else {
@@ -170,11 +170,11 @@ fn set_state_existing(
         content: render_conf(member_host, params, target, InitialState::Existing),
         before: Some(render_conf(member_host, params, target, InitialState::New)),
     };
-    // No undo of its own: the undo of `write_files` puts back what was there before either.
+    // No rollback is needed, because the rollback of `write_files` restores the original file.
     ReversibleActions { actions: vec![put.into()], undo: Vec::new() }
 }
 
-/// A canary through every member; units come back at boot.
+/// Tests a write through every member, and verifies that the units start at boot.
 pub(in crate::kinds) fn verify_step(
     member_hosts: &[ProvisionHost<'_>],
     params: &InstallParams,

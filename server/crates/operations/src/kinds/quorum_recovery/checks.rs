@@ -1,4 +1,4 @@
-//! What is held against a rescue before it starts, and what a person is told of it. Invariant: pure.
+//! The checks, warnings and notes of a quorum recovery. Pure.
 
 use super::{
     MemberDisposition, SourceInputs, SurvivorReport, source_host,
@@ -19,7 +19,7 @@ use quorate_domain::{
     version::Version,
 };
 
-/// What becomes of a member, and whether that is agreed to.
+/// Reports a member's disposition, and fails if the user's confirmations do not match it.
 pub(super) fn member_check(
     params: &RescueParams,
     report: &SurvivorReport,
@@ -102,7 +102,7 @@ pub(super) fn member_check(
     }
 }
 
-/// What a host that goes on needs.
+/// The checks for the host of an included member.
 pub(super) fn host_checks(
     member_host: &MemberHost,
     inspection: &HostInspection,
@@ -129,15 +129,15 @@ pub(super) fn host_checks(
         .as_ref()
         .map(|snapshot| snapshot.bytes)
         .or_else(|| report.member_data(source_host(source)).map(|r| r.db_bytes));
-    // What is opened is copied once more, and etcd allots a log of its own for it.
+    // The source host needs a second copy to open, and etcd preallocates a WAL for it.
     let temp_etcd_bytes =
         if source_host(source) == Some(&member_host.host.id) { own_bytes + restoring::WAL_BYTES } else { 0 };
-    // Beside those a cold copy, and what comes of it twice and a half.
+    // Every host needs a cold copy, and 2.5 times the database for the restore.
     let database = source_bytes.map_or(0, |bytes| bytes.0.saturating_mul(5) / 2);
     let needed = own_bytes + temp_etcd_bytes + database + restoring::WAL_BYTES;
     checks.push(restoring::data_disk_check(name, needed, inspection.data_free_bytes));
     checks.extend(inspection.v2_check(name));
-    // All but the host whose own data it is get it through the console.
+    // Every host except the source receives the data through the console.
     if source_host(source) != Some(&member_host.host.id) {
         checks.push(restoring::staging_check(
             name,
@@ -148,7 +148,7 @@ pub(super) fn host_checks(
     checks
 }
 
-/// Whether a majority can come back without a rescue.
+/// Fails if quorum exists or can be restored without a recovery.
 pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) -> Check {
     if report.has_quorum {
         let advice = "Repair or replace the members that are down, or restore the cluster in place";
@@ -167,7 +167,7 @@ pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) ->
     }
 }
 
-/// What a member's data knows, in words.
+/// Describes a member's WAL and database.
 fn describe_data(survivor: &Survivor) -> String {
     let Some(data) = &survivor.data else {
         return match (survivor.read_error(), survivor.moved_data_path.as_str()) {
@@ -186,7 +186,7 @@ fn describe_data(survivor: &Survivor) -> String {
     }
 }
 
-/// Whether the way is open, and what it loses.
+/// Checks that the recovery source is usable, and reports its data loss.
 pub(super) fn source_check(
     source: &RecoverySource,
     report: &SurvivorReport,
@@ -216,7 +216,7 @@ pub(super) fn source_check(
     )
 }
 
-/// What the cluster begins again from, for a title.
+/// Describes the recovery source for the plan's title.
 pub(super) fn describe_source(source: &RecoverySource, report: &SurvivorReport, inputs: &SourceInputs) -> String {
     let host = || {
         source_host(source)
@@ -230,7 +230,6 @@ pub(super) fn describe_source(source: &RecoverySource, report: &SurvivorReport, 
     }
 }
 
-/// What a person should know before.
 pub(super) fn warnings(
     record: &ClusterRecord,
     params: &RescueParams,

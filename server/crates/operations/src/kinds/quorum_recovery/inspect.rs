@@ -1,5 +1,5 @@
-//! What is left of a cluster, member by member: whether its etcd runs, what its data knows, and with which etcd a copy of it can be
-//! opened. Invariant: looks only, and asks nothing that needs quorum to be answered.
+//! Inspects the members of a cluster without quorum: whether etcd runs, the state of their data, and which etcd release
+//! can open it. Read-only, and needs no quorum.
 
 use super::voters;
 use crate::{
@@ -33,32 +33,30 @@ use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(15);
 
-/// What is left.
+/// The state of a cluster that has lost quorum.
 pub(super) struct SurvivorReport {
-    /// Of which cluster.
     pub cluster: ClusterId,
-    /// Members with hosts that the console knows.
+    /// The members whose hosts are registered.
     pub member_hosts: Vec<MemberHost>,
-    /// All members, the one that knows most first.
+    /// All members, the most up to date first.
     pub survivors: Vec<Survivor>,
-    /// Architectures of the hosts that are reached.
+    /// The architectures of the reachable hosts.
     pub archs: BTreeMap<HostId, Arch>,
-    /// Hosts on which an operation that has not ended keeps etcd from starting, whether it runs there or not.
+    /// The hosts where an unfinished operation holds the unit, whether or not etcd is running.
     pub held: BTreeSet<HostId>,
-    /// A majority answers after all.
+    /// A majority responds, so no recovery is needed.
     pub has_quorum: bool,
     /// How etcd's member list differs from the inventory.
     pub membership: MembershipDifference,
-    /// Good snapshots, in the order in which they are offered.
+    /// Usable snapshots, in the order in which they are offered.
     pub snapshots: Vec<Snapshot>,
-    /// Revisions that the console saw, oldest first.
+    /// The recorded revisions, oldest first.
     pub marks: Vec<(Timestamp, JsonU64)>,
-    /// When this was seen.
     pub now: Timestamp,
 }
 
 impl SurvivorReport {
-    /// All ways out, and which of them are not open. `named`: a snapshot that somebody chose, whose ever it is.
+    /// All recovery options, the usable ones first. `extra_snapshot` is included even if it belongs to another cluster.
     pub fn options(&self, extra_snapshot: Option<&Snapshot>) -> Vec<RecoveryOption> {
         let is_new = |extra_snapshot: &&Snapshot| self.snapshots.iter().all(|known| known.id != extra_snapshot.id);
         let snapshots: Vec<Snapshot> =
@@ -78,10 +76,8 @@ impl SurvivorReport {
     }
 }
 
-/// What a person is shown before a plan is made; `also`: a snapshot that is a way, whose ever it is.
-///
-/// # Errors
-/// No such cluster or snapshot, or the store failed.
+/// The survivors and recovery options that the user sees before planning. `extra_snapshot` is offered even if it
+/// belongs to another cluster.
 pub async fn survivors(
     planner: &Planner,
     id: &ClusterId,
@@ -107,10 +103,7 @@ pub async fn survivors(
     })
 }
 
-/// Looks at the cluster and at all hosts. `off`: hosts that the user declared off.
-///
-/// # Errors
-/// The store failed.
+/// Inspects the cluster and all of its hosts. `off` lists the hosts that the user declared off.
 pub(super) async fn inspect_survivors(
     planner: &Planner,
     record: &ClusterRecord,
@@ -172,7 +165,7 @@ async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: boo
     timeout(DECLARED_OFF_TIMEOUT, run).await.unwrap_or_else(|_| Err("the host does not respond over SSH".into()))
 }
 
-/// Members whose hosts nobody had registered when their cluster was adopted, and somebody has since: by their addresses.
+/// Matches members by address to hosts that were registered after the cluster was adopted.
 async fn hosts_registered_later(planner: &Planner, record: &ClusterRecord) -> Result<Vec<MemberHost>, PlanError> {
     if record.members.iter().all(|member| member.host.is_some()) {
         return Ok(Vec::new());
@@ -227,7 +220,8 @@ async fn inspect_survivor(
             survivor.problem.clear();
             match data {
                 Ok(DataDirState::Present(member_data)) => survivor.data = Some(member_data),
-                // Also of an operation that has ended: an undo or a fence may have left there what nobody else has.
+                // Report this for finished operations too: a rollback or fence may have moved aside the only copy of
+                // some data.
                 Ok(DataDirState::Empty { aside }) => survivor.moved_data_path = aside.unwrap_or_default(),
                 Ok(DataDirState::Unmounted { mount_point: at }) => {
                     survivor.problem = format!("{at} is not mounted");
@@ -240,15 +234,14 @@ async fn inspect_survivor(
     }
 }
 
-/// How its host is.
 struct UnitStatus {
     presence: SurvivorState,
     arch: Option<Arch>,
-    /// An operation that has not ended keeps its etcd from starting.
+    /// An unfinished operation holds the unit.
     held: bool,
 }
 
-/// How its host is, and what its data knows or why that could not be read.
+/// Reads the unit's status and the member's data. The inner error says why the data could not be read.
 async fn read_status_and_data(
     planner: &Planner,
     member: &ClusterMemberRecord,
@@ -266,7 +259,7 @@ async fn read_status_and_data(
     Ok((status, survivor::inspect_data_dir(&host, &member.data_dir, wal).await))
 }
 
-/// Reads `name=value` lines.
+/// Parses the `name=value` lines of `UNIT_STATUS_SCRIPT`.
 fn parse(text: &str) -> UnitStatus {
     let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('=')).collect();
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();
@@ -274,9 +267,9 @@ fn parse(text: &str) -> UnitStatus {
     let presence = match (field("ActiveState"), field("SubState"), field("Result")) {
         _ if field("LoadState") == "not-found" => SurvivorState::Absent,
         ("active" | "reloading", ..) | ("activating", "start", _) => SurvivorState::Running,
-        // Without quorum it never says that it is ready; where systemd does not wait for that for ever, it starts it anew.
+        // Without quorum, etcd never reports readiness, so systemd restarts it if the unit has a start timeout.
         (_, _, "timeout") => SurvivorState::Running,
-        // Whoever starts it: it stays down until that is lifted.
+        // The unit cannot start until the hold is lifted.
         ("inactive" | "failed", ..) if held => SurvivorState::Held,
         ("inactive", ..) => SurvivorState::Stopped,
         _ => SurvivorState::Failed,
@@ -284,7 +277,7 @@ fn parse(text: &str) -> UnitStatus {
     UnitStatus { presence, arch: Arch::from_uname(field("machine")), held }
 }
 
-/// The newest patch of the line of `version` that the console can bring from `base`; none if only what is installed is at hand.
+/// The newest patch release of `version`'s minor version that is available at `base`. `None` if there is none.
 pub(super) async fn newest_patch(base: &str, version: Version, arch: Arch) -> Option<Release> {
     let base = base.trim_end_matches('/').to_owned();
     let newer = version.patch_releases().into_iter().filter(|other| *other > version);
@@ -301,7 +294,7 @@ mod tests {
         net::TcpListener,
     };
 
-    /// A source that tells the digests of these versions, and has nothing else.
+    /// Starts a mirror that serves only the SHA256SUMS of these versions.
     async fn mirror(available: &'static [Version]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let base = format!("http://{}/", listener.local_addr().expect("an address"));

@@ -1,6 +1,10 @@
-//! The steps of a rescue, in an order that always leaves a way back to the old data until clients are let in. Invariant: pure; nothing is
-//! held or stopped while a majority answers, however long ago the plan was made; nobody is given up or fenced before a person opened the
-//! new cluster, nor while those who are given up have a quorum of their own; data is copied before any of it is opened or moved.
+//! The steps of a quorum recovery. Pure.
+//!
+//! - The old data can be restored until the cluster is opened to clients.
+//! - Nothing is held or stopped while a majority responds, however old the plan is.
+//! - No member is dropped or fenced before the user opens the new cluster, or while the excluded members have a quorum
+//!   of their own.
+//! - Data is copied before it is opened or moved.
 
 use crate::{
     effect::{
@@ -25,16 +29,16 @@ use quorate_domain::{
 
 /// Where the new cluster's data comes from.
 pub(super) enum DataSource<'a> {
-    /// A throw-away etcd opens a copy of this host's data.
+    /// A temporary etcd opens a copy of this host's database and WAL.
     DatabaseAndWal { host: HostId, temp_etcd: RecoveryEtcd<'a> },
-    /// The database of this host, as it is.
+    /// This host's database file, without its WAL.
     Database { host: HostId },
-    /// A snapshot of the vault, and whether etcd's own digest is at its end.
+    /// A snapshot from a vault. `has_checksum` says whether it ends with etcd's checksum.
     Vault { snapshot: SnapshotRef, has_checksum: bool },
 }
 
 impl DataSource<'_> {
-    /// What the new cluster needs of the copy of a host's data.
+    /// The part of a host's cold copy that the recovery depends on.
     fn required_data(&self, host: &HostId) -> RequiredData {
         match self {
             Self::DatabaseAndWal { host: from, .. } if from == host => RequiredData::All,
@@ -44,38 +48,32 @@ impl DataSource<'_> {
     }
 }
 
-/// A member whose host is reached and that cannot take part.
+/// A member whose host is reachable but that cannot take part.
 pub(super) struct ExcludedMember<'a> {
     pub member: &'a ClusterMemberRecord,
     pub host: &'a HostSummary,
-    /// How its unit was found.
     pub prior_state: PriorUnitState,
-    /// There is data.
     pub has_data: bool,
     pub wal_dir: Option<&'a str>,
     pub bytes: u64,
 }
 
-/// All that a rescue needs.
 pub(super) struct RecoveryPlanBuilder<'a> {
-    /// The members that go on, as a restore sees them.
+    /// The restore of the included members.
     pub restore: RestorePlanBuilder<'a>,
-    /// What their data has, in their order.
+    /// The data of each included member, in the same order.
     pub member_data: Vec<Option<&'a SurvivingData>>,
     pub source: DataSource<'a>,
     pub excluded: Vec<ExcludedMember<'a>>,
-    /// What is to be done on hosts that are not reached.
+    /// The fencing tasks for unreachable hosts.
     pub unfenced: Vec<HostCleanup>,
-    /// The members that are expected before, and from then on.
+    /// The inventory before the recovery.
     pub members_before: &'a [ClusterMemberRecord],
     pub members_after: Vec<ClusterMemberRecord>,
 }
 
 impl RecoveryPlanBuilder<'_> {
-    /// All steps, and the index of the first that cannot be taken back.
-    ///
-    /// # Errors
-    /// In words; a fault of this code.
+    /// Returns all steps and the index of the point of no return.
     pub fn build(&self) -> Result<(Vec<Step>, u32), String> {
         let mut steps = Vec::new();
         if let DataSource::Vault { snapshot, .. } = &self.source {
@@ -101,7 +99,8 @@ impl RecoveryPlanBuilder<'_> {
         steps.extend(self.restore.swap_data_steps());
         let (mut open, excluded) = (self.restore.open_steps(), self.excluded_target());
         if !excluded.members.is_empty() {
-            // Whoever lets clients in gives the others up: that is asked before, and seen to be right while all can still be taken back.
+            // Opening the cluster abandons the excluded members. Ask for confirmation and verify that they have no
+            // quorum while a rollback is still possible.
             let confirmation = open.first_mut().and_then(|first| first.confirmation.take());
             steps.push(self.verify_excluded_step(&excluded, confirmation));
             open.insert(0, self.fence_step(&excluded));
@@ -113,8 +112,8 @@ impl RecoveryPlanBuilder<'_> {
         Ok((steps, point_of_no_return))
     }
 
-    /// Goes on only while there is no quorum: a step may begin days after the plan was made, or again after it failed, and members that
-    /// came back meanwhile lose nothing.
+    /// Guards that there is still no quorum. A step can start or be retried days after planning, and members that came
+    /// back in the meantime must lose nothing.
     fn still_no_quorum_guard(&self) -> Action {
         let members = self.members_before.iter().map(MemberTarget::from).collect();
         let cluster = ClusterTarget { members, ..self.restore.target.clone() };
@@ -130,7 +129,7 @@ impl RecoveryPlanBuilder<'_> {
         Effect::Guard { condition, otherwise: otherwise.into() }.into()
     }
 
-    /// The members that do not go on, as they were reached before. The others answer for the new cluster by now.
+    /// The members that are not part of the recovered cluster. The included members already respond as the new cluster.
     fn excluded_target(&self) -> ClusterTarget {
         let is_included =
             |member: &ClusterMemberRecord| self.members_after.iter().any(|included| included.name == member.name);
@@ -138,8 +137,8 @@ impl RecoveryPlanBuilder<'_> {
         ClusterTarget { members: excluded.map(MemberTarget::from).collect(), ..self.restore.target.clone() }
     }
 
-    /// Once a person lets clients in. While the rescue was prepared, or waited, the others may have come back: what they have by then is
-    /// the newest, and undo brings this member back to them.
+    /// Runs after the user's confirmation. The excluded members may have regained quorum during the recovery. Their
+    /// data is then the newest, and a rollback lets the included members rejoin them.
     fn verify_excluded_step(&self, excluded: &ClusterTarget, confirmation: Option<Confirmation>) -> Step {
         let otherwise = "the excluded members are back and have quorum with all committed data. Roll back this operation to \
          avoid data loss";
@@ -148,8 +147,8 @@ impl RecoveryPlanBuilder<'_> {
         Step { confirmation, ..Step::new("alone", title, vec![Lane::new(self.restore.target.location(), work)]) }
     }
 
-    /// From here on the console knows only those that go on, and fences the others as soon as it reaches them. It asks again, because it
-    /// may begin long after the step before ended: the console died in between, or somebody cancelled and came back to it.
+    /// Removes the excluded members from the inventory and schedules their fencing. Checks for quorum again, because a
+    /// console crash or a cancellation can delay this step.
     fn fence_step(&self, excluded: &ClusterTarget) -> Step {
         let otherwise = "the excluded members are back and have quorum with all committed data. Choose Finish manually, then \
          replace the recovered members";
@@ -165,7 +164,7 @@ impl RecoveryPlanBuilder<'_> {
         )
     }
 
-    /// A cold copy of what is reached. Whoever is not begun with may have a disk that cannot be read.
+    /// Makes a cold copy on every reachable host. An unreadable disk is tolerated except on the source host.
     fn copy_step(&self) -> Option<Step> {
         let token = self.restore.token;
         let included = self.restore.members.iter().zip(&self.member_data).filter_map(|(restore, data)| {
@@ -203,7 +202,7 @@ impl RecoveryPlanBuilder<'_> {
             .ok_or_else(|| "member not found".into())
     }
 
-    /// Path of the database on the host that has it, and how many bytes it has at most.
+    /// The source host, the path of the database on it, and an upper bound for its size.
     fn source_database(&self) -> Option<(&HostId, String, u64)> {
         let (host, path) = match &self.source {
             DataSource::Vault { .. } => return None,
@@ -228,7 +227,7 @@ impl RecoveryPlanBuilder<'_> {
                 return restore.lane(ReversibleActions::default());
             };
             let transfer = self.transfer_action(restore, host, &path, bytes);
-            // Its digest is not known before it is made; it never leaves these hosts but through the console's hands.
+            // The checksum is unknown at planning time. The file moves only between these hosts, through the console.
             let work = restore.spec.prepare_from(vec![transfer], processing_seconds(bytes), false);
             Lane { unless: Some(restore.spec.is_prepared()), ..restore.lane(work) }
         })
@@ -251,7 +250,7 @@ impl RecoveryPlanBuilder<'_> {
         .into()
     }
 
-    /// What the console keeps of it; what is left over goes, and members that are left out stay down.
+    /// Records the new token, removes temporary files and retires the excluded members.
     fn finish_step(&self) -> Step {
         let snapshot = match &self.source {
             DataSource::Vault { snapshot, .. } => Some(snapshot),
@@ -280,12 +279,12 @@ impl ExcludedMember<'_> {
         Lane { diagnose: vec![service::journal(self.unit())], ..Lane::new(LaneLocation::for_host(self.host), work) }
     }
 
-    /// Stopped for sure: old data that is still served beside the new is what a rescue must never leave.
+    /// Stops the member and verifies it, so that old data is never served alongside the recovered cluster.
     fn stop(&self) -> Vec<Action> {
         restore::stop(self.unit(), &self.member.data_dir, ports(self.member), restore::STOP_WITHOUT_QUORUM_SECONDS)
     }
 
-    /// Its data is set aside and its unit disabled, so that the hold is not needed any more.
+    /// Moves the data aside and disables the unit, after which the hold can be lifted.
     fn retire(&self, token: &str) -> ReversibleActions {
         let retirement =
             Retirement { unit: self.unit(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }.actions();

@@ -1,4 +1,4 @@
-//! Which steps a rescue has for what is left, and what forbids it.
+//! Tests for the steps and checks of a quorum recovery.
 
 use super::*;
 use crate::{
@@ -31,7 +31,7 @@ fn member_data(term: u64, index: u64) -> SurvivingData {
     }
 }
 
-/// `lab1` … `labN` of which the first `up` are left, each with a longer log than the one before.
+/// `lab1` to `labN`, of which the first `up` survive. Each has a longer WAL than the previous one.
 fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
     let record = sample::context(size, &[]).record;
     let is_reachable = |n: u8| n <= up;
@@ -103,7 +103,7 @@ fn host_ids(from: u8, to: u8) -> Vec<HostId> {
     (from..=to).map(|n| host(n).id).collect()
 }
 
-/// One of three is left.
+/// One of three members survives.
 pub(crate) fn sample_plan() -> Plan {
     let (record, report) = survivor_report(3, 1);
     plan_for(&record, &report, Request { unfenced: host_ids(2, 3), ..Request::default() })
@@ -152,7 +152,7 @@ fn rescue_copies_data_first_and_opens_only_after_confirmation() {
     assert!(prepare.contains(".rescue-20261125-ab12cd34/saved.db"), "{prepare}");
 }
 
-/// Where a new cluster is forced, in all of a plan: path and content.
+/// The path and content of every file in the plan that sets `force-new-cluster`.
 fn force_new_cluster_files(plan: &Plan) -> Vec<(String, String)> {
     let undo = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.undo);
     let actions = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
@@ -178,7 +178,7 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
         let [(path, content)] = force_new_cluster_files(&plan).try_into().expect("one file");
         assert_eq!(path, format!("{scratch_dir}/etcd.conf"));
         assert!(content.contains(&format!("data-dir: '{scratch_dir}/data'")), "{content}");
-        // Nobody else is told to read that file, or to begin with its directory.
+        // No other step refers to that file or its data directory.
         for lane in plan.steps.iter().filter(|step| step.key != "take" && step.key != "note").flat_map(|s| &s.lanes) {
             assert!(!to_json(&lane.actions).contains(".rescue-20261125-ab12cd34/etcd.conf"), "{lane:?}");
             assert!(!to_json(&lane.actions).contains(".rescue-20261125-ab12cd34/data"), "{lane:?}");
@@ -311,7 +311,7 @@ fn snapshot_from_a_newer_etcd_is_a_refused_option() {
     assert_eq!(refused(&report.snapshots[1].id), "");
     let best = best_source(&report).expect("a way");
     assert_eq!(best, RecoverySource::Snapshot { snapshot: report.snapshots[1].id.clone() });
-    // One that somebody names is a way, whose ever it is.
+    // A snapshot that the user names is offered even if it belongs to another cluster.
     let extra = Snapshot { id: quorate_domain::SnapshotId::from_random([9; 10]), cluster: None, ..newer };
     assert_eq!(report.options(Some(&extra)).len(), report.options(None).len() + 1);
     assert_eq!(report.options(Some(&report.snapshots[0].clone())).len(), report.options(None).len());
@@ -434,7 +434,7 @@ fn rescue_accepts_held_hosts_and_rollback_keeps_the_hold() {
     assert!(!majority.advice.contains("Start etcd"), "it would not start: {}", majority.advice);
     assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty() && !lane.actions.is_empty()));
     assert!(to_json(&step(&plan, "start").lanes).contains("quorate-hold"), "the rescue's own end lifts it");
-    // One that cannot take part was held just the same.
+    // An excluded member keeps its hold too.
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
     assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty()), "{:?}", step(&plan, "hold"));

@@ -7,7 +7,7 @@ use quorate_domain::{
 };
 use quorate_etcd::MemberList;
 
-/// A member of etcd's list.
+/// An entry in etcd's member list.
 struct EtcdMember {
     peer_urls: Vec<String>,
     is_voter: bool,

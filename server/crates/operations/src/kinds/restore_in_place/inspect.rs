@@ -1,5 +1,5 @@
-//! What a restore finds: who answers, and what lies on each member's host. Invariant: looks only, and asks nothing that needs
-//! quorum to be answered; a host that is not reached is a failed check.
+//! Inspects the members and their hosts for a restore. Read-only, and needs no quorum. An unreachable host becomes a
+//! failed check.
 
 use super::settings;
 use crate::{
@@ -28,7 +28,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(20);
-/// For the way to a member and its answer.
+/// Covers both the connection and the request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member and its host.
@@ -38,39 +38,34 @@ pub(in crate::kinds) struct MemberHost {
     pub inspection: Result<HostInspection, String>,
 }
 
-/// What lies on a host.
+/// The etcd installation and data on a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::kinds) struct HostInspection {
-    /// Its etcd runs, or tries to.
+    /// The unit is running or starting.
     pub running: bool,
-    /// Its etcd's version.
     pub etcd_version: Option<Version>,
     /// Path of etcdutl, or of an etcdctl that can restore snapshots; empty if there is neither.
     pub etcdutl: String,
-    /// Its version.
     pub etcdutl_version: Option<Version>,
-    /// Bytes free where the data lies.
     pub data_free_bytes: Option<u64>,
-    /// Bytes free where what is brought lies before that.
+    /// Free space in the upload staging directory.
     pub staging_free_bytes: Option<u64>,
-    /// `owner:group` of the data.
+    /// `owner:group` of the data; empty if the data directory is missing.
     pub owner: String,
-    /// An operation with this token was here.
+    /// An earlier operation used this token on the host.
     pub token_used: bool,
-    /// It set a member's data aside, which still lies there.
+    /// The data that this token's operation moved aside still exists.
     pub has_aside_data: bool,
-    /// An operation that has not ended keeps its etcd from starting.
+    /// An unfinished operation holds the unit.
     pub held: bool,
-    /// Its configuration.
     pub config: MemberConfig,
-    /// Its configuration before an unfinished operation restricted the listeners to loopback.
+    /// The configuration before an unfinished operation restricted the listeners to loopback.
     pub config_before: Option<MemberConfig>,
-    /// Its WAL directory, if that is separate.
+    /// The WAL directory, if it is separate.
     pub wal_dir: Option<String>,
 }
 
 impl HostInspection {
-    /// How its unit was found.
     pub fn prior_state(&self) -> PriorUnitState {
         PriorUnitState::new(self.held, self.running)
     }
@@ -81,23 +76,22 @@ impl HostInspection {
         enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
     }
 
-    /// The configuration with which it serves clients.
+    /// The configuration with which the member serves clients.
     pub fn open_config(&self) -> &MemberConfig {
         self.config_before.as_ref().unwrap_or(&self.config)
     }
 }
 
-/// The cluster as it answers.
 pub(in crate::kinds) struct LiveStatus {
-    /// Names of the voters that answer. No snapshot is taken of a learner: it may be far behind.
+    /// Learners are omitted: they may be far behind, so no snapshot is taken from them.
     pub responding_voters: Vec<String>,
-    /// The newest revision among all that answer.
+    /// The highest revision that any member reports.
     pub revision: Option<JsonU64>,
-    /// The members that are confirmed, or why none are.
+    /// The error says why there is no confirmed member list.
     pub observation: Result<Observation, String>,
 }
 
-/// Asks each member by itself, and all of them who is in the cluster.
+/// Queries each member's status and the member list.
 pub(in crate::kinds) async fn live_status(planner: &Planner, record: &ClusterRecord) -> LiveStatus {
     let target = ClusterTarget::from(record);
     let query = async |member: &MemberTarget| {
@@ -115,16 +109,12 @@ pub(in crate::kinds) async fn live_status(planner: &Planner, record: &ClusterRec
     }
 }
 
-/// Names of those that answered as voters.
 fn responding_voters(members: &[MemberTarget], statuses: &[Option<StatusReply>]) -> Vec<String> {
     let responding = members.iter().zip(statuses).filter_map(|(member, status)| Some((member, status.as_ref()?)));
     responding.filter(|(_, status)| !status.is_learner).map(|(member, _)| member.name.clone()).collect()
 }
 
-/// Looks at the hosts of all members; names of members whose hosts the console does not know.
-///
-/// # Errors
-/// The store failed.
+/// Inspects the hosts of all members. Also returns the names of members whose hosts are not registered.
 pub(in crate::kinds) async fn inspect_hosts(
     planner: &Planner,
     record: &ClusterRecord,
@@ -133,10 +123,7 @@ pub(in crate::kinds) async fn inspect_hosts(
     inspect_hosts_except(planner, record, token, &BTreeMap::new()).await
 }
 
-/// Like [`sites`], but does not connect to the hosts in `unreachable`, which maps each to the cause.
-///
-/// # Errors
-/// The store failed.
+/// Like [`inspect_hosts`], but does not connect to the hosts in `unreachable`, which maps each to the cause.
 pub(in crate::kinds) async fn inspect_hosts_except(
     planner: &Planner,
     record: &ClusterRecord,
@@ -160,7 +147,8 @@ pub(in crate::kinds) async fn inspect_hosts_except(
     Ok((member_hosts.await, unregistered))
 }
 
-/// $1 unit, $2 data directory, $3 token, $4 the hold, $5 etcd. Before 3.6, etcdctl restores snapshots too, and some packages have no etcdutl.
+/// $1 unit, $2 data directory, $3 token, $4 the hold, $5 etcd. Before 3.6, etcdctl restores snapshots too, and some
+/// packages have no etcdutl.
 const INSPECT_SCRIPT: &str = r#"say() { printf '%s\t%s\n' "$1" "$2"; }
 say state "$(systemctl show --property=ActiveState --value "$1")"
 version=$("$5" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
@@ -216,14 +204,14 @@ async fn inspect_host(
     })
 }
 
-/// Whether it listens for clients on its own host only, and is expected to serve others.
+/// Whether the member listens for clients only on loopback, although its recorded URL is not local.
 fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> bool {
     let listeners = config.get("listen-client-urls").unwrap_or_default();
     let local = listeners.split(',').map(str::trim).all(is_loopback_url);
     !listeners.is_empty() && local && !is_loopback_url(member.client_url.trim())
 }
 
-/// The configuration that the operation replaced whose token is in `closed`.
+/// The configuration that was replaced by the operation whose token is in `closed`.
 async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, String> {
     match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
         Some(token) => closed.before_operation(host, token).await,
@@ -245,7 +233,7 @@ async fn run_inspect_script(
     Ok(output.text().into_owned())
 }
 
-/// Reads `name<tab>answer` lines; and whether the unit runs or tries to.
+/// Parses `name<tab>value` lines. Also returns whether the unit is running or starting.
 fn parse(text: &str) -> (BTreeMap<&str, &str>, bool) {
     let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
     let state = fields.get("state").copied().unwrap_or_default();

@@ -27,10 +27,10 @@ pub(in crate::kinds) fn wal_dir(config: &MemberConfig) -> Option<String> {
     config.path("wal-dir").filter(|dir| Path::new(dir) != Path::new(&data_dir(config)).join("member/wal"))
 }
 
-/// The member's configuration once it is open to clients, and until then.
+/// Returns the member's final configuration, and the loopback-only one that it uses until the cluster is opened to
+/// clients.
 ///
-/// # Errors
-/// The configuration belongs to another member, would undo the restore, or cannot be changed.
+/// Fails if the configuration belongs to another member, would undo the restore, or cannot be changed.
 pub(in crate::kinds) fn open_and_closed_configs(
     member: &ClusterMemberRecord,
     config: &MemberConfig,

@@ -1,5 +1,7 @@
-//! The steps of a restore in place, in an order that leaves a way back until clients are let in. Invariant: pure; no member starts
-//! before all are restored, and none serves clients beyond its host before a person said so.
+//! The steps of an in-place restore. Pure.
+//!
+//! No member starts before all are restored, and none serves remote clients before the user confirms. Until then, a
+//! rollback restores the old data.
 
 use super::inspect::{HostInspection, MemberHost};
 use crate::{
@@ -21,24 +23,23 @@ use quorate_domain::{
     snapshots::ContentSummary,
 };
 
-/// What members of a restored cluster may take to elect: they read a database first.
+/// Restored members must load their database before they elect a leader.
 const AGREE_SECONDS: u32 = 180;
 const RESTART_SECONDS: u32 = 180;
 
-/// One member with all that its lanes need.
+/// The inputs for one member's lanes.
 pub(in crate::kinds) struct MemberRestore<'a> {
     pub member_host: &'a MemberHost,
     pub inspection: &'a HostInspection,
-    /// Its configuration once clients are let in.
+    /// The configuration once the cluster is open to clients.
     pub open_config: MemberConfig,
-    /// Its configuration until then.
+    /// The loopback-only configuration until then.
     pub closed_config: MemberConfig,
     pub spec: RestoreSpec<'a>,
 }
 
-/// What the whole restore needs.
 pub(in crate::kinds) struct RestorePlanBuilder<'a> {
-    /// The cluster as it is reached by clients.
+    /// The cluster at its normal client URLs.
     pub target: ClusterTarget,
     pub members: Vec<MemberRestore<'a>>,
     pub content: Option<&'a ContentSummary>,
@@ -46,16 +47,15 @@ pub(in crate::kinds) struct RestorePlanBuilder<'a> {
     /// How long a member may take to stop before it is killed.
     pub stop_seconds: u32,
     pub token: &'a str,
-    /// The revision it begins at, where that is known.
+    /// The restored cluster's initial revision, if known.
     pub revision: Option<JsonU64>,
-    /// Names of voters that answer now.
     pub responding_voters: &'a [String],
-    /// Names of members that are down while the others have a quorum; none where there is no quorum to come back to.
+    /// The members that are down in a cluster with quorum. `None` if there is no quorum for a rollback to wait for.
     pub down: Option<Vec<String>>,
 }
 
 impl RestorePlanBuilder<'_> {
-    /// All steps, and the index of the first that cannot be taken back.
+    /// Returns all steps and the index of the point of no return.
     pub fn build(&self, snapshot: &SnapshotRef, has_checksum: bool) -> (Vec<Step>, u32) {
         let mut steps: Vec<Step> = self.safety_snapshot_step().into_iter().collect();
         steps.push(self.fetch_step(snapshot));
@@ -69,7 +69,7 @@ impl RestorePlanBuilder<'_> {
         (steps, u32::try_from(first_open).unwrap_or(u32::MAX))
     }
 
-    /// The snapshot of a vault lies restored beside the data of each.
+    /// Uploads the snapshot and restores it next to each member's data.
     pub fn prepare_step(&self, snapshot: &SnapshotRef, has_checksum: bool) -> Step {
         self.step_per_member("prepare", "Upload the snapshot and restore it next to the existing data", |restore| {
             Lane {
@@ -79,7 +79,7 @@ impl RestorePlanBuilder<'_> {
         })
     }
 
-    /// All are stopped, and stay so.
+    /// Holds and stops all members.
     pub fn stop_steps(&self) -> Vec<Step> {
         let hold =
             self.step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
@@ -96,7 +96,7 @@ impl RestorePlanBuilder<'_> {
         [hold].into_iter().chain(followers).chain([stop]).collect()
     }
 
-    /// What was prepared takes the place of the old data, and all follow one leader with it.
+    /// Swaps in the restored data, starts the members and verifies them.
     pub fn swap_data_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         steps.push(self.step_per_member("set_aside", "Move the existing data aside", |restore| {
@@ -130,12 +130,12 @@ impl RestorePlanBuilder<'_> {
         steps
     }
 
-    /// The same step at each of them.
+    /// A step with one lane per member.
     pub fn step_per_member(&self, key: &str, title: &str, lane: impl Fn(&MemberRestore<'_>) -> Lane) -> Step {
         Step::new(key, title, self.members.iter().map(lane).collect())
     }
 
-    /// What is in the cluster now, member by member: the last way back of all. Its undo comes last, and sees that the old
+    /// Takes a snapshot of each responding voter as a last resort. Its rollback runs last and verifies that the old
     /// cluster is back.
     fn safety_snapshot_step(&self) -> Option<Step> {
         let save = |member: &String| {
@@ -148,12 +148,12 @@ impl RestorePlanBuilder<'_> {
         };
         let title = "Take a snapshot of every reachable voting member";
         let mut step = Step::new("save", title, vec![Lane::new(self.target.location(), actions)]);
-        // A member that dies meanwhile must not keep a broken cluster from being restored.
+        // A member that fails now must not block the restore of a broken cluster.
         step.skippable = true;
         (!self.responding_voters.is_empty()).then_some(step)
     }
 
-    /// The console reads the snapshot out of its vault.
+    /// Downloads the snapshot from its vault to the console.
     pub fn fetch_step(&self, snapshot: &SnapshotRef) -> Step {
         let snapshot_work = |snapshot_work: fn(SnapshotRef) -> SnapshotWork| {
             vec![Effect::Snapshot(snapshot_work(snapshot.clone())).into()]
@@ -165,14 +165,14 @@ impl RestorePlanBuilder<'_> {
         Step::new("fetch", "Fetch the snapshot from backup storage", vec![Lane::new(self.target.location(), actions)])
     }
 
-    /// The members of which the first `open` are open to clients.
+    /// The target when only the first `open` members are open to clients.
     fn partly_open_target(&self, open: usize) -> ClusterTarget {
         let members = self.target.members.iter().enumerate();
         let members = members.map(|(i, m)| MemberTarget { loopback: i >= open, ..m.clone() }).collect();
         ClusterTarget { members, ..self.target.clone() }
     }
 
-    /// What a later return needs to say how much it would lose.
+    /// Records the initial revision, so that a later revert can report its data loss.
     fn record_initial_revision(&self) -> ReversibleActions {
         let Some(revision) = self.revision else { return ReversibleActions::default() };
         let (root, path) = (Ownership::new("root", "root", 0o600), restored_revision_path(self.token));
@@ -199,7 +199,7 @@ impl RestorePlanBuilder<'_> {
         }))
     }
 
-    /// Opened one after another, as any restart; the first waits for a person.
+    /// Opens the members to clients in a rolling restart. The first step waits for the user's confirmation.
     pub fn open_steps(&self) -> Vec<Step> {
         let open = |(i, restore): (usize, &MemberRestore<'_>)| {
             let name = &restore.member_host.member.name;
@@ -244,7 +244,7 @@ impl RestorePlanBuilder<'_> {
         }
     }
 
-    /// What the console keeps of it, and what is left over.
+    /// Records the new token and removes temporary files.
     pub fn finish_step(&self, snapshot: Option<&SnapshotRef>) -> Step {
         let mut actions: Vec<Action> = vec![ClusterUpdate::token(self.token)];
         let released = snapshot.map(|snapshot| SnapshotWork::Release(snapshot.clone()));
@@ -258,7 +258,7 @@ impl RestorePlanBuilder<'_> {
     }
 }
 
-/// Goes on only if a member has what the snapshot had, as it was at `revision`.
+/// Guards that a member's keys at `revision` match the snapshot.
 pub(in crate::kinds) fn content_guard(
     cluster: &ClusterTarget,
     member: &str,
@@ -274,7 +274,7 @@ pub(in crate::kinds) fn content_guard(
     Effect::Guard { condition, otherwise }.into()
 }
 
-/// The ports that are closed once a member is stopped: clients' and peers'.
+/// The member's client and peer ports.
 pub(in crate::kinds) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
     let port = |url: &str, default| split_url(url).map_or(default, |(_, port)| port);
     [port(&member.client_url, 2379), port(&member.peer_url, 2380)]
@@ -296,7 +296,7 @@ impl MemberRestore<'_> {
         restore::stop(self.unit(), &self.member_host.member.data_dir, ports(&self.member_host.member), seconds)
     }
 
-    /// A restored member gets its id from the new token.
+    /// The ID is unknown, because a restored member derives it from the new token.
     fn member_ref(&self) -> MemberRef {
         let MemberTarget { name, peer_url, client_url, .. } = MemberTarget::from(&self.member_host.member);
         MemberRef { name, id: None, peer_url, client_url }

@@ -1,4 +1,4 @@
-//! What a restore in place plans, by what is found.
+//! Tests for the steps and checks of an in-place restore.
 
 use super::{
     settings::{on_loopback, open_and_closed_configs, wal_dir},
@@ -50,7 +50,7 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
     build_plan(&record, &params, &snapshot, &live, &member_hosts, &[]).expect("a plan")
 }
 
-/// Three members that answer.
+/// Three responding members.
 pub(crate) fn sample_plan() -> Plan {
     plan_with(|_, _, _| {})
 }

@@ -1,4 +1,4 @@
-//! Steps and parts of the TLS operations.
+//! The steps and actions of the TLS operations.
 
 use super::{Node, TlsSurvey};
 use crate::{
@@ -26,7 +26,8 @@ pub fn create_ca(survey: &TlsSurvey, slot: CaSlot) -> Option<Step> {
     survey.pki.ca(slot).is_none().then_some(step)
 }
 
-/// Replaces a certificate and its key, and keeps the Common Name and the names. etcd reads both files at each handshake.
+/// Replaces a certificate and its key, and keeps the Common Name and the names. etcd reads both files at each
+/// handshake.
 pub fn replace_pair(node: &Node, pair: &KeyPairFiles, issuer: Issuer, token: &str) -> ReversibleActions {
     let write = PkiWork::WriteCertificate {
         issuer,
@@ -41,7 +42,7 @@ pub fn replace_pair(node: &Node, pair: &KeyPairFiles, issuer: Issuer, token: &st
     files::back_up(&pair.certificate, token).then(files::back_up(&pair.key, token)).then(write)
 }
 
-/// `files`, and then a wait until the member serves them.
+/// Writes `files`, then waits until the member serves them.
 ///
 /// A running member is not restarted. A stopped one is started, because a power failure between the writes of a
 /// certificate and its key leaves a pair that etcd refuses.
@@ -64,7 +65,7 @@ fn reset_failed(unit: &str) -> Action {
     Run::new(["systemctl", "reset-failed", unit]).allow_status(1).into()
 }
 
-/// One member's turn in a rolling change.
+/// The restart of one member in a rolling change.
 pub struct Restart<'a> {
     pub node: &'a Node,
     pub member: &'a ClusterMember,
@@ -78,9 +79,9 @@ pub struct Restart<'a> {
 }
 
 impl Restart<'_> {
-    /// Transfers leadership, applies `in_etcd` and `on_host`, and restarts the member.
+    /// Transfers leadership, applies `etcd_changes` and `host_changes`, and restarts the member.
     ///
-    /// The rollback reverts `in_etcd` only after the restart, because etcd may have no quorum until then.
+    /// The rollback reverts `etcd_changes` only after the restart, because etcd may have no quorum until then.
     pub fn step(
         &self,
         stage: &str,

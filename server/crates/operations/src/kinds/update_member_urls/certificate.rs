@@ -23,10 +23,8 @@ struct AddressChange {
     to: String,
 }
 
-/// The work that replaces the certificates which lack a new address; empty if all have it.
-///
-/// # Errors
-/// A failed check: the console cannot issue a certificate that is needed.
+/// The actions that replace the certificates that lack a new address. Returns a failed check if a required certificate
+/// cannot be issued.
 pub(super) async fn reissue(
     planner: &Planner,
     member: &ClusterMember,

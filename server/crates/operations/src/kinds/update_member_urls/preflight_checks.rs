@@ -1,5 +1,5 @@
-//! Whether the new addresses of a member can be had: on its host, from the others, and from the console. Invariant: looks only;
-//! a port that etcd holds itself is its own to give, because it is restarted.
+//! Checks that a member's new addresses are available on its host, and reachable from the other members and the
+//! console. Read-only. A port that the member itself uses counts as free, because the member restarts.
 
 use crate::{
     context::Planner,
@@ -20,20 +20,17 @@ use quorate_domain::{
 use quorate_remote::{facts, firewall, ports};
 use std::net::IpAddr;
 
-/// What was seen.
 #[derive(Default)]
 pub(super) struct UrlPreflight {
-    /// Verdicts.
     pub checks: Vec<Check>,
-    /// Who is connected to the client URL that goes, in a sentence.
+    /// Warnings about the clients that use the old client URL.
     pub client_warnings: Vec<String>,
     /// Replaces certificates that lack a new address.
     pub certificates: ReversibleActions,
 }
 
 impl UrlPreflight {
-    /// Looks at the member's host, from the others' hosts, and from here. A host that is not reached says nothing: that its
-    /// file cannot be written is a check of its own.
+    /// Runs the checks. Returns none for an unreachable host, which the configuration check reports.
     pub(super) async fn run(
         planner: &Planner,
         context: &PlanningContext,
@@ -81,14 +78,14 @@ impl UrlPreflight {
     }
 }
 
-/// Whether another member would reach it there.
+/// Tests the connection from another member to the new peer address.
 async fn peer_port_check(from: &ClusterMember, name: &str, to: &(String, u16)) -> Option<Check> {
     let connection = from.connection.as_ref()?;
     let results = ports::probe(connection, std::slice::from_ref(to)).await.ok()?;
     Some(preflight::port_check(&from.name(), name, to.1, results.first().copied()?))
 }
 
-/// Whether the host has the addresses, and the ports are free or its etcd's own.
+/// Checks that the host has the new addresses, and that the ports are free or used by this member.
 fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrlsParams) -> Vec<Check> {
     let current: Vec<(String, u16)> =
         [&member_ref.peer_url, &member_ref.client_url].into_iter().filter_map(|url| split_url(url).ok()).collect();

@@ -1,10 +1,10 @@
-//! Plans of members that move, as their scenes ask for them.
+//! Tests for the plans that change a member's URLs.
 
 use super::*;
 use crate::membership::sample;
 use quorate_domain::MemberId;
 
-/// The scene with files as an install leaves them.
+/// Gives the members the configuration that an install writes.
 fn configured(mut context: PlanningContext) -> PlanningContext {
     let peers = membership::initial_cluster(&context, &[], &[]);
     for (n, member) in (1..).zip(&mut context.members) {
@@ -21,7 +21,7 @@ fn configured(mut context: PlanningContext) -> PlanningContext {
     context
 }
 
-/// The plan by which the member `n` gets these ports; 0 leaves one out.
+/// The plan that gives member `n` these ports. A port of 0 stays unchanged.
 fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<Plan, PlanError> {
     let context = configured(context);
     let url = |port| if port == 0 { String::new() } else { format!("http://10.77.0.1{n}:{port}") };
@@ -36,7 +36,7 @@ fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<P
     build_plan(&context, &params, UrlPreflight::default())
 }
 
-/// The second of three gets both ports anew.
+/// Changes both ports of the second of three members.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(sample::context(3, &[]), 2, 2390, 2389).expect("a plan")
 }

@@ -33,7 +33,7 @@ case $1 in /usr/bin/* | /bin/*)
 esac
 true"#;
 
-/// What a member's host reports.
+/// The facts about a member's host.
 #[derive(Default)]
 pub(super) struct Facts {
     pub arch: Option<Arch>,

@@ -68,8 +68,8 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
     Ok(releases)
 }
 
-/// The newest release that the source has for a stop. If the console cannot tell, the newest known release: the hosts may
-/// reach a source that the console does not.
+/// The newest release that the source has for a stop. If the console cannot tell, the newest known release: the hosts
+/// may reach a source that the console does not.
 async fn archived_stop(base_url: &str, stop: Version, arch: Arch) -> Version {
     let candidates: Vec<Version> = stop.patch_releases().into_iter().filter(|version| *version >= stop).collect();
     newest_available(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)

@@ -22,15 +22,15 @@ use quorate_domain::{
 
 /// The leader updates the cluster version every 4 s.
 const CLUSTER_VERSION_SECONDS: u32 = 60;
-/// The first line without the v2 store.
+/// The first minor version without the v2 store.
 const WITHOUT_V2: (u16, u16) = (3, 6);
 
-/// A member as the steps so far leave it.
+/// A member's state after the steps planned so far.
 struct PlannedMember<'a> {
     node: &'a Node<'a>,
     stage: StagingDir,
     config: MemberConfig,
-    /// The staged release that it runs; `None` for its original binaries.
+    /// The staged release that the member runs; `None` for its original binaries.
     release: Option<Version>,
     /// See [`Node::tool_release`].
     tool_release: Option<Version>,
@@ -138,7 +138,7 @@ impl StepBuilder<'_> {
         indexes
     }
 
-    /// Notes that a member restarts, which moves leadership away from it.
+    /// Updates the expected leader, because a restart transfers leadership away from the member.
     fn track_restart(&mut self, id: MemberId) {
         if self.leader == Some(id) {
             self.leader = self.context.roster.next_leader(id).map(|next| next.id).or(self.leader);
@@ -169,7 +169,7 @@ impl StepBuilder<'_> {
         self.plan.checks.push(Check::new("etcd_conf", name, Verdict::Fail, reason, advice));
     }
 
-    /// Prepares the cluster for its first member on the line of `to`.
+    /// Prepares the cluster for its first member on the minor version of `to`.
     fn start_minor_change(&mut self, to: Version, v2: &V2Data) {
         // The cluster version follows the oldest member.
         let oldest = self.members.iter().map(PlannedMember::version).min().unwrap_or(to);
@@ -186,8 +186,8 @@ impl StepBuilder<'_> {
             self.cluster_step("cluster_version".into(), title, reset_actions, Vec::new());
         }
         if to.major_minor() == WITHOUT_V2 {
-            // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two. A
-            // later 3.5 corrects an entry only when that member restarts or is updated.
+            // etcd before 3.5.20 leaves promoted members as learners in the v3 store, and 3.6 does not start with two.
+            // A later 3.5 corrects an entry only when that member restarts or is updated.
             let save = vec![Effect::SaveMembers { cluster: self.target.clone() }.into()];
             self.cluster_step("save_members".into(), "Write the member list to the v3 store".into(), save, Vec::new());
             self.remove_v2(v2);
@@ -217,7 +217,7 @@ impl StepBuilder<'_> {
         }
     }
 
-    /// Follows the last member on the line of `to`.
+    /// Adds the steps that follow the last member's change to the minor version of `to`.
     fn finish_minor_change(&mut self, to: Version) {
         let minor = minor_version(to);
         if !self.is_upgrade {

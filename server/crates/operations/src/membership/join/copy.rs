@@ -85,7 +85,8 @@ impl Template {
         config.on_host(&translation.to.hostname)?.with(&changes)
     }
 
-    /// Where a host with this installation gets its unit file; `from_package` says whether the plan installs the package.
+    /// Where a host with this installation gets its unit file; `from_package` says whether the plan installs the
+    /// package.
     pub fn unit_source(&self, host: &EtcdFacts, from_package: bool) -> UnitSource {
         let vendor_unit = self.config.files().iter().any(|file| file.role == FileRole::Unit && file.packaged);
         let has_package = from_package || host.packaged;

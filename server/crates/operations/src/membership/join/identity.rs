@@ -27,12 +27,13 @@ pub(super) struct Identity {
 pub(super) struct Translation {
     pub from: Identity,
     pub to: Identity,
-    /// For each DNS name that `from` advertises, the name that `to` advertises. Without an entry, it advertises its address.
+    /// For each DNS name that `from` advertises, the name that `to` advertises. Without an entry, it advertises its
+    /// address.
     pub dns: BTreeMap<String, String>,
 }
 
 impl Translation {
-    /// Replaces each whole occurrence of the old member's names and address in `text`.
+    /// Replaces the old member's names and address in `text`, matching whole words only.
     pub fn rename(&self, text: &str) -> String {
         let (from, to) = (&self.from, &self.to);
         let mut pairs: Vec<(&str, &str)> = self.dns.iter().map(|(old, new)| (old.as_str(), new.as_str())).collect();
@@ -75,7 +76,8 @@ impl Translation {
         distinct(urls.split(',').map(str::trim).map(translate)).join(",")
     }
 
-    /// The new member's address for the purpose that `old` has on the old member. Hosts can have a separate client network.
+    /// The new member's address for the purpose that `old` has on the old member. Hosts can have a separate client
+    /// network.
     fn address(&self, old: &str) -> String {
         let other_network =
             self.to.addresses.iter().find(|address| old != self.from.address && same_network(address, old));

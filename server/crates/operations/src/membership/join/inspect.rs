@@ -28,9 +28,6 @@ use quorate_domain::{
 use std::collections::BTreeMap;
 
 /// Inspects the hosts of the new members and completes the request.
-///
-/// # Errors
-/// Invalid parameters, or the store failed.
 pub(crate) async fn inspect_hosts(
     planner: &Planner,
     context: &PlanningContext,
@@ -81,7 +78,8 @@ pub(crate) async fn inspect_hosts(
     Ok(joining)
 }
 
-/// Completes the members and the source of the binaries. A host's paths depend on its name, so this precedes the survey.
+/// Completes the members and the source of the binaries. A host's paths depend on its name, so this precedes the
+/// survey.
 async fn fill_defaults(
     planner: &Planner,
     joining: &mut JoinPlan,
@@ -157,7 +155,7 @@ async fn translations(
     translations
 }
 
-/// Adjusts the facts of `host` to the time after its member was removed. Anything that the removal does not stop or
+/// Adjusts the facts of `host` to its state after its member is removed. Anything that the removal does not stop or
 /// move aside must still fail its check.
 pub(super) fn assume_removed(
     host: &mut HostSummary,
@@ -175,7 +173,7 @@ pub(super) fn assume_removed(
     }
 }
 
-/// Refuses a name or an address that a remaining member has.
+/// Rejects a name or address that a remaining member uses.
 pub(super) fn check_names_are_free(
     context: &PlanningContext,
     members: &[InstallMember],

@@ -37,24 +37,21 @@ pub(super) const TLS_SETTINGS: [&str; 10] = [
 pub(super) struct Template {
     pub identity: Identity,
     pub config: MemberConfig,
-    /// Its URLs in the member list.
+    /// The peer URL in the member list.
     pub peer_url: String,
     pub client_urls: Vec<String>,
     pub data_dir: String,
     /// The settings of the other members. A path that they share is not named after one member.
     pub shared_values: Vec<String>,
     pub tls: TlsFiles,
-    /// Whether its etcd was installed by the package manager.
+    /// Whether the package manager installed etcd.
     pub packaged: bool,
     /// The ownership of [`Self::directories`].
     pub ownership: BTreeMap<String, Ownership>,
 }
 
 impl Template {
-    /// Reads a member that stays, preferably a healthy one with the cluster's usual ports.
-    ///
-    /// # Errors
-    /// No member's configuration can be read.
+    /// Reads a remaining member, preferably a healthy one with the cluster's usual ports.
     pub async fn read(context: &PlanningContext, without: &[MemberId]) -> Result<Self, String> {
         let (member, mut template) = Self::choose(context, without)?;
         let member_error = |reason: String| format!("{}: {reason}", member.name());
@@ -116,7 +113,6 @@ impl Template {
         Ok((member, template))
     }
 
-    /// Its paths and names.
     pub fn footprint(&self) -> Footprint {
         Footprint {
             data_dir: self.data_dir.clone(),
@@ -127,12 +123,12 @@ impl Template {
         }
     }
 
-    /// The new member's version of one of its paths.
+    /// Translates one of the template's paths for the new member.
     pub fn translate_path(&self, translation: &Translation, path: &str) -> String {
         if self.shared_values.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
     }
 
-    /// Its certificates, keys, trusted CAs and log files.
+    /// The certificates, keys, trusted CAs and log files that the configuration names.
     pub fn named_files(&self) -> Vec<String> {
         let logs = self.config.get("log-outputs").unwrap_or_default().split(',');
         let logs =
@@ -140,7 +136,7 @@ impl Template {
         TLS_SETTINGS.iter().filter_map(|name| self.config.path(name)).chain(logs.map(str::to_owned)).collect()
     }
 
-    /// Every directory that it needs, with its ancestors.
+    /// Every directory that the member needs, including ancestors.
     fn directories(&self) -> Vec<String> {
         let config = &self.config;
         let mut files = self.named_files();
@@ -150,7 +146,7 @@ impl Template {
         distinct(leaves.flat_map(ancestors).map(str::to_owned))
     }
 
-    /// For each DNS name that it advertises, a name that resolves to the new member on all of `peers`.
+    /// Maps each DNS name that the template advertises to a name that resolves to the new member on all `peers`.
     pub async fn dns_names(
         &self,
         translation: &Translation,
@@ -174,7 +170,7 @@ impl Template {
         names
     }
 
-    /// The DNS names in its advertised URLs.
+    /// The DNS names in the advertised URLs.
     pub fn advertised_names(&self) -> Vec<String> {
         let urls = std::iter::once(&self.peer_url).chain(&self.client_urls).filter(|url| !is_local_url(url));
         distinct(urls.map(|url| url_address(url)).filter(|host| is_dns_name(host)))

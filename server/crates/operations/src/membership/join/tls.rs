@@ -97,7 +97,7 @@ impl Template {
     }
 }
 
-/// What the other members and clients require of one certificate of a new member.
+/// The requirements that other members and clients place on a new member's certificate.
 struct CertificateRequirements<'a> {
     member: &'a str,
     /// The subject alternative names that it must have.
@@ -147,7 +147,7 @@ impl<'a> CertificateRequirements<'a> {
         }
     }
 
-    /// Judges a certificate on the host by the rules for an uploaded certificate.
+    /// Evaluates a certificate on the host by the rules for an uploaded certificate.
     fn met_by(&self, info: &CertificateInfo, peers: &TlsFiles, now: Timestamp) -> bool {
         let supplied = [(self.member.to_owned(), info.clone())].into();
         self.issuer(&ClusterPki { supplied, ..ClusterPki::default() }, peers, now).is_ok()

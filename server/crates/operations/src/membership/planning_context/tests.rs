@@ -1,4 +1,4 @@
-//! Where listed members are looked for. Invariant: a host is worked on only for the member that lives there.
+//! Tests that a listed member is matched only to the host that it runs on.
 
 use super::*;
 use crate::membership::sample;

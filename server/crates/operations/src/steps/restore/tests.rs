@@ -1,4 +1,4 @@
-//! Directories that change places, and when a member counts as stopped.
+//! Tests for moving data directories and detecting a stopped member.
 
 use super::*;
 use quorate_domain::{SnapshotId, json_u64::JsonU64};
@@ -111,7 +111,7 @@ fn transfer_timeout_assumes_a_fifth_of_the_disk_speed() {
     assert_eq!((processing_seconds(5 << 30), transfer_seconds(5 << 30)), (120 + 1024, 60 + 5120));
 }
 
-/// Runs the commands of `actions` that touch files, as a host would.
+/// Runs file actions locally, honoring their skip conditions.
 fn run(actions: &[Action]) {
     let holds = |condition: &Condition| match condition {
         Condition::Succeeds { argv } => {
@@ -162,7 +162,7 @@ fn directory_moves_are_idempotent_and_reversible() {
     assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("old"));
     assert_eq!(read(&format!("{data}/aside-tok/restored/snap/db")).as_deref(), Some("new"), "nothing is lost");
     assert_eq!(read(&format!("{wal}/aside-tok/restored/0.wal")).as_deref(), Some("new"));
-    // The same again and opened; later somebody wants the old data back after all.
+    // Restore again, then return to the old data in a later operation.
     write(format!("{data}/.restore-tok/member/snap/db"), "new");
     std::fs::remove_dir_all(format!("{data}/aside-tok")).expect("removed");
     std::fs::remove_dir_all(format!("{wal}/aside-tok")).expect("removed");

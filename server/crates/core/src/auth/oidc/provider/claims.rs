@@ -6,12 +6,12 @@ use quorate_domain::{Timestamp, oidc::OidcSettings, users::check_user_name};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The longest subject (OpenID Connect Core 1.0, 2).
+/// The maximum length of a subject (OpenID Connect Core 1.0, 2).
 const MAX_SUBJECT_LEN: usize = 255;
-/// More groups of one person are not looked at.
+/// Groups beyond this number are ignored.
 const MAX_GROUPS: usize = 2000;
 
-/// All claims that the specification has no name for.
+/// The claims that the specification does not define.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ExtraClaims {
     #[serde(flatten)]
@@ -20,16 +20,15 @@ pub(super) struct ExtraClaims {
 
 impl AdditionalClaims for ExtraClaims {}
 
-/// Somebody whom a provider vouches for.
+/// A user identity from a verified ID token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VerifiedIdentity {
-    /// The provider.
     pub(crate) issuer: String,
-    /// Whom it means, for ever.
+    /// The provider's permanent identifier for the user.
     pub(crate) subject: String,
-    /// Names that may be taken here, best first.
+    /// Valid user name candidates, in order of preference.
     pub(crate) names: Vec<String>,
-    /// The groups; none when no claim named any.
+    /// `None` if the groups claim is missing.
     pub(crate) groups: Option<Vec<String>>,
     /// The provider does not support `auth_time`, so the token does not show that the user logged in just now.
     pub(crate) login_time_unavailable: bool,
@@ -71,7 +70,7 @@ impl VerifiedIdentity {
         Ok(verified)
     }
 
-    /// Takes what more is known.
+    /// Fills in missing groups and names from additional claims.
     pub(super) fn merge_claims(&mut self, claims: Option<Value>, settings: &OidcSettings) {
         let Some(claims) = claims else { return };
         self.groups = self.groups.take().or_else(|| groups(&claims, &settings.groups_claim));
@@ -81,7 +80,8 @@ impl VerifiedIdentity {
     }
 }
 
-/// A claim, or one within others: `realm_access.roles`. A name that has dots itself comes first.
+/// Finds a claim by name or by dotted path, such as `realm_access.roles`. A top-level name that contains dots takes
+/// precedence.
 fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| name.split('.').try_fold(claims, |parent, part| parent.get(part)))
 }
@@ -100,7 +100,7 @@ fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
     }
 }
 
-/// Names that a user here can have: what the claim says, else the e-mail address, and of either what stands before the `@`.
+/// Returns the valid user names among the configured claim, the email address, and the part of each before the `@`.
 fn user_name_candidates(claims: &Value, name: &str) -> Vec<String> {
     let values = [find_claim(claims, name), claims.get("email")];
     let values: Vec<&str> = values.into_iter().flatten().filter_map(Value::as_str).collect();

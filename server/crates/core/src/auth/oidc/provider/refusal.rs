@@ -8,17 +8,16 @@ use openidconnect::{
 };
 use quorate_domain::{Problem, ProblemKind};
 
-/// Why not.
+/// A single sign-on failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OidcError {
-    /// The field of the settings that it is about.
+    /// The settings field that the error refers to.
     field: &'static str,
     kind: ProblemKind,
     title: String,
     detail: String,
 }
 
-/// What is usually to be done.
 const SETTINGS_ADVICE: &str = "Ask an admin to correct the single sign-on settings.";
 
 impl OidcError {
@@ -26,25 +25,23 @@ impl OidcError {
         Self { field, kind, title: title.into(), detail: detail.into() }
     }
 
-    /// Nobody answers.
     pub(in super::super) fn unreachable(reason: &str) -> Self {
         let title = format!("Cannot reach the provider: {}", sanitize(reason));
         Self::new("issuer", ProblemKind::Unreachable, title, "Try again later. Admins can log in with a password.")
     }
 
-    /// Something answers that is no provider, or a broken one.
+    /// The response is not from a working OpenID Connect provider.
     pub(super) fn invalid_provider(reason: &str) -> Self {
         let title = format!("The provider is not a valid OpenID Connect provider: {}", sanitize(reason));
         Self::new("issuer", ProblemKind::Unreachable, title, SETTINGS_ADVICE)
     }
 
-    /// It does not take this console.
     pub(super) fn client_rejected() -> Self {
         let title = "The provider rejected the client ID or client secret";
         Self::new("client_secret", ProblemKind::Unreachable, title, SETTINGS_ADVICE)
     }
 
-    /// What it vouches for does not hold.
+    /// The callback or the ID token failed verification.
     pub(super) fn verification_failed(reason: &str) -> Self {
         let title = format!("Cannot verify the provider's response: {}", sanitize(reason));
         Self::new("issuer", ProblemKind::Forbidden, title, "Log in again. If the error persists, contact an admin.")
@@ -121,18 +118,18 @@ impl OidcError {
         }
     }
 
-    /// For whoever logs in.
+    /// Converts the error for the user who is logging in.
     pub(in super::super) fn into_problem(self) -> Problem {
         Problem::new(self.kind, self.title).with_detail(self.detail)
     }
 
-    /// For whoever tries settings out.
+    /// Converts the error for the admin who is testing the settings.
     pub(in super::super) fn into_field_problem(self) -> Problem {
         Problem::field(self.field, self.title)
     }
 }
 
-/// Words of others, as far as they are shown: one line, bounded.
+/// Truncates text from the provider and removes control characters.
 pub(in super::super) fn sanitize(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(200).collect()
 }

@@ -9,20 +9,20 @@ use quorate_operations::{
 use quorate_remote::{ConsoleKey, HostPool, RemoteError, Target};
 use std::slice;
 
-/// What is said of a login that lost both keys.
+/// The error for a host on which a concurrent edit removed both keys.
 const KEY_LOST_MESSAGE: &str = "~/.ssh/authorized_keys was modified concurrently, and the console's remaining key was lost. The key was added \
  again, without options: check the file for other missing entries";
 
-/// The console's own keys, as one host needs them.
+/// The console's keys for the rotation on one host.
 pub(super) struct RotationKeys<'a> {
     pub current: &'a ConsoleKey,
-    /// The one of before that the host has, or else the newest.
+    /// The previous key that the host has, or else the newest previous key.
     pub previous: &'a ConsoleKey,
     pub all_previous: Vec<ConsoleKey>,
 }
 
-/// Lets a key in or shuts it out. It is tried again when the connection breaks, as often as the executor would: that sees no failure here,
-/// and a host that is left as it is waits for a person.
+/// Authorizes or revokes a key. Transient errors are retried here as often as the executor would, because the executor
+/// never sees the failure and an unchanged host needs manual action.
 pub(super) async fn change(
     pool: &HostPool,
     target: &Target,
@@ -49,7 +49,7 @@ pub(super) async fn change(
     }
 }
 
-/// Sees that `key` alone opens the login; puts it there if it does not yet.
+/// Ensures that a login with only `key` works, and installs the key if necessary.
 async fn authorize_key(
     pool: &HostPool,
     target: &Target,
@@ -65,8 +65,8 @@ async fn authorize_key(
     }
 }
 
-/// Takes `keys` out after `stays` was seen to open the login, and sees that they open it no more and that `stays` does yet: others write
-/// that file, too.
+/// Removes `keys` after verifying that `kept_key` works. Afterwards verifies that they are rejected and that `kept_key`
+/// still works, because other programs also write to authorized_keys.
 async fn revoke_keys(
     pool: &HostPool,
     target: &Target,
@@ -74,10 +74,10 @@ async fn revoke_keys(
     kept_key: &ConsoleKey,
 ) -> Result<(), RemoteError> {
     pool.test_key_login(target, kept_key).await?;
-    // Where the login runs no commands, somebody else may have done it.
+    // Defer any error: if the login cannot run commands, a user may already have removed the keys.
     let removal = pool.revoke_keys(target, keys).await;
     if let Err(error) = pool.test_key_login(target, kept_key).await {
-        // The connection that is open asks for no key any more: it may be the last way in.
+        // The open connection is already authenticated and may be the only remaining access.
         return Err(match pool.authorize_key(target, kept_key, keys).await {
             Ok(KeyInstallResult::Added) => RemoteError::Invalid { message: KEY_LOST_MESSAGE.into() },
             _ => error,

@@ -1,4 +1,4 @@
-//! What the console notes of its keys. What hosts do with them is the lab tests' business.
+//! Tests for the console's records of its keys. The lab tests cover the changes on hosts.
 
 use super::*;
 use crate::{Console, testing::console_in};
@@ -12,7 +12,7 @@ use std::sync::{
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-/// A host where nobody answers.
+/// Builds a host that is unreachable.
 fn host(n: u8, name: &str, trusted: bool) -> HostSummary {
     let trust =
         if trusted { json!({"state": "trusted", "keys": []}) } else { json!({"state": "waiting", "offered": []}) };
@@ -49,7 +49,7 @@ fn console_fingerprint(console: &Console) -> String {
 async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
     let console = start_console(&dir).await;
-    // One that waits for trust may have been entered for years, and its authority was removed yesterday.
+    // An untrusted host may have the key too, for example if its CA was recently removed.
     let (known, waiting) = (host(1, "known", true), host(2, "waiting", false));
     add_hosts(&console, &[known.clone(), waiting.clone()]).await;
     let (operation, first) = (OperationId::from_random([1; 10]), console_fingerprint(&console));
@@ -132,7 +132,7 @@ async fn rotation_retries_a_host_whose_connection_drops() {
     console.hosts.run_rotation_step(&operation, None, SshKeyWork::Renew).await.expect("done");
     let connections = Arc::new(AtomicU32::new(0));
     let counter = connections.clone();
-    // An sshd that has too many logins hangs up like this.
+    // An sshd with too many pending logins closes connections like this.
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             counter.fetch_add(1, Ordering::Relaxed);

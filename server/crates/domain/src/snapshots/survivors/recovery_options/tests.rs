@@ -1,4 +1,4 @@
-//! What each way out loses, and which comes first.
+//! Tests of the order and the data loss of recovery options.
 
 use super::{super::tests::member, *};
 use crate::{
@@ -10,7 +10,7 @@ fn cluster_id() -> ClusterId {
     ClusterId::from_random([1; 10])
 }
 
-/// A good one of the cluster, taken in its first minute at revision 100; nobody knows in which life.
+/// An intact snapshot of the cluster, taken at time 0 and revision 100, with an unknown etcd cluster ID.
 fn snapshot(n: u8) -> Snapshot {
     Snapshot {
         id: SnapshotId::from_random([n; 10]),
@@ -27,7 +27,7 @@ fn snapshot(n: u8) -> Snapshot {
     }
 }
 
-/// The same of this life at this revision.
+/// A snapshot with this etcd cluster ID and revision.
 fn snapshot_at(n: u8, etcd_id: &str, revision: u64) -> Snapshot {
     Snapshot { etcd_cluster: etcd_id.into(), revision: Some(JsonU64(revision)), ..snapshot(n) }
 }
@@ -36,7 +36,7 @@ fn options_for(members: &[Survivor], snapshots: &[Snapshot]) -> Vec<RecoveryOpti
     recovery_options(&cluster_id(), members, snapshots, &[], Timestamp(0))
 }
 
-/// `log m1`, `database m1`, `1.db`, in their order.
+/// Returns a label for each option, such as `log m1`, `database m1` or `1.db`.
 fn labels(options: &[RecoveryOption]) -> Vec<String> {
     let name = |option: &RecoveryOption| match option.source {
         RecoverySource::Survivor { .. } => format!("log {}", option.from),
@@ -46,7 +46,7 @@ fn labels(options: &[RecoveryOption]) -> Vec<String> {
     options.iter().map(name).collect()
 }
 
-/// What is lost with the log, and with the database, of the member at `at`.
+/// Returns the data loss of the WAL option and the database option of the member at `index`.
 fn data_loss(members: &[Survivor], index: usize) -> [String; 2] {
     let options = options_for(members, &[]);
     let loss_of = |name: &str| {
@@ -76,7 +76,7 @@ fn each_snapshot_is_an_option_with_its_loss_or_refusal() {
     let loss = |index: usize| options[index].data_loss.as_str();
     assert!(loss(2).starts_with("Everything written in the 2 hours since 1970-01-01"), "{}", loss(2));
     assert!(loss(2).ends_with("is lost: at least 600 revisions."), "{}", loss(2));
-    // When it came says nothing of its age.
+    // The upload time says nothing about the snapshot's age.
     assert!(loss(3).ends_with("after revision 100 is lost: at least 600 revisions."), "{}", loss(3));
     assert!(loss(4).starts_with("This snapshot is from billing"), "{}", loss(4));
 }
@@ -91,7 +91,7 @@ fn recent_snapshot_ranks_above_a_stale_member() {
         "Snapshot 1.db has revision 9000; this source reaches about revision 710 and loses at least 8290 revisions.";
     assert!(options[1].data_loss.starts_with(expected), "{}", options[1].data_loss);
     assert!(options[3].data_loss.contains("about revision 700 and loses at least 8300"), "{}", options[3].data_loss);
-    // One that is as new as the log is no reason to leave the log.
+    // A WAL ranks above a snapshot with the same revision.
     assert_eq!(labels(&options_for(&stale, &[snapshot_at(1, "cafe", 710)]))[0], "log m1");
 }
 
@@ -107,7 +107,7 @@ fn newer_database_with_a_damaged_wal_ranks_above_a_stale_wal() {
 
 #[test]
 fn revisions_of_a_different_history_are_not_compared() {
-    // A restore that got stuck gave one of them new data, with revisions that were raised.
+    // A paused restore gave one member new data with bumped revisions.
     let mut restored = member(1, SurvivorState::Held, Some((2, 9, 9, 9)));
     let data = restored.data.as_mut().expect("read");
     (data.etcd_cluster, data.revision) = ("beef".into(), Some(JsonU64(1_000_000)));
@@ -124,7 +124,7 @@ fn revisions_of_a_different_history_are_not_compared() {
         "{}",
         options[6].data_loss
     );
-    // Of two that differ, the one that ranks first names the life.
+    // In a tie, the higher-ranked member determines the cluster ID.
     assert_eq!(most_common_cluster_id(&members), Some("beef"));
 }
 
@@ -176,7 +176,7 @@ fn unreadable_or_moved_data_is_reported_as_unknown_loss() {
         assert!(loss.starts_with("The data of m2 could not be read (Input/output error)"), "{loss}");
         assert!(!loss.contains("No entries") && !loss.contains("contains all entries"), "{loss}");
     }
-    // Whether its host is held or not: an undo may have left it there.
+    // A rollback may leave the data moved aside, whether or not the host is held.
     for state in [SurvivorState::Held, SurvivorState::Stopped] {
         let aside = "/var/lib/etcd/aside-tok/member".into();
         let emptied = Survivor { moved_data_path: aside, ..member(2, state, None) };

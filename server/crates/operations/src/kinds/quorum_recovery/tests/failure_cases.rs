@@ -1,9 +1,10 @@
-//! Members that come back too early, disks that are not mounted or cannot be read, and data that an earlier operation set aside.
+//! Tests for members that return during a recovery, unmounted or unreadable disks, and data that an earlier operation
+//! moved aside.
 
 use super::*;
 use quorate_domain::operation::{LogKind, OperationAction, Progress, available_actions};
 
-/// Names of the members that have to have no quorum, and what is said otherwise.
+/// The members that a step's guard requires to have no quorum, and the guard's message.
 fn no_quorum_guard(step: &Step) -> (Vec<&str>, &str) {
     let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, otherwise } = &step.lanes[0].actions[0].effect
     else {
@@ -30,13 +31,13 @@ fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
         (plan.point_of_no_return, position("alone") + 1),
         (u32::try_from(position("fence")).ok(), position("fence"))
     );
-    // Those who go on answer for the new cluster: only the others are asked.
+    // The included members respond as the new cluster, so only the excluded ones are probed.
     for (key, advice) in [("alone", "Roll back this operation"), ("fence", "Choose Finish manually")] {
         let (probed, otherwise) = no_quorum_guard(step(&plan, key));
         assert_eq!(probed, ["lab2", "lab3"]);
         assert!(otherwise.contains(advice), "{otherwise}");
     }
-    // It was pressed, and the others were back: all of it can still be taken back.
+    // If the excluded members are back after the confirmation, a rollback is still possible.
     let mut progress = Progress::new(plan.steps.len());
     for number in 0..position("alone") {
         progress.apply(number, LogKind::Started).expect("legal");
