@@ -318,11 +318,13 @@ mod tests {
     use super::*;
     use crate::sample;
     use quorate_domain::{
-        cluster::ClusterView,
-        host::HostSummary,
-        install::{BinarySource, InstallParams},
-        operation::OperationSummary,
-        plan::{DiffChange, DiffLine, EffectView, PlanView},
+        clusters::ClusterView,
+        hosts::HostSummary,
+        operations::{
+            OperationSummary,
+            install::{BinarySource, InstallParams},
+            plan::{DiffChange, DiffLine, EffectView, PlanView},
+        },
     };
     use serde::Serialize;
     use std::fmt::Debug;

@@ -1,7 +1,7 @@
 //! Where the UI starts each kind of operation.
 
 use crate::routes;
-use quorate_domain::{Action, ClusterId, MemberId, keys::Key, operation::OperationKind};
+use quorate_domain::{Action, ClusterId, MemberId, keys::Key, operations::OperationKind};
 
 /// How a kind gets its parameters.
 pub(crate) enum EntryPoint {

@@ -30,7 +30,7 @@ pub use parts::PartFiles;
 pub use parts::hydrate;
 pub use routes::{after_login, safe_next};
 
-use components::{shell::AppShell, toast::Toasts};
+use components::layout::{shell::AppShell, toast::Toasts};
 use leptos::prelude::*;
 use leptos_meta::{MetaTags, Title, provide_meta_context};
 use leptos_router::{
@@ -39,9 +39,10 @@ use leptos_router::{
     path,
 };
 use pages::{
-    NotFound, cluster,
+    NotFound,
+    auth::login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup},
+    cluster,
     fleet::Fleet,
-    login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup},
 };
 use parts::{AdminPage as A, ChangePage as C, KeyPage as K, Page};
 

@@ -12,7 +12,10 @@ use crate::{clock::Clock, session::Session};
 use backups::BackupHealthStore;
 use leptos::prelude::*;
 use quorate_domain::{
-    ClusterId, OperationId, Timestamp, cluster::ClusterView, keys::Key, live::LiveMessage, operation::OperationSummary,
+    ClusterId, OperationId, Timestamp,
+    clusters::{ClusterView, live::LiveMessage},
+    keys::Key,
+    operations::OperationSummary,
 };
 use send_wrapper::SendWrapper;
 use std::{

@@ -3,27 +3,15 @@
 //! Each page loads its data in its top-level component, seeds the live store with it, and renders complete HTML on the
 //! server. Logic and messages are plain functions, so that they can be tested.
 
-pub(crate) mod add_hosts;
-pub(crate) mod approvals;
 pub(crate) mod audit;
+pub(crate) mod auth;
 pub(crate) mod backups;
 pub(crate) mod cluster;
 pub(crate) mod fleet;
-pub(crate) mod host;
-pub(crate) mod host_cas;
-pub(crate) mod host_edit;
 pub(crate) mod hosts;
-pub(crate) mod install_key;
 pub(crate) mod keys;
-pub(crate) mod login;
 pub(crate) mod notifications;
-pub(crate) mod operation;
 pub(crate) mod operations;
-pub(crate) mod settings;
-pub(crate) mod sign_on;
-pub(crate) mod ssh_keys;
-pub(crate) mod tokens;
-pub(crate) mod users;
 
 use crate::data::{Boxed, memo};
 use leptos::prelude::*;
@@ -79,7 +67,7 @@ pub(crate) fn NotFound() -> AnyView {
     let problem = not_found_error("page").0;
     view! {
         <Title text="Not found"/>
-        {crate::components::problem::problem_page(&problem)}
+        {crate::components::display::problem::problem_page(&problem)}
         <p><a href=crate::routes::FLEET>"View clusters"</a></p>
     }
     .boxed()

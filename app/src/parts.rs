@@ -7,22 +7,18 @@
 
 use crate::{
     pages::{
-        add_hosts::AddHosts,
-        approvals::{Approval, Approvals},
         audit::Audit,
+        auth::{settings::Account, sign_on::SignOn, tokens::Tokens, users::Users},
         backups::{Backups, ConsoleBackupsPage, SnapshotPage},
         cluster,
-        host::Host,
-        hosts::Hosts,
+        hosts::{Hosts, add_hosts::AddHosts, host::Host, ssh_keys::SshKeys},
         keys,
         notifications::NotificationChannels,
-        operation::Operation,
-        operations::Operations,
-        settings::Account,
-        sign_on::SignOn,
-        ssh_keys::SshKeys,
-        tokens::Tokens,
-        users::Users,
+        operations::{
+            Operations,
+            approvals::{Approval, Approvals},
+            operation::Operation,
+        },
     },
     wizards::{
         add_member::AddMember,

@@ -4,8 +4,8 @@
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use quorate_domain::{
     Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SnapshotId,
+    auth::users::LoginStep,
     keys::{ImportOptions, Key},
-    users::LoginStep,
 };
 use std::borrow::Cow;
 

@@ -2,21 +2,24 @@
 
 use quorate_domain::{
     ApprovalId, ClusterId, HostId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId, VaultId,
-    approval::ApprovalRequest,
-    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
-    fleet::{ClusterNotes, Maintenance},
-    host::{Contact, HostSummary, Trust},
-    host_task::HostTask,
-    journal::{JournalLine, LineLevel, MemberJournal},
-    json_u64::JsonU64,
-    keys::{IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueFormat, ValueView},
-    operation::OperationSummary,
-    plan::{Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict},
-    quorum::Tolerance,
-    snapshots::{
+    backups::snapshots::{
         ContentSummary, NewSchedule, OpenedSnapshot, OpeningPhase, Retention, Schedule, Snapshot, SnapshotOrigin, Vault,
     },
-    version::Version,
+    clusters::{
+        ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
+        fleet::{ClusterNotes, Maintenance},
+        journal::{JournalLine, LineLevel, MemberJournal},
+        quorum::Tolerance,
+    },
+    etcd::version::Version,
+    hosts::{Contact, HostSummary, Trust, task::HostTask},
+    json_u64::JsonU64,
+    keys::{IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueFormat, ValueView},
+    operations::{
+        OperationSummary,
+        approval::ApprovalRequest,
+        plan::{Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict},
+    },
 };
 
 /// A verified snapshot of the cluster `demo`.

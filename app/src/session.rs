@@ -5,7 +5,7 @@
 
 use crate::rpc;
 use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{Action, ClusterId, Rights, Role, Scope, users::SessionInfo};
+use quorate_domain::{Action, ClusterId, Rights, Role, Scope, auth::users::SessionInfo};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -167,7 +167,7 @@ mod request {
     use crate::error::AppError;
     use leptos::prelude::*;
     use quorate_core::{Console, KnownBrowser, LoggedIn, LoginOutcome, PendingLogin, actor::Actor};
-    use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, users::LoginStep};
+    use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, auth::users::LoginStep};
     use std::sync::Arc;
 
     /// The cookie session operations that server functions need.

@@ -23,11 +23,12 @@ pub(crate) mod upgrade;
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        field::{Field, Select},
-        icon::Icon,
-        plan_review::PlanReview,
-        problem::ProblemBox,
+        display::{icon::Icon, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select},
+        },
+        operations::plan_review::PlanReview,
         task::Task,
     },
     data::{Boxed, PageData, memo},
@@ -39,13 +40,15 @@ use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
 use quorate_domain::{
     ClusterId, Problem,
-    cluster::{ClusterView, ConnectionMode},
-    host::HostSummary,
-    install::{BinarySource, InstallMember},
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    clusters::{ClusterView, ConnectionMode},
+    etcd::version::Version,
+    hosts::HostSummary,
+    operations::{
+        OperationKind,
+        install::{BinarySource, InstallMember},
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
-    version::Version,
 };
 use serde::Serialize;
 use std::time::Duration;

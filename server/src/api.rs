@@ -43,7 +43,7 @@ mod vaults;
 
 use crate::state::AppState;
 use axum::{Json, Router, middleware, routing};
-use quorate_domain::operation::OperationKind;
+use quorate_domain::operations::OperationKind;
 use utoipa::{
     Modify, OpenApi,
     openapi::{
@@ -67,7 +67,7 @@ pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
     ),
     components(schemas(
         problem::ProblemBody,
-        quorate_domain::live::LiveMessage,
+        quorate_domain::clusters::live::LiveMessage,
     )),
     modifiers(&SharedComponents)
 )]

@@ -31,9 +31,9 @@ use quorate_core::{
 };
 use quorate_domain::{
     Action, ClusterId, OperationId, Problem, Rights, Scope, Timestamp,
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
     keys::{Key, KeyWatchEvents},
-    live::LiveMessage,
 };
 use serde::Deserialize;
 use std::{

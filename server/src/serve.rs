@@ -17,7 +17,7 @@ use quorate_core::{
     config::Config,
     error::{CoreError, chain},
 };
-use quorate_domain::serving::ServingInfo;
+use quorate_domain::auth::serving::ServingInfo;
 use quorate_store::{DataDirLock, MasterKey, Store, StoreError};
 use std::{
     net::SocketAddr,

@@ -5,7 +5,7 @@
 
 use crate::http::public_url::PublicUrl;
 use quorate_core::{Console, error::CoreError};
-use quorate_domain::users::OneTimeCode;
+use quorate_domain::auth::users::OneTimeCode;
 use std::{
     fs,
     io::{IsTerminal, Write},

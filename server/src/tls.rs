@@ -13,7 +13,7 @@ pub use listener::{Listener, Peer};
 use crate::{http::public_url::PublicUrl, settings::TlsMode};
 use pair::CertificatePair;
 use quorate_core::{Console, error::chain};
-use quorate_domain::{Timestamp, serving::ServingInfo};
+use quorate_domain::{Timestamp, auth::serving::ServingInfo};
 use rustls::{
     ServerConfig,
     server::{ClientHello, ResolvesServerCert},

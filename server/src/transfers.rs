@@ -22,7 +22,7 @@ use http::header;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
-    journal::{JournalLine, MemberJournal},
+    clusters::journal::{JournalLine, MemberJournal},
 };
 
 /// The maximum number of lines per member in a journal download.
@@ -81,7 +81,7 @@ fn merge_journals(journals: &[MemberJournal]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, Timestamp, journal::LineLevel};
+    use quorate_domain::{HostId, Timestamp, clusters::journal::LineLevel};
 
     #[test]
     fn merges_journals_by_time_and_lists_unreadable_members() {

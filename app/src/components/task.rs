@@ -2,7 +2,7 @@
 //!
 //! A task runs one request at a time. An error stays visible until the next attempt.
 
-use super::reauth::Reauth;
+use super::auth::reauth::Reauth;
 use crate::{error::AppError, session::Session};
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{Problem, ProblemKind};

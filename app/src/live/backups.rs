@@ -7,8 +7,8 @@ use crate::rpc;
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
-    live::LiveMessage,
-    snapshots::{BackupHealth, Snapshot, SnapshotState},
+    backups::snapshots::{BackupHealth, Snapshot, SnapshotState},
+    clusters::live::LiveMessage,
 };
 use std::time::Duration;
 

@@ -4,10 +4,7 @@
 //! every nested type. A test checks that it matches serde's decoding of `LiveMessage`.
 
 use crate::json;
-use quorate_domain::{
-    cluster::{ClusterView, delta},
-    live::LiveMessage,
-};
+use quorate_domain::clusters::{ClusterView, delta, live::LiveMessage};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -76,11 +73,10 @@ mod tests {
     use crate::sample;
     use quorate_domain::{
         ClusterId, HostId, OperationId, SnapshotId, Timestamp,
-        cluster::{ClusterEvent, ClusterEventKind},
-        fleet::BulkCheckProgress,
+        clusters::{ClusterEvent, ClusterEventKind, fleet::BulkCheckProgress},
         json_u64::JsonU64,
         keys::{Key, KeyChange, KeyMeta, KeyWatchEvents},
-        operation::{LogEntry, LogKind, OutputLine, StepState},
+        operations::{LogEntry, LogKind, OutputLine, StepState},
     };
 
     fn key_changes() -> KeyWatchEvents {

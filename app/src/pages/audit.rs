@@ -8,14 +8,18 @@ mod integrity;
 
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant, link_button},
-        empty::empty_state,
-        field::{Field, Select},
-        icon::Icon,
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            icon::Icon,
+            table::{Cell, Column, DataTable, Row},
+            time,
+        },
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::{Field, Select},
+        },
         load::load,
-        table::{Cell, Column, DataTable, Row},
-        time,
     },
     data::{Boxed, PageData},
     format,

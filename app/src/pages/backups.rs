@@ -26,12 +26,13 @@ pub(crate) use upload::{UploadTarget, upload_dialog};
 use crate::{
     clock::Clock,
     components::{
-        badge::{Tone, badge},
-        button::Button,
-        empty::empty_state,
-        field::Select,
+        display::{
+            badge::{Tone, badge},
+            empty::empty_state,
+            table::{Cell, Column, DataTable, Row},
+        },
+        forms::{button::Button, field::Select},
         load::load,
-        table::{Cell, Column, DataTable, Row},
     },
     data::{Boxed, PageData, memo},
     live::Live,
@@ -44,8 +45,8 @@ use leptos::prelude::*;
 use list::SnapshotList;
 use quorate_domain::{
     Action, ClusterId, Timestamp,
-    cluster::ClusterView,
-    snapshots::{BackupHealth, Snapshot, SnapshotState},
+    backups::snapshots::{BackupHealth, Snapshot, SnapshotState},
+    clusters::ClusterView,
 };
 use serde::{Deserialize, Serialize};
 

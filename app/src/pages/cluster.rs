@@ -29,39 +29,44 @@ pub(crate) use security::Security;
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        facts::fact_list,
-        field::Field,
-        host_tasks::host_tasks,
-        icon::Icon,
+        clusters::timeline::{Timeline, merge},
+        display::{
+            facts::fact_list,
+            icon::Icon,
+            problem::problem_page,
+            table::{Cell, Column, DataTable},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+            field::Field,
+        },
+        hosts::host_tasks::host_tasks,
+        layout::toast::Toasts,
         load::load,
-        problem::problem_page,
-        table::{Cell, Column, DataTable},
         task::Task,
-        timeline::{Timeline, merge},
-        toast::Toasts,
     },
     data::{Boxed, PageData, memo},
     kinds,
     live::{ClusterSignal, Live, StreamState, stale_since},
     navigate::Navigator,
     pages::{
-        approvals::pending_panel, backups::status, fleet, not_found_error, operations::operation_rows, path_id,
-        tab_title,
+        backups::status,
+        fleet, not_found_error,
+        operations::{approvals::pending_panel, operation_rows},
+        path_id, tab_title,
     },
-    routes, rpc,
-    rpc::clusters::ClusterPage,
+    routes,
+    rpc::{self, clusters::ClusterPage},
     session::Session,
 };
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, HostId, MemberId,
-    cluster::{ClusterEvent, ClusterView, ConnectionMode, HealthReason, Scheme},
-    findings::FindingCode,
-    host_task::HostTask,
-    live::LiveMessage,
-    operation::OperationKind,
+    clusters::{ClusterEvent, ClusterView, ConnectionMode, HealthReason, Scheme, live::LiveMessage},
+    hosts::task::HostTask,
+    monitoring::findings::FindingCode,
+    operations::OperationKind,
 };
 
 /// The maximum number of events in the timeline.

@@ -13,12 +13,16 @@ pub(crate) use rows::{health_cell, revision, versions};
 use crate::{
     clock::{Clock, sleep},
     components::{
-        button::{ButtonVariant, link_button},
-        empty::empty_state,
-        findings::fleet_panel,
+        clusters::findings::fleet_panel,
+        display::{
+            empty::empty_state,
+            table::{DataTable, Sort},
+        },
+        forms::{
+            button::{ButtonVariant, link_button},
+            search::query_param_signal,
+        },
         load::load,
-        search::query_param_signal,
-        table::{DataTable, Sort},
     },
     data::{Boxed, PageData, memo},
     format,
@@ -33,7 +37,10 @@ use crate::{
 };
 use leptos::{prelude::*, task::spawn_local};
 use leptos_router::hooks::use_query_map;
-use quorate_domain::{Action, ClusterId, fleet::SavedFilter, live::LiveMessage};
+use quorate_domain::{
+    Action, ClusterId,
+    clusters::{fleet::SavedFilter, live::LiveMessage},
+};
 use std::time::Duration;
 
 /// After an event, the list is reloaded at most this often.

@@ -2,36 +2,40 @@
 //!
 //! The `rows` module evaluates each host's state. The `filter` module stores the filter in the URL.
 
+pub(crate) mod add_hosts;
 mod bulk_actions;
 mod filter;
+pub(crate) mod host;
+pub(crate) mod host_cas;
+pub(crate) mod host_edit;
+pub(crate) mod install_key;
 mod live;
 mod rows;
+pub(crate) mod ssh_keys;
 
 pub(crate) use live::{live_hosts, reachable_hosts, render_key};
 pub(crate) use rows::host_state;
 
 use crate::{
     components::{
-        button::{ButtonVariant, link_button},
-        empty::empty_state,
+        display::{empty::empty_state, table::DataTable},
+        forms::button::{ButtonVariant, link_button},
+        hosts::{known_hosts, trust},
         keyed::keyed,
-        known_hosts,
         load::load,
-        table::DataTable,
-        trust,
     },
     data::{Boxed, PageData, memo},
     format,
     live::Live,
     pages::page_head,
-    routes, rpc,
-    rpc::bulk_hosts::HostsPage,
+    routes,
+    rpc::{self, bulk_hosts::HostsPage},
     session::Session,
 };
 use filter::HostListParams;
 use leptos::prelude::*;
 use live::reload_hosts;
-use quorate_domain::{Action, host::HostSummary};
+use quorate_domain::{Action, hosts::HostSummary};
 use rows::{COLUMNS, evaluate, row};
 
 /// The number of rows rendered on the server. The browser adds the rest after hydration.

@@ -44,13 +44,13 @@ pub(crate) use snapshot_keys::SnapshotKeys;
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        dialog::open_while_some,
-        empty::empty_state,
-        icon::Icon,
+        display::{empty::empty_state, icon::Icon, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+        },
+        layout::dialog::open_while_some,
         load::load,
-        problem::ProblemBox,
         task::Task,
     },
     data::{Boxed, PageData, memo},

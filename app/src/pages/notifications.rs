@@ -4,25 +4,28 @@ mod editor;
 
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        dialog::open_while_some,
-        empty::empty_state,
-        icon::Icon,
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            icon::Icon,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+        },
+        layout::{dialog::open_while_some, toast::Toasts},
         load::load,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, PageData, memo},
-    pages::{page_head, settings},
+    pages::{auth::settings, page_head},
     rpc,
 };
 use editor::EditedChannel;
 use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{ProblemKind, findings::Severity, notifications::Channel};
+use quorate_domain::{ProblemKind, monitoring::findings::Severity, notifications::Channel};
 use std::time::Duration;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,24 +1,29 @@
 //! The list of operations: unfinished ones first, then the newest.
 
+pub(crate) mod approvals;
+pub(crate) mod operation;
+
 use crate::{
     components::{
-        badge::Tone,
-        button::{ButtonVariant, link_button},
-        empty::empty_state,
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            table::{Cell, Column, DataTable, Row},
+        },
+        forms::button::{ButtonVariant, link_button},
         load::load,
-        table::{Cell, Column, DataTable, Row},
     },
     data::{Boxed, PageData, memo},
     format,
     live::Live,
-    pages::{approvals::pending_panel, page_head},
+    pages::{operations::approvals::pending_panel, page_head},
     routes, rpc,
 };
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
-    live::LiveMessage,
-    operation::{OperationKind, OperationState, OperationSummary},
+    clusters::live::LiveMessage,
+    operations::{OperationKind, OperationState, OperationSummary},
 };
 
 const COLUMNS: [Column; 6] = [

@@ -6,10 +6,10 @@ use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
-use quorate_domain::oidc::PasswordLoginPolicy;
+use quorate_domain::auth::oidc::PasswordLoginPolicy;
 use quorate_domain::{
     Problem,
-    users::{LoginStep, SessionInfo},
+    auth::users::{LoginStep, SessionInfo},
 };
 use serde::{Deserialize, Serialize};
 

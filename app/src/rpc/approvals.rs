@@ -6,10 +6,10 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
-use quorate_domain::approval::{ApprovalOutcome, TwoPersonRule};
+use quorate_domain::operations::approval::{ApprovalOutcome, TwoPersonRule};
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId,
-    approval::{ApprovalDetail, ApprovalRequest},
+    operations::approval::{ApprovalDetail, ApprovalRequest},
 };
 use serde::{Deserialize, Serialize};
 

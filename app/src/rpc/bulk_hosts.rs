@@ -7,9 +7,8 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
     HostId,
-    fleet::{BulkCheckProgress, HostSelection},
-    host::HostSummary,
-    host_history::HostEvent,
+    clusters::fleet::{BulkCheckProgress, HostSelection},
+    hosts::{HostSummary, history::HostEvent},
 };
 use serde::{Deserialize, Serialize};
 

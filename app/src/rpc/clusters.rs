@@ -9,12 +9,10 @@ use leptos::prelude::*;
 use quorate_core::RawCredentials;
 use quorate_domain::{
     ClusterId, HostId, SecretId, SnapshotId,
-    cluster::{Capability, ClusterEvent, ClusterView, ConnectionMode},
-    config::MemberConfig,
-    findings::FindingStatus,
-    host_task::HostTask,
-    patroni::PatroniScope,
-    snapshots::{self, BackupHealth},
+    backups::snapshots::{self, BackupHealth},
+    clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode, config::MemberConfig, patroni::PatroniScope},
+    hosts::task::HostTask,
+    monitoring::findings::FindingStatus,
 };
 use serde::{Deserialize, Serialize};
 
@@ -127,7 +125,7 @@ pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result
     let params = serde_json::json!({ "cluster": id });
     let permit = console
         .operations
-        .permit_run(&actor, quorate_domain::operation::OperationKind::RescueCluster.name(), &params)
+        .permit_run(&actor, quorate_domain::operations::OperationKind::RescueCluster.name(), &params)
         .await?;
     Ok(console.operations.survivors(&permit, &id, also.as_ref()).await?)
 }

@@ -6,7 +6,10 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{VaultId, console_backup, snapshots};
+use quorate_domain::{
+    VaultId,
+    backups::{console_backup, snapshots},
+};
 use serde::{Deserialize, Serialize};
 
 /// All data for the console backups page.

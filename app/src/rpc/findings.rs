@@ -7,7 +7,7 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    findings::{FindingCode, FindingStatus, FleetFindings, Thresholds},
+    monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds},
 };
 
 /// The most urgent findings of all clusters.

@@ -7,13 +7,12 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::ClusterView,
-    fleet::SavedFilter,
-    history::{MetricMark, MetricRange},
-    snapshots::BackupHealth,
+    backups::snapshots::BackupHealth,
+    clusters::{ClusterView, fleet::SavedFilter},
+    monitoring::history::{MetricMark, MetricRange},
 };
 #[cfg(feature = "ssr")]
-use quorate_domain::{Timestamp, fleet::NewMaintenance};
+use quorate_domain::{Timestamp, clusters::fleet::NewMaintenance};
 use serde::{Deserialize, Serialize};
 
 /// The number of clusters on one page of the list.

@@ -7,12 +7,14 @@ use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 use quorate_domain::{
     HostCaId, HostId, HostTaskId, SshKeyId,
-    host::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost},
-    host_ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
-    host_history::HostEvent,
-    host_task::HostTask,
-    plan::Check,
-    ssh_key::SshKey,
+    hosts::{
+        ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost,
+        ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
+        history::HostEvent,
+        ssh_key::SshKey,
+        task::HostTask,
+    },
+    operations::plan::Check,
 };
 use serde::{Deserialize, Serialize};
 

@@ -7,9 +7,9 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    defrag_schedule::{DefragSchedule, DefragSettings},
+    clusters::space::ConsistencyReport,
     keys::KeyUsage,
-    space::ConsistencyReport,
+    operations::defrag_schedule::{DefragSchedule, DefragSettings},
 };
 
 /// Queries etcd for the largest and most frequently written prefixes.

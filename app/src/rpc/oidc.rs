@@ -6,7 +6,7 @@ use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::oidc;
+use quorate_domain::auth::oidc;
 
 #[server(prefix = "/rpc", endpoint = "single_sign_on", protocol = Wire)]
 pub(crate) async fn single_sign_on() -> Result<oidc::Oidc, AppError> {

@@ -8,8 +8,9 @@ use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::{
     ClusterId,
+    backups::snapshots,
     ids::{DrillId, SnapshotId},
-    keys, snapshots,
+    keys,
 };
 
 /// Opens a snapshot, or returns it if it is already open.

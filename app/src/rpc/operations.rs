@@ -6,11 +6,13 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
-use quorate_domain::plan::StartOutcome;
+use quorate_domain::operations::plan::StartOutcome;
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId,
-    operation::{OperationAction, OperationDetail, OperationSummary},
-    plan::{PlanRequest, PlanView, StartRequest},
+    operations::{
+        OperationAction, OperationDetail, OperationSummary,
+        plan::{PlanRequest, PlanView, StartRequest},
+    },
 };
 use serde::{Deserialize, Serialize};
 

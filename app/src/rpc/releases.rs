@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 
 /// Returns the offered versions that are available from `download_url`.
 #[server(prefix = "/rpc", endpoint = "versions_held", protocol = Wire)]

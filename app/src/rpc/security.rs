@@ -7,7 +7,7 @@ use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    etcd_auth::{EtcdAuth, EtcdPermission},
+    etcd::auth::{EtcdAuth, EtcdPermission},
     pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate},
 };
 #[cfg(feature = "ssr")]

@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::serving::ServingInfo;
+use quorate_domain::auth::serving::ServingInfo;
 
 #[server(prefix = "/rpc", endpoint = "serving", protocol = Wire)]
 pub(crate) async fn get_serving() -> Result<ServingInfo, AppError> {

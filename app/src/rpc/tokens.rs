@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{ClusterId, TokenId, UserId, tokens::TokenSummary};
+use quorate_domain::{ClusterId, TokenId, UserId, auth::tokens::TokenSummary};
 use serde::{Deserialize, Serialize};
 
 /// The only response that ever contains a token. It deliberately does not implement `Debug`.
@@ -44,7 +44,7 @@ pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
 }
 
 #[server(prefix = "/rpc", endpoint = "create_token", protocol = Wire)]
-pub(crate) async fn create_token(wanted: quorate_domain::tokens::CreateToken) -> Result<NewToken, AppError> {
+pub(crate) async fn create_token(wanted: quorate_domain::auth::tokens::CreateToken) -> Result<NewToken, AppError> {
     use secrecy::ExposeSecret;
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;
     let (summary, token) = console.auth.create_token(&permit, wanted).await?;

@@ -7,7 +7,7 @@ use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::{
     Role, RoleAssignment, SessionId, UserId,
-    users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary},
+    auth::users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary},
 };
 use serde::{Deserialize, Serialize};
 

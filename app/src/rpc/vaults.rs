@@ -6,7 +6,7 @@ use super::wire::Wire;
 use crate::{error::AppError, session::SecretInput};
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{VaultId, snapshots};
+use quorate_domain::{VaultId, backups::snapshots};
 
 /// All vaults, oldest first.
 #[server(prefix = "/rpc", endpoint = "vaults", protocol = Wire)]

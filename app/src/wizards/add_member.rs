@@ -2,8 +2,8 @@
 
 use crate::{
     components::{
-        field::CheckBox,
-        host_choice::{HostPicker, orphaned_hosts},
+        forms::field::CheckBox,
+        hosts::host_choice::{HostPicker, orphaned_hosts},
         load::load,
         task::Task,
     },
@@ -17,13 +17,12 @@ use crate::{
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    cluster::{ClusterView, MemberRole},
-    host::HostSummary,
-    install::InstallMember,
-    membership::AddMemberParams,
-    operation::OperationKind,
-    plan::PlanView,
-    quorum::{Tolerance, quorum},
+    clusters::{
+        ClusterView, MemberRole,
+        quorum::{Tolerance, quorum},
+    },
+    hosts::HostSummary,
+    operations::{OperationKind, install::InstallMember, membership::AddMemberParams, plan::PlanView},
 };
 
 #[component]

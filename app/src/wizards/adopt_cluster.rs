@@ -5,7 +5,7 @@
 
 use crate::{
     components::{
-        field::{Field, Select, TextArea},
+        forms::field::{Field, Select, TextArea},
         load::load,
         task::Task,
     },
@@ -16,7 +16,11 @@ use crate::{
     session::SecretInput,
 };
 use leptos::prelude::*;
-use quorate_domain::{Problem, adopt::AdoptParams, host::HostSummary, operation::OperationKind, plan::PlanView};
+use quorate_domain::{
+    Problem,
+    hosts::HostSummary,
+    operations::{OperationKind, adopt::AdoptParams, plan::PlanView},
+};
 
 #[component]
 pub(crate) fn AdoptCluster() -> AnyView {

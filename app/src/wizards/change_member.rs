@@ -8,7 +8,7 @@ use crate::{
     wizards::{plan_signal, request_plan, review_page},
 };
 use leptos::prelude::*;
-use quorate_domain::{operation::OperationKind, plan::PlanRequest};
+use quorate_domain::operations::{OperationKind, plan::PlanRequest};
 use serde_json::json;
 
 #[component]
@@ -17,7 +17,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     let plan = plan_signal();
     let kind = OperationKind::parse(&kind.get_untracked());
     let Some((kind, EntryPoint::Review(label))) = kind.map(|kind| (kind, kinds::entry_point(kind).0)) else {
-        return crate::components::problem::problem_page(&not_found_error("page").0);
+        return crate::components::display::problem::problem_page(&not_found_error("page").0);
     };
     let task = Task::new();
     Effect::new(move |_| {

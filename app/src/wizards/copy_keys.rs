@@ -2,7 +2,7 @@
 
 use crate::{
     components::{
-        field::{Field, Select},
+        forms::field::{Field, Select},
         load::load,
         task::Task,
     },
@@ -20,10 +20,12 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::ClusterView,
+    clusters::ClusterView,
     keys::{CopyKeysParams, ImportMode},
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    operations::{
+        OperationKind,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
 };
 

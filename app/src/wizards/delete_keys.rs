@@ -2,7 +2,7 @@
 //! step.
 
 use crate::{
-    components::{field::Field, load::load, task::Task},
+    components::{forms::field::Field, load::load, task::Task},
     data::Boxed,
     pages::{
         keys::{KEY_HINT, parse_prefix},
@@ -16,10 +16,12 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::ClusterView,
+    clusters::ClusterView,
     keys::DeleteKeysParams,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    operations::{
+        OperationKind,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
 };
 

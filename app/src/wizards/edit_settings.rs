@@ -2,7 +2,7 @@
 
 use crate::{
     components::{
-        field::{Field, Select, TextArea},
+        forms::field::{Field, Select, TextArea},
         load::load,
         task::Task,
     },
@@ -16,13 +16,17 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::ClusterView,
-    etcd_settings::{self, Setting},
-    membership::{ClusterSettings, SettingsParams},
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    clusters::ClusterView,
+    etcd::{
+        settings::{self, Setting},
+        version::Version,
+    },
+    operations::{
+        OperationKind,
+        membership::{ClusterSettings, SettingsParams},
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
-    version::Version,
 };
 use std::{collections::BTreeMap, str::FromStr};
 
@@ -127,7 +131,7 @@ fn settings_reference(version: Version) -> AnyView {
     view! {
         <details>
             <summary>{format!("Settings of etcd {version}")}</summary>
-            <ul>{etcd_settings::editable(version).into_iter().map(item).collect_view()}</ul>
+            <ul>{settings::editable(version).into_iter().map(item).collect_view()}</ul>
         </details>
     }
     .boxed()

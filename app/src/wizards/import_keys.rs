@@ -7,14 +7,15 @@ mod preview;
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        field::Select,
+        display::{problem::ProblemBox, time},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Select,
+            upload::Upload,
+        },
         keyed::keyed,
         load::load,
-        problem::ProblemBox,
         task::Task,
-        time,
-        upload::Upload,
     },
     data::{Boxed, PageData, memo},
     format,
@@ -27,10 +28,9 @@ use options::OptionFields;
 use preview::Preview;
 use quorate_domain::{
     ClusterId, KeyFileId, Problem, ProblemKind,
-    cluster::ClusterView,
+    clusters::ClusterView,
     keys::{ImportKeysParams, ImportMode, KeyFile, MAX_FILE_BYTES},
-    operation::OperationKind,
-    plan::PlanView,
+    operations::{OperationKind, plan::PlanView},
 };
 
 #[component]

@@ -17,7 +17,7 @@ use crate::{
 pub(super) use form::{InstallForm, view};
 use leptos::prelude::*;
 pub(super) use pickers::known_issues;
-use quorate_domain::host::HostSummary;
+use quorate_domain::hosts::HostSummary;
 
 #[component]
 pub(crate) fn InstallCluster() -> AnyView {

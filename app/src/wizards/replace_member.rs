@@ -2,9 +2,9 @@
 
 use crate::{
     components::{
-        host_choice::{HostPicker, orphaned_hosts},
+        display::problem::problem_page,
+        hosts::host_choice::{HostPicker, orphaned_hosts},
         load::load,
-        problem::problem_page,
         task::Task,
     },
     data::Boxed,
@@ -17,11 +17,13 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId, MemberId,
-    cluster::{ClusterView, MemberView},
-    host::HostSummary,
-    membership::ReplaceMemberParams,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    clusters::{ClusterView, MemberView},
+    hosts::HostSummary,
+    operations::{
+        OperationKind,
+        membership::ReplaceMemberParams,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
 };
 

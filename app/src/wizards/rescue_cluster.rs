@@ -13,14 +13,13 @@ use super::restore_fields::BumpFields;
 use crate::{
     clock::{Clock, browser_now, sleep},
     components::{
-        button::{Button, ButtonVariant, link_button},
-        field::Field,
-        icon::Icon,
+        display::{icon::Icon, problem::ProblemBox, table::DataTable, time},
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::Field,
+        },
         load::load,
-        problem::ProblemBox,
-        table::DataTable,
         task::Task,
-        time,
     },
     data::{Boxed, memo},
     error::AppError,
@@ -31,11 +30,13 @@ use crate::{
 use leptos::{ev, prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId, HostId, SnapshotId, Timestamp,
-    cluster::ClusterView,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    backups::snapshots::{RecoverySource, RescueParams, SurvivorSummary},
+    clusters::ClusterView,
+    operations::{
+        OperationKind,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
-    snapshots::{RecoverySource, RescueParams, SurvivorSummary},
 };
 use sources::{OptionsUpdate, source_value};
 use std::time::Duration;

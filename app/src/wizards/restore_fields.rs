@@ -4,12 +4,13 @@
 
 use crate::{
     components::{
-        button::{ButtonVariant, link_button},
-        empty::empty_state,
-        field::Field,
-        radio::{RadioOption, radio_group},
+        display::{empty::empty_state, time},
+        forms::{
+            button::{ButtonVariant, link_button},
+            field::Field,
+            radio::{RadioOption, radio_group},
+        },
         task::Task,
-        time,
     },
     data::{Boxed, memo},
     format, routes,
@@ -17,9 +18,9 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     SnapshotId,
+    backups::snapshots::{RevisionBump, Snapshot},
     json_u64::JsonU64,
     problem::FieldError,
-    snapshots::{RevisionBump, Snapshot},
 };
 
 const MAX_LISTED_SNAPSHOTS: usize = 20;
@@ -219,7 +220,7 @@ pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyVie
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::snapshots::SnapshotState;
+    use quorate_domain::backups::snapshots::SnapshotState;
 
     #[test]
     fn bump_requires_an_amount_only_in_manual_mode() {

@@ -4,7 +4,7 @@
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
 use crate::{
-    components::{field::Field, icon::Icon, load::load, task::Task},
+    components::{display::icon::Icon, forms::field::Field, load::load, task::Task},
     data::{Boxed, PageData, memo},
     live::Live,
     pages::{fleet, not_found_error, page_head, path_id},
@@ -14,12 +14,14 @@ use crate::{
 use leptos::{ev, prelude::*};
 use quorate_domain::{
     ClusterId, SnapshotId,
-    cluster::ClusterView,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    backups::snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState},
+    clusters::ClusterView,
+    operations::{
+        OperationKind,
+        plan::{PlanRequest, PlanView},
+    },
     plural::all_members_stop,
     problem::FieldError,
-    snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState},
 };
 
 #[component]

@@ -5,7 +5,10 @@
 
 use super::{install_cluster, restore_fields::BumpFields};
 use crate::{
-    components::{icon::Icon, load::load, problem::problem_view, time},
+    components::{
+        display::{icon::Icon, problem::problem_view, time},
+        load::load,
+    },
     data::{Boxed, PageData},
     error::AppError,
     format,
@@ -16,11 +19,13 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId,
-    host::HostSummary,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    backups::snapshots::{RestoreNewParams, Snapshot},
+    hosts::HostSummary,
+    operations::{
+        OperationKind,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
-    snapshots::{RestoreNewParams, Snapshot},
 };
 
 /// The prefix of the install fields in this kind's parameters.

@@ -4,7 +4,7 @@
 use super::{plan_request, query_param, request_plan, review_page};
 use crate::{components::task::Task, navigate::Navigator, routes};
 use leptos::prelude::*;
-use quorate_domain::{operation::OperationKind, ssh_key::RotateSshKeyParams};
+use quorate_domain::{hosts::ssh_key::RotateSshKeyParams, operations::OperationKind};
 
 #[component]
 pub(crate) fn RotateSshKey() -> AnyView {

@@ -2,7 +2,7 @@
 //! removed and in which order.
 
 use crate::{
-    components::{field::Field, load::load, task::Task},
+    components::{forms::field::Field, load::load, task::Task},
     data::Boxed,
     format,
     pages::page_head,
@@ -11,10 +11,12 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::ClusterView,
-    membership::ShrinkParams,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    clusters::ClusterView,
+    operations::{
+        OperationKind,
+        membership::ShrinkParams,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
 };
 

@@ -2,7 +2,7 @@
 //! them.
 
 use crate::{
-    components::{field::Field, load::load, problem::problem_page, task::Task},
+    components::{display::problem::problem_page, forms::field::Field, load::load, task::Task},
     data::Boxed,
     pages::{not_found_error, page_head, path_param},
     wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages},
@@ -10,11 +10,13 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId, MemberId,
-    cluster::{ClusterView, MemberView},
-    host::HostSummary,
-    membership::UpdateUrlsParams,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    clusters::{ClusterView, MemberView},
+    hosts::HostSummary,
+    operations::{
+        OperationKind,
+        membership::UpdateUrlsParams,
+        plan::{PlanRequest, PlanView},
+    },
     problem::FieldError,
 };
 

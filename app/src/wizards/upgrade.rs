@@ -3,7 +3,7 @@
 
 use crate::{
     components::{
-        field::{CheckBox, Field, Select},
+        forms::field::{CheckBox, Field, Select},
         load::load,
         task::Task,
     },
@@ -17,12 +17,14 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::ClusterView,
-    operation::OperationKind,
-    plan::{PlanRequest, PlanView},
+    clusters::ClusterView,
+    etcd::version::{DATA_DATE, OFFERED, Version},
+    operations::{
+        OperationKind,
+        plan::{PlanRequest, PlanView},
+        upgrade::UpgradeParams,
+    },
     problem::FieldError,
-    upgrade::UpgradeParams,
-    version::{DATA_DATE, OFFERED, Version},
 };
 
 const OTHER: &str = "other";
@@ -170,7 +172,7 @@ impl UpgradeForm {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::version::NEWEST;
+    use quorate_domain::etcd::version::NEWEST;
 
     #[test]
     fn suggests_the_newest_release_of_the_nearest_minor_version() {

@@ -17,7 +17,7 @@ use http::{StatusCode, header};
 use quorate_core::permit::act;
 use quorate_domain::{
     ApprovalId, ClusterId, Scope,
-    approval::{
+    operations::approval::{
         ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, DecisionReason, TwoPersonRule,
         TwoPersonRuleStatus,
     },

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     HostId, Problem,
-    fleet::{BulkCheckProgress, HostSelection},
+    clusters::fleet::{BulkCheckProgress, HostSelection},
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

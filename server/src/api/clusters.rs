@@ -13,13 +13,12 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, MemberId, Scope, SnapshotId, Timestamp,
-    cluster::{ClusterEvent, ClusterView, Health, MemberView},
-    config::MemberConfig,
-    journal::MemberJournal,
-    operation::OperationKind,
-    patroni::PatroniScope,
-    quorum::Tolerance,
-    snapshots::SurvivorSummary,
+    backups::snapshots::SurvivorSummary,
+    clusters::{
+        ClusterEvent, ClusterView, Health, MemberView, config::MemberConfig, journal::MemberJournal,
+        patroni::PatroniScope, quorum::Tolerance,
+    },
+    operations::OperationKind,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;

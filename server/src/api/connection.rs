@@ -13,7 +13,7 @@ use http::StatusCode;
 use quorate_core::{RawCredentials, permit::act};
 use quorate_domain::{
     ClusterId, HostId, Scope,
-    cluster::{Capability, ClusterMemberRecord, ConnectionMode},
+    clusters::{Capability, ClusterMemberRecord, ConnectionMode},
 };
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_core::permit::act;
-use quorate_domain::{ClusterId, Scope, space::ConsistencyReport};
+use quorate_domain::{ClusterId, Scope, clusters::space::ConsistencyReport};
 
 /// Check the consistency of a cluster
 ///

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     VaultId,
-    console_backup::{ConsoleBackup, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule},
+    backups::console_backup::{ConsoleBackup, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule},
 };
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
-    defrag_schedule::{DefragSchedule, DefragSettings},
+    operations::defrag_schedule::{DefragSchedule, DefragSettings},
 };
 
 /// Get the defragmentation schedule

@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_core::permit::act;
-use quorate_domain::discovery::{TargetGroup, target_groups};
+use quorate_domain::clusters::discovery::{TargetGroup, target_groups};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

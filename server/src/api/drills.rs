@@ -12,8 +12,8 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId,
+    backups::snapshots::{Drill, NewDrill},
     ids::{DrillId, SnapshotId},
-    snapshots::{Drill, NewDrill},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;

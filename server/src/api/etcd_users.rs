@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::{keys::EtcdChange, permit::act};
 use quorate_domain::{
     ClusterId, Scope,
-    etcd_auth::{EtcdAuth, EtcdPermission},
+    etcd::auth::{EtcdAuth, EtcdPermission},
 };
 use secrecy::SecretString;
 use serde::Deserialize;

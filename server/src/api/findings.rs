@@ -11,7 +11,7 @@ use axum::{Json, extract::State};
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
-    findings::{Alert, AlertState, FindingSettings, FindingStatus},
+    monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;

@@ -12,8 +12,8 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
-    fleet::{Maintenance, NewMaintenance, SavedFilter},
-    trend::Trend,
+    clusters::fleet::{Maintenance, NewMaintenance, SavedFilter},
+    monitoring::trend::Trend,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;

@@ -11,7 +11,7 @@ use axum::{Json, extract::State};
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
-    history::{MetricHistory, MetricRange},
+    monitoring::history::{MetricHistory, MetricRange},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     HostCaId,
-    host_ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
+    hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;

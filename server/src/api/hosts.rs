@@ -12,11 +12,11 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     HostId, HostTaskId, SshKeyId,
-    host::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost},
-    host_ca::KnownHostsLines,
-    host_history::HostEvent,
-    host_task::HostTask,
-    plan::Check,
+    hosts::{
+        ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost, ca::KnownHostsLines, history::HostEvent,
+        task::HostTask,
+    },
+    operations::plan::Check,
 };
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};

@@ -10,7 +10,7 @@ use crate::{
 use axum::{Json, extract::State};
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::oidc::{Oidc, OidcSettings, OidcTestResult};
+use quorate_domain::auth::oidc::{Oidc, OidcSettings, OidcTestResult};
 use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -15,9 +15,9 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, Scope,
+    backups::snapshots::{ExtractKeysRequest, OpenedSnapshot},
     ids::SnapshotId,
     keys::KeyFile,
-    snapshots::{ExtractKeysRequest, OpenedSnapshot},
 };
 
 /// Open a snapshot for browsing

@@ -17,8 +17,10 @@ use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::act;
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId, Problem, ProblemKind,
-    operation::{OperationAction, OperationDetail, OperationSummary, OutputLine},
-    plan::{StartOutcome, StartRequest},
+    operations::{
+        OperationAction, OperationDetail, OperationSummary, OutputLine,
+        plan::{StartOutcome, StartRequest},
+    },
 };
 use serde::Deserialize;
 use sha2::{Digest, Sha256};

@@ -8,7 +8,7 @@ use crate::{
     state::AppState,
 };
 use axum::{Json, extract::State};
-use quorate_domain::plan::{PlanRequest, PlanView};
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
 
 /// Create a plan
 ///

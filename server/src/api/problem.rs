@@ -11,7 +11,7 @@ use axum::{
 };
 use http::{HeaderValue, StatusCode, header};
 use quorate_core::error::CoreError;
-use quorate_domain::{Problem, ProblemKind, plan::PlanView, problem::FieldError};
+use quorate_domain::{Problem, ProblemKind, operations::plan::PlanView, problem::FieldError};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -9,7 +9,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_core::permit::act;
-use quorate_domain::version::VersionOffer;
+use quorate_domain::etcd::version::VersionOffer;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

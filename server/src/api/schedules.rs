@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     ClusterId, ScheduleId, Scope,
-    snapshots::{NewSchedule, NextRun, Schedule},
+    backups::snapshots::{NewSchedule, NextRun, Schedule},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;

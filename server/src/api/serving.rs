@@ -6,7 +6,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use quorate_core::permit::act;
-use quorate_domain::serving::ServingInfo;
+use quorate_domain::auth::serving::ServingInfo;
 
 /// Get the console's URL and TLS certificate
 #[utoipa::path(get, path = "/api/v1/serving", tag = "console", responses((status = 200, body = ServingInfo)))]

@@ -11,7 +11,7 @@ use crate::{
 use axum::{Json, extract::State};
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{SessionId, UserId, users::SessionSummary};
+use quorate_domain::{SessionId, UserId, auth::users::SessionSummary};
 
 /// List all sessions
 ///

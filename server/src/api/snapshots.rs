@@ -15,7 +15,7 @@ use http::{HeaderMap, Method, StatusCode};
 use quorate_core::{SnapshotFilter, permit::act};
 use quorate_domain::{
     ClusterId, Problem, Scope, SnapshotId, VaultId,
-    snapshots::{BackupHealth, Snapshot, SnapshotBundle, SnapshotCursor, SnapshotState},
+    backups::snapshots::{BackupHealth, Snapshot, SnapshotBundle, SnapshotCursor, SnapshotState},
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

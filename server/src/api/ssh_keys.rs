@@ -10,7 +10,7 @@ use crate::{
 use axum::{Json, extract::State};
 use http::StatusCode;
 use quorate_core::{hosts::ssh_keys::NewSshKey, permit::act};
-use quorate_domain::{SshKeyId, ssh_key::SshKey};
+use quorate_domain::{SshKeyId, hosts::ssh_key::SshKey};
 use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     TokenId,
-    tokens::{CreateToken, TokenSummary},
+    auth::tokens::{CreateToken, TokenSummary},
 };
 use secrecy::ExposeSecret;
 use serde::Serialize;

@@ -12,7 +12,7 @@ use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::{
     Problem, ProblemKind, Role, RoleAssignment, UserId,
-    users::{LoginPolicy, OneTimeCode, UserSummary},
+    auth::users::{LoginPolicy, OneTimeCode, UserSummary},
 };
 use serde::Deserialize;
 use utoipa::ToSchema;

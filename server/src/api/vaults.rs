@@ -12,8 +12,8 @@ use http::StatusCode;
 use quorate_core::{backups::storage::NewVaultSecrets, permit::act};
 use quorate_domain::{
     VaultId,
+    backups::snapshots::{NewVault, Vault, VaultLocation},
     json_u64::JsonU64,
-    snapshots::{NewVault, Vault, VaultLocation},
 };
 use secrecy::SecretString;
 use serde::Deserialize;

@@ -9,7 +9,7 @@ use nix::sys::termios::{self, LocalFlags, SetArg, Termios};
 use quorate_core::{Actor, Console, Permit, act, clock::SystemClock};
 use quorate_domain::{
     ClusterRole, Role, RoleAssignment, Scope,
-    users::{LoginPolicy, TwoFactorRequirement, UserState},
+    auth::users::{LoginPolicy, TwoFactorRequirement, UserState},
 };
 use secrecy::SecretString;
 use std::{

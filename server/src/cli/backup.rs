@@ -13,7 +13,10 @@ use quorate_core::{
     AfterRestore,
     clock::{Clock, SystemClock},
 };
-use quorate_domain::{console_backup::ConsoleBackup, plural::pluralize, snapshots::SnapshotState};
+use quorate_domain::{
+    backups::{console_backup::ConsoleBackup, snapshots::SnapshotState},
+    plural::pluralize,
+};
 use quorate_store::{DATABASE_FILE, DatabaseBackup, KEY_FILE, MasterKey, StagedBackup};
 use std::{
     fs::{self, File, OpenOptions},

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use quorate_core::{Actor, Console, act};
 use quorate_domain::{
     Role, Scope, TokenId,
-    tokens::{CreateToken, TokenExpiry, TokenStatus},
+    auth::tokens::{CreateToken, TokenExpiry, TokenStatus},
 };
 use secrecy::ExposeSecret;
 

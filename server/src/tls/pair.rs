@@ -1,7 +1,7 @@
 //! Loads a certificate and its private key from PEM files, and verifies that they match.
 
 use super::TlsError;
-use quorate_domain::{Timestamp, serving::ServedCertificate};
+use quorate_domain::{Timestamp, auth::serving::ServedCertificate};
 use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,

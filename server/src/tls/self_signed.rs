@@ -5,7 +5,7 @@
 
 use super::{TlsError, pair};
 use crate::http::public_url::PublicUrl;
-use quorate_domain::{Timestamp, serving::ServedCertificate};
+use quorate_domain::{Timestamp, auth::serving::ServedCertificate};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use std::{
     fs,

@@ -24,7 +24,7 @@ use quorate_core::{
     backups::snapshots::{DownloadRange, NewUpload},
     permit::act,
 };
-use quorate_domain::{ClusterId, Scope, SnapshotId, VaultId, snapshots::Snapshot};
+use quorate_domain::{ClusterId, Scope, SnapshotId, VaultId, backups::snapshots::Snapshot};
 use serde::Deserialize;
 use std::ops::Range;
 use utoipa::IntoParams;

@@ -3,7 +3,7 @@
 //! the OpenAPI document, and another sends each request to a running console.
 
 use crate::support::App;
-use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, tokens::CreateToken};
+use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, auth::tokens::CreateToken};
 use reqwest::{Client, Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};

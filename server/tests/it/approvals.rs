@@ -4,7 +4,7 @@ use crate::{
     keys::{ClusterFixture, error_field},
     support::{send_json, until},
 };
-use quorate_domain::{Role, tokens::CreateToken};
+use quorate_domain::{Role, auth::tokens::CreateToken};
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use hmac::{Hmac, Mac};
 use quorate_core::clock::Clock;
 use quorate_domain::{
     ClusterId, Role, Timestamp,
-    findings::{Alert, Finding, FindingCode, Severity},
+    monitoring::findings::{Alert, Finding, FindingCode, Severity},
 };
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::{

@@ -4,7 +4,7 @@ use crate::support::{App, Browser, PASSWORD};
 use quorate_core::{actor::Actor, permit::act};
 use quorate_domain::{
     Role, Scope,
-    users::{LoginPolicy, TwoFactorRequirement},
+    auth::users::{LoginPolicy, TwoFactorRequirement},
 };
 use reqwest::StatusCode;
 use serde_json::{Value, json};

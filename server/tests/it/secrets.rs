@@ -1,7 +1,7 @@
 //! Secrets never leak: marker secrets are entered wherever possible, and then searched for in every output.
 
 use crate::support::{App, PASSWORD};
-use quorate_domain::{Role, tokens::CreateToken};
+use quorate_domain::{Role, auth::tokens::CreateToken};
 use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::{Value, json};
 use std::{

@@ -6,7 +6,7 @@ use quorate_core::{
     actor::Actor,
     permit::{Permit, act},
 };
-use quorate_domain::{Role, Scope, UserId, users::UserState};
+use quorate_domain::{Role, Scope, UserId, auth::users::UserState};
 use reqwest::{Client, Method, StatusCode};
 use secrecy::SecretString;
 use serde_json::{Value, json};

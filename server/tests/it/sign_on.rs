@@ -8,8 +8,10 @@ use quorate_core::{
 };
 use quorate_domain::{
     Problem, Role, Scope,
-    oidc::{GroupRole, OidcSettings, PasswordLoginPolicy},
-    users::{LoginPolicy, TwoFactorRequirement},
+    auth::{
+        oidc::{GroupRole, OidcSettings, PasswordLoginPolicy},
+        users::{LoginPolicy, TwoFactorRequirement},
+    },
 };
 use quorate_store::DATABASE_FILE;
 use quorate_testkit::oidc_provider::{CLIENT_ID, CLIENT_SECRET, Provider, UserAgent};

@@ -7,7 +7,10 @@ use quorate_core::{
     config::{AwsChain, Config},
     permit::act,
 };
-use quorate_domain::{Role, Scope, UserId, tokens::CreateToken, users::UserSummary};
+use quorate_domain::{
+    Role, Scope, UserId,
+    auth::{tokens::CreateToken, users::UserSummary},
+};
 use quorate_server::{serve, settings::Settings};
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::{

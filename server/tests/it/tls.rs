@@ -1,7 +1,7 @@
 //! TLS served by the console itself: browser behavior, idle clients and certificate changes.
 
 use crate::support::{App, PASSWORD};
-use quorate_domain::{Role, serving::ServingInfo};
+use quorate_domain::{Role, auth::serving::ServingInfo};
 use quorate_server::settings::Settings;
 use quorate_testkit::{
     pki::{PemPair, Pki},

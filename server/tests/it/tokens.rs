@@ -8,8 +8,8 @@ use crate::{
 use quorate_core::{LoginOutcome, actor::Actor, permit::act};
 use quorate_domain::{
     Problem, ProblemKind, Role, Scope,
+    auth::tokens::{CreateToken, TokenExpiry},
     keys::{Key, KeyRule},
-    tokens::{CreateToken, TokenExpiry},
 };
 use quorate_testkit::etcd::EtcdCluster;
 use reqwest::{Client, Method, StatusCode};

@@ -4,11 +4,15 @@
 use super::filter::AuditUrlQuery;
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant, link_button},
-        copy::CopyBox,
-        field::Field,
-        problem::ProblemBox,
+        display::{
+            badge::{Tone, badge},
+            copy::CopyBox,
+            problem::ProblemBox,
+        },
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::Field,
+        },
         task::Task,
     },
     data::Boxed,

@@ -5,15 +5,17 @@
 use super::drill_host::DrillHostSelect;
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        dialog::{Dialog, open_while_some},
-        field::CheckBox,
-        icon::Icon,
-        problem::ProblemBox,
-        table::RowAction,
+        display::{icon::Icon, problem::ProblemBox, table::RowAction},
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+            field::CheckBox,
+        },
+        layout::{
+            dialog::{Dialog, open_while_some},
+            toast::Toasts,
+        },
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format, routes, rpc,
@@ -22,7 +24,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, SnapshotId,
-    snapshots::{NewDrill, Snapshot, SnapshotState, Vault},
+    backups::snapshots::{NewDrill, Snapshot, SnapshotState, Vault},
 };
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;

@@ -12,27 +12,26 @@ use super::{
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::Select,
-        icon::Icon,
+        display::{icon::Icon, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Select,
+        },
         keyed::keyed,
-        problem::ProblemBox,
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format,
     live::Live,
-    rpc,
-    rpc::snapshots::BackupPage,
+    rpc::{self, snapshots::BackupPage},
     session::Session,
 };
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, ClusterId, SnapshotId, VaultId,
-    live::LiveMessage,
-    snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault},
+    backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault},
+    clusters::live::LiveMessage,
 };
 
 /// Renders the content below the cluster header.

@@ -13,21 +13,25 @@ use super::{
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant, link_button},
-        copy::CopyBox,
-        empty::empty_state,
-        field::{CheckBox, Field, Select},
+        display::{
+            copy::CopyBox,
+            empty::empty_state,
+            problem::ProblemBox,
+            table::{Column, DataTable},
+            time,
+        },
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::{CheckBox, Field, Select},
+        },
+        layout::toast::Toasts,
         load::load,
-        problem::ProblemBox,
-        table::{Column, DataTable},
         task::Task,
-        time,
-        toast::Toasts,
     },
     data::{Boxed, PageData, memo},
     error::AppError,
     live::Live,
-    pages::{page_head, settings},
+    pages::{auth::settings, page_head},
     routes,
     rpc::{self, console::ConsoleBackupsPage},
     session::Session,
@@ -36,9 +40,11 @@ use leptos::{ev, prelude::*, task::spawn_local};
 use presentation::{row, status_messages, storage_warning};
 use quorate_domain::{
     Action, Problem,
-    console_backup::{ConsoleBackups, NewConsoleSchedule},
-    live::LiveMessage,
-    snapshots::{SnapshotState, Vault},
+    backups::{
+        console_backup::{ConsoleBackups, NewConsoleSchedule},
+        snapshots::{SnapshotState, Vault},
+    },
+    clusters::live::LiveMessage,
 };
 
 const COLUMNS: [Column; 6] = [

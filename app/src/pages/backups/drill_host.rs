@@ -3,11 +3,11 @@
 //! Only trusted hosts are offered. The server checks the other requirements when the drill starts, and its error
 //! appears at this field.
 
-use crate::{components::field::Select, data::Boxed, rpc};
+use crate::{components::forms::field::Select, data::Boxed, rpc};
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     HostId,
-    host::{HostSummary, Trust},
+    hosts::{HostSummary, Trust},
 };
 
 #[derive(Clone, Copy)]

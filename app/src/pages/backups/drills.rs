@@ -4,18 +4,20 @@
 
 use crate::{
     components::{
-        badge::Tone,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            badge::Tone,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        layout::toast::Toasts,
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format, routes, rpc,
     session::Session,
 };
 use leptos::prelude::*;
-use quorate_domain::{Action, ids::DrillId, snapshots::Drill};
+use quorate_domain::{Action, backups::snapshots::Drill, ids::DrillId};
 
 const COLUMNS: [Column; 7] = [
     Column::text("Started"),
@@ -111,7 +113,7 @@ pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, Timestamp, json_u64::JsonU64, snapshots::ContentSummary};
+    use quorate_domain::{HostId, Timestamp, backups::snapshots::ContentSummary, json_u64::JsonU64};
 
     #[test]
     fn drill_row_shows_the_result_and_recovery_time() {

@@ -4,11 +4,13 @@
 use super::actions::{self, SnapshotDialogs};
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant},
-        empty::empty_state,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::button::{Button, ButtonVariant},
         task::Task,
     },
     data::{Boxed, memo},
@@ -21,8 +23,8 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, SnapshotId,
-    live::LiveMessage,
-    snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault},
+    backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault},
+    clusters::live::LiveMessage,
 };
 
 const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [

@@ -6,13 +6,16 @@
 use super::{cron, drill_host::DrillHostSelect};
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::{Dialog, open_while_some},
-        field::{CheckBox, Field, Select},
-        icon::Icon,
-        problem::ProblemBox,
+        display::{icon::Icon, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field, Select},
+        },
+        layout::{
+            dialog::{Dialog, open_while_some},
+            toast::Toasts,
+        },
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     error::AppError,
@@ -21,8 +24,8 @@ use crate::{
 use leptos::{ev, prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId, Problem, ScheduleId,
+    backups::snapshots::{NewSchedule, Retention, Schedule, Vault},
     problem::FieldError,
-    snapshots::{NewSchedule, Retention, Schedule, Vault},
 };
 use std::time::Duration;
 

@@ -7,14 +7,14 @@ use super::{
 };
 use crate::{
     components::{
-        badge::Tone,
-        button::Button,
-        confirm::ConfirmDialog,
-        dialog::open_while_some,
-        empty::empty_state,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{button::Button, confirm::ConfirmDialog},
+        layout::{dialog::open_while_some, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     rpc,
@@ -23,7 +23,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId,
-    snapshots::{Retention, Schedule, Vault},
+    backups::snapshots::{Retention, Schedule, Vault},
 };
 
 const COLUMNS: [Column; 8] = [

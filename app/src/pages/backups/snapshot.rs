@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant, link_button},
+        forms::button::{Button, ButtonVariant, link_button},
         load::load,
     },
     data::{Boxed, PageData, memo},
@@ -24,9 +24,9 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, SnapshotId,
+    backups::snapshots::{Drill, Snapshot, SnapshotState, Vault},
+    clusters::live::LiveMessage,
     keys::Key,
-    live::LiveMessage,
-    snapshots::{Drill, Snapshot, SnapshotState, Vault},
 };
 
 #[component]

@@ -2,10 +2,10 @@
 //! which conditions are alarms.
 
 use crate::{
-    components::{badge::Tone, table::Cell},
+    components::display::{badge::Tone, table::Cell},
     format,
 };
-use quorate_domain::{Timestamp, snapshots::BackupHealth};
+use quorate_domain::{Timestamp, backups::snapshots::BackupHealth};
 
 /// Returns the alarms, most severe first. Empty if the backups are healthy.
 pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {

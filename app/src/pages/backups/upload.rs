@@ -5,13 +5,14 @@
 
 use crate::{
     components::{
-        button::Button,
-        dialog::Dialog,
-        field::{Field, Select},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::Button,
+            field::{Field, Select},
+            upload::Upload,
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
-        upload::Upload,
     },
     data::{Boxed, memo},
     routes,
@@ -19,7 +20,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    snapshots::{Snapshot, Vault},
+    backups::snapshots::{Snapshot, Vault},
 };
 
 /// The clusters that the uploaded snapshot can be assigned to.

@@ -5,12 +5,16 @@
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::{Dialog, open_while_some},
-        field::{CheckBox, Field, Select, TextArea},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field, Select, TextArea},
+        },
+        layout::{
+            dialog::{Dialog, open_while_some},
+            toast::Toasts,
+        },
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     error::AppError,
@@ -20,9 +24,9 @@ use crate::{
 use leptos::{ev, prelude::*};
 use quorate_domain::{
     Problem, VaultId,
+    backups::snapshots::{NewVault, S3Credentials, Vault, VaultLocation},
     json_u64::JsonU64,
     problem::FieldError,
-    snapshots::{NewVault, S3Credentials, Vault, VaultLocation},
 };
 
 const GIB: u64 = 1 << 30;

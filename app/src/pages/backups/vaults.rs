@@ -5,15 +5,18 @@
 use super::vault_form::{self, EditedVault};
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        dialog::open_while_some,
-        icon::Icon,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            badge::Tone,
+            icon::Icon,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+        },
+        layout::{dialog::open_while_some, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format,
@@ -24,8 +27,8 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action,
-    live::LiveMessage,
-    snapshots::{SnapshotState, Vault, VaultLocation},
+    backups::snapshots::{SnapshotState, Vault, VaultLocation},
+    clusters::live::LiveMessage,
 };
 
 const COLUMNS: [Column; 7] = [

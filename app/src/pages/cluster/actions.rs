@@ -3,11 +3,10 @@
 use super::{RemoveClusterDialog, capabilities::Capabilities, connection, notes, two_person_rule};
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant, link_button},
-        host_choice::unavailable_reason,
-        icon::Icon,
-        menu::{MenuAction, MenuEntry, menu},
+        display::{badge::Tone, icon::Icon},
+        forms::button::{Button, ButtonVariant, link_button},
+        hosts::host_choice::unavailable_reason,
+        layout::menu::{MenuAction, MenuEntry, menu},
     },
     data::{Boxed, memo},
     kinds,
@@ -19,9 +18,9 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
-    cluster::{ClusterView, HealthReason, Scheme},
-    host::HostSummary,
-    operation::OperationKind,
+    clusters::{ClusterView, HealthReason, Scheme},
+    hosts::HostSummary,
+    operations::OperationKind,
 };
 
 /// The maximum number of hosts offered below the members table. The wizard lists all hosts.

@@ -8,10 +8,11 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
-    cluster::{Capability, capability_checks},
-    live::LiveMessage,
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    clusters::{Capability, capability_checks, live::LiveMessage},
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 
 /// The capabilities of the page's cluster.

@@ -6,10 +6,12 @@
 use super::{capabilities::Capabilities, tab_page};
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant, link_button},
-        diff::{diff_view, summary},
-        problem::ProblemBox,
+        display::{
+            badge::{Tone, badge},
+            diff::{diff_view, summary},
+            problem::ProblemBox,
+        },
+        forms::button::{Button, ButtonVariant, link_button},
         task::Task,
     },
     data::Boxed,
@@ -21,8 +23,8 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
-    config::{Drift, MemberConfig, ObservedFile},
-    operation::OperationKind,
+    clusters::config::{Drift, MemberConfig, ObservedFile},
+    operations::OperationKind,
 };
 
 #[component]

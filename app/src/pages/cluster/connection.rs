@@ -3,13 +3,14 @@
 use super::capabilities::Capabilities;
 use crate::{
     components::{
-        button::Button,
-        dialog::Dialog,
-        field::{Field, Select, TextArea},
-        form::{dialog_buttons, form},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::Button,
+            field::{Field, Select, TextArea},
+            form::{dialog_buttons, form},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::Boxed,
     live::ClusterSignal,
@@ -19,8 +20,8 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId,
-    cluster::{ConnectionMode, MemberView},
-    host::HostSummary,
+    clusters::{ConnectionMode, MemberView},
+    hosts::HostSummary,
 };
 
 pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {

@@ -5,12 +5,14 @@ mod thresholds;
 use super::capabilities::Capabilities;
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant, link_button},
-        dialog::Dialog,
-        findings::{details, reload_on_findings, status_label, title},
+        clusters::findings::{details, reload_on_findings, status_label, title},
+        display::{
+            badge::{Tone, badge},
+            problem::ProblemBox,
+        },
+        forms::button::{Button, ButtonVariant, link_button},
         keyed::keyed,
-        problem::ProblemBox,
+        layout::dialog::Dialog,
         task::Task,
     },
     data::{Boxed, memo},
@@ -22,9 +24,9 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId,
-    findings::{Finding, FindingCode, FindingStatus, Severity},
-    host_task::HostTask,
-    operation::OperationKind,
+    hosts::task::HostTask,
+    monitoring::findings::{Finding, FindingCode, FindingStatus, Severity},
+    operations::OperationKind,
 };
 
 /// The findings of the page's cluster.

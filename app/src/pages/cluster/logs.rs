@@ -6,12 +6,16 @@
 use super::tab_page;
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant},
-        field::{Field, Select},
-        icon::Icon,
+        display::{
+            badge::{Tone, badge},
+            icon::Icon,
+            time,
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select},
+        },
         keyed::keyed,
-        time,
     },
     data::{Boxed, memo},
     format, kinds,
@@ -21,10 +25,12 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     HostId,
-    cluster::ClusterView,
-    journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy},
-    live::LiveMessage,
-    operation::OperationKind,
+    clusters::{
+        ClusterView,
+        journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy},
+        live::LiveMessage,
+    },
+    operations::OperationKind,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -7,7 +7,7 @@ mod sizes;
 
 use super::{capabilities::Capabilities, tab_page};
 use crate::{
-    components::button::{Button, ButtonVariant, link_button},
+    components::forms::button::{Button, ButtonVariant, link_button},
     data::Boxed,
     error::AppError,
     kinds,
@@ -15,7 +15,7 @@ use crate::{
     session::Session,
 };
 use leptos::prelude::*;
-use quorate_domain::{Action, ClusterId, Problem, cluster::ClusterView, operation::OperationKind};
+use quorate_domain::{Action, ClusterId, Problem, clusters::ClusterView, operations::OperationKind};
 
 #[component]
 pub(crate) fn Maintenance() -> AnyView {

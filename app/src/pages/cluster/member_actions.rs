@@ -5,7 +5,7 @@
 
 use super::capabilities::Capabilities;
 use crate::{
-    components::{button::ButtonVariant, dialog::Dialog, icon::Icon},
+    components::{display::icon::Icon, forms::button::ButtonVariant, layout::dialog::Dialog},
     data::{Boxed, memo},
     kinds,
     live::ClusterSignal,
@@ -14,9 +14,8 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, MemberId,
-    cluster::{CORRUPT, ClusterView, MemberRole, MemberView},
-    operation::OperationKind,
-    quorum::MembershipChange,
+    clusters::{CORRUPT, ClusterView, MemberRole, MemberView, quorum::MembershipChange},
+    operations::OperationKind,
 };
 
 #[derive(Clone, Debug, PartialEq)]

@@ -3,13 +3,13 @@
 
 use super::actions::blocked_reason;
 use crate::{
-    components::{
+    components::display::{
         badge::Tone,
         table::{Cell, Column, Row, RowAction},
     },
     format, routes,
 };
-use quorate_domain::cluster::{ClusterView, MemberRole, MemberView, Reachability};
+use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability};
 
 pub(super) const COLUMNS: [Column; 13] = [
     Column::text("Name"),
@@ -148,7 +148,7 @@ fn unit_cell(member: &MemberView) -> Cell {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, cluster::UnitState};
+    use quorate_domain::{Timestamp, clusters::UnitState};
 
     #[test]
     fn every_row_has_every_column() {

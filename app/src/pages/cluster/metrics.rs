@@ -3,7 +3,7 @@
 use super::{cluster_header, cluster_not_found, seed_cluster};
 use crate::{
     clock::sleep,
-    components::{badge::Tone, keyed::keyed, load::load, timeline::timeline_item},
+    components::{clusters::timeline::timeline_item, display::badge::Tone, keyed::keyed, load::load},
     data::{Boxed, PageData, memo},
     live::Live,
     pages::{not_found_error, path_id},
@@ -14,7 +14,7 @@ use leptos::{prelude::*, task::spawn_local};
 use leptos_router::hooks::use_query_map;
 use quorate_domain::{
     ClusterId,
-    history::{MetricMark, MetricRange},
+    monitoring::history::{MetricMark, MetricRange},
 };
 use std::time::Duration;
 

@@ -5,15 +5,18 @@
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        dialog::Dialog,
-        field::{Field, Select},
-        form::{dialog_buttons, form},
-        icon::Icon,
-        labels::{SaveLabels, label_form, label_list},
+        display::{
+            icon::Icon,
+            labels::{SaveLabels, label_form, label_list},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+            field::{Field, Select},
+            form::{dialog_buttons, form},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format,
@@ -24,7 +27,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action, ClusterId, Timestamp,
-    fleet::{Maintenance, MaintenancePhase},
+    clusters::fleet::{Maintenance, MaintenancePhase},
 };
 use std::sync::Arc;
 

@@ -3,12 +3,12 @@
 //! The browser requests the data after the page has loaded, so that rendering never waits for etcd.
 
 use crate::{
-    components::table::{Cell, Column, DataTable, Row},
+    components::display::table::{Cell, Column, DataTable, Row},
     data::{Boxed, memo},
     rpc,
 };
 use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{ClusterId, patroni::PatroniScope};
+use quorate_domain::{ClusterId, clusters::patroni::PatroniScope};
 
 const COLUMNS: [Column; 6] = [
     Column::text("Scope"),

@@ -9,7 +9,11 @@ mod users;
 
 use super::tab_page;
 use crate::{
-    components::{confirm::ConfirmDialog, dialog::open_while_some, task::Task, toast::Toasts},
+    components::{
+        forms::confirm::ConfirmDialog,
+        layout::{dialog::open_while_some, toast::Toasts},
+        task::Task,
+    },
     data::Boxed,
     error::AppError,
     live::ClusterSignal,

@@ -3,12 +3,13 @@
 
 use crate::{
     components::{
-        dialog::Dialog,
-        field::Field,
-        form::{dialog_buttons, form},
-        icon::Icon,
+        display::icon::Icon,
+        forms::{
+            field::Field,
+            form::{dialog_buttons, form},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format,

@@ -4,21 +4,22 @@
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::Field,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Field,
+            search::search_field,
+        },
         keyed::keyed,
-        problem::ProblemBox,
-        search::search_field,
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::Boxed,
     navigate::Navigator,
     routes, rpc,
 };
 use leptos::{ev, prelude::*};
-use quorate_domain::fleet::SavedFilter;
+use quorate_domain::clusters::fleet::SavedFilter;
 
 /// The URL of one page of the filtered list.
 pub(super) fn page_url(query: &str, page: usize) -> String {

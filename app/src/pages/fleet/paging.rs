@@ -1,11 +1,11 @@
 //! Orders the cluster list and selects one page of it, on the server.
 
 use super::rows;
-use crate::{components::table::Sort, pages::backups::status, rpc::fleet::PAGE_SIZE};
+use crate::{components::display::table::Sort, pages::backups::status, rpc::fleet::PAGE_SIZE};
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::{ClusterView, HealthLevel},
-    snapshots::BackupHealth,
+    backups::snapshots::BackupHealth,
+    clusters::{ClusterView, HealthLevel},
 };
 use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 

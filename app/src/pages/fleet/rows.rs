@@ -1,7 +1,7 @@
 //! The rows of the cluster list. A stale view is never shown as healthy, and a silenced alarm keeps its message.
 
 use crate::{
-    components::{
+    components::display::{
         badge::Tone,
         table::{Cell, Column, Row},
     },
@@ -9,8 +9,7 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    cluster::{ClusterView, HealthLevel, HealthReason},
-    fleet::MaintenancePhase,
+    clusters::{ClusterView, HealthLevel, HealthReason, fleet::MaintenancePhase},
 };
 
 pub(super) const COLUMNS: [Column; 9] = [

@@ -6,14 +6,14 @@
 use super::{filter::HostListParams, rows::EvaluatedHost};
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::Field,
-        form::{dialog_buttons, form},
-        labels::parse_labels,
-        problem::ProblemBox,
+        display::{labels::parse_labels, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Field,
+            form::{dialog_buttons, form},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format,
@@ -24,8 +24,10 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, HostId,
-    fleet::{BulkCheckProgress, HostSelection},
-    live::LiveMessage,
+    clusters::{
+        fleet::{BulkCheckProgress, HostSelection},
+        live::LiveMessage,
+    },
 };
 
 /// Formats the progress, such as `34 of 100 hosts checked, 2 failed`.

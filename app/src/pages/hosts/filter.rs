@@ -6,8 +6,8 @@
 use super::rows::EvaluatedHost;
 use crate::{
     components::{
-        search::{query_param_signal, search_field},
-        table::{Cell, Groups},
+        display::table::{Cell, Groups},
+        forms::search::{query_param_signal, search_field},
     },
     data::{Boxed, memo},
     format,
@@ -16,8 +16,8 @@ use crate::{
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    fleet::{Filter, host_matches, label_key},
-    host::HostSummary,
+    clusters::fleet::{Filter, host_matches, label_key},
+    hosts::HostSummary,
 };
 
 /// The filter and grouping of the host list.
@@ -184,7 +184,7 @@ fn links(title: &'static str, items: AnyView) -> AnyView {
 mod tests {
     use super::{super::rows::evaluate, *};
     use crate::sample;
-    use quorate_domain::{Timestamp, host::Contact};
+    use quorate_domain::{Timestamp, hosts::Contact};
 
     fn hosts() -> Vec<HostSummary> {
         let labelled = |n, labels: &[&str]| HostSummary {

@@ -5,8 +5,8 @@ use crate::{live::Live, rpc, session::Session};
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action, HostId,
-    host::{HostSummary, Trust},
-    live::LiveMessage,
+    clusters::live::LiveMessage,
+    hosts::{HostSummary, Trust},
 };
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ fn replace(host_list: &mut Vec<HostSummary>, ids: &[HostId], loaded: Vec<HostSum
 
 /// A list key that includes every displayed field, so that a card or row is rendered again when any of them changes.
 pub(crate) fn render_key(host: &HostSummary) -> String {
-    use quorate_domain::host::Contact;
+    use quorate_domain::hosts::Contact;
     let (trust, keys) = match &host.trust {
         Trust::Trusted { keys, .. } => ("trusted", keys),
         Trust::Waiting { offered } => ("waiting", offered),

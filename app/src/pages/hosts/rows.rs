@@ -2,7 +2,7 @@
 //! checks and filter matches.
 
 use crate::{
-    components::{
+    components::display::{
         badge::Tone,
         table::{Cell, Column, Row},
     },
@@ -10,9 +10,9 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId,
-    fleet::host_problems,
-    host::{Contact, HostSummary, Trust},
-    plan::{Check, Verdict},
+    clusters::fleet::host_problems,
+    hosts::{Contact, HostSummary, Trust},
+    operations::plan::{Check, Verdict},
 };
 
 pub(super) const COLUMNS: [Column; 7] = [
@@ -133,7 +133,7 @@ pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, host::HostKey};
+    use quorate_domain::{Timestamp, hosts::HostKey};
 
     fn key() -> HostKey {
         HostKey { algorithm: "ssh-ed25519".into(), fingerprint: "SHA256:x".into(), public_key: String::new() }

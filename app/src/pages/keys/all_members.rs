@@ -4,12 +4,14 @@
 use super::detail::SelectedKey;
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::Button,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row},
+        display::{
+            badge::{Tone, badge},
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row},
+            time,
+        },
+        forms::button::Button,
         task::Task,
-        time,
     },
     data::memo,
     format, rpc,

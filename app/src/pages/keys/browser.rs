@@ -12,9 +12,9 @@ use crate::{routes, rpc};
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     ClusterId, KeyUndoId, Problem,
+    backups::snapshots::OpenedSnapshot,
     json_u64::JsonU64,
     keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, Source},
-    snapshots::OpenedSnapshot,
 };
 use std::time::Duration;
 

@@ -6,9 +6,9 @@
 use super::{browser::KeyBrowser, permissions::KeyPermissions, sizes::SizeScan};
 use crate::{
     components::{
-        button::{Button, ButtonVariant, link_button},
-        icon::Icon,
-        menu::{MenuAction, menu},
+        display::icon::Icon,
+        forms::button::{Button, ButtonVariant, link_button},
+        layout::menu::{MenuAction, menu},
     },
     data::{Boxed, memo},
     format, routes,

@@ -8,15 +8,17 @@ mod results;
 use super::{new_key::KEY_HINT, restore_from_snapshot};
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant},
-        empty::empty_state,
-        field::{Field, Select},
-        key_difference::{DiffLoader, diff_loader, key_difference_item},
+        display::{badge::Tone, empty::empty_state, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select},
+        },
         keyed::keyed,
+        keys::{
+            key_difference::{DiffLoader, diff_loader, key_difference_item},
+            snapshot_opener::open_and_wait,
+        },
         load::load,
-        problem::ProblemBox,
-        snapshot_opener::open_and_wait,
         task::Task,
     },
     data::{Boxed, PageData, memo},
@@ -29,9 +31,9 @@ use crate::{
 use leptos::{ev, prelude::*};
 use quorate_domain::{
     Action, ClusterId, Problem, SnapshotId,
-    access::allows,
+    auth::access::allows,
+    backups::snapshots::OpenedSnapshot,
     keys::{CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference},
-    snapshots::OpenedSnapshot,
 };
 use results::{CompareResults, note, query};
 

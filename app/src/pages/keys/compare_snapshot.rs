@@ -3,7 +3,7 @@
 
 use super::compare::{CompareSource, CompareState};
 use crate::{
-    components::{load::load, snapshot_opener::SnapshotOpener},
+    components::{keys::snapshot_opener::SnapshotOpener, load::load},
     data::{Boxed, PageData},
     pages::{not_found_error, page_head, path_id},
     rpc,
@@ -12,7 +12,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId, SnapshotId,
-    snapshots::{OpenedSnapshot, Snapshot, SnapshotState},
+    backups::snapshots::{OpenedSnapshot, Snapshot, SnapshotState},
 };
 
 #[component]

@@ -5,7 +5,7 @@
 
 use super::detail::{SelectedKey, conflict_error};
 use crate::{
-    components::{confirm::ConfirmDialog, task::Task},
+    components::{forms::confirm::ConfirmDialog, task::Task},
     rpc,
 };
 use leptos::prelude::*;

@@ -9,9 +9,8 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        icon::Icon,
-        problem::ProblemBox,
+        display::{icon::Icon, problem::ProblemBox},
+        forms::button::{Button, ButtonVariant},
         task::Task,
     },
     data::Boxed,

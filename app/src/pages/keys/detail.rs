@@ -14,10 +14,12 @@ use super::{
 use crate::{
     clock::Clock,
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant},
-        icon::Icon,
-        problem::ProblemBox,
+        display::{
+            badge::{Tone, badge},
+            icon::Icon,
+            problem::ProblemBox,
+        },
+        forms::button::{Button, ButtonVariant},
         task::Task,
     },
     data::{Boxed, memo},

@@ -9,9 +9,11 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        field::{Field, Select, TextArea},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select, TextArea},
+        },
         task::Task,
     },
     data::{Boxed, memo},

@@ -9,9 +9,11 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::{CheckBox, Field, Select},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field, Select},
+        },
+        layout::dialog::Dialog,
     },
     data::{Boxed, memo},
     format, routes,

@@ -3,10 +3,12 @@
 use super::detail::SelectedKey;
 use crate::{
     components::{
-        badge::{Tone, badge},
-        copy::copy_text,
-        icon::Icon,
-        toast::Toasts,
+        display::{
+            badge::{Tone, badge},
+            copy::copy_text,
+            icon::Icon,
+        },
+        layout::toast::Toasts,
     },
     data::{Boxed, memo},
     format,

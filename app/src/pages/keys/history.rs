@@ -9,13 +9,17 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        confirm::ConfirmDialog,
-        dialog::open_while_some,
-        diff::diff_view,
-        key_difference::describe_diff,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            diff::diff_view,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+        },
+        keys::key_difference::describe_diff,
+        layout::dialog::open_while_some,
         task::Task,
     },
     data::{Boxed, memo},

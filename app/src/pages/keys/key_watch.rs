@@ -4,10 +4,14 @@
 use super::{browser::KeyBrowser, detail::SelectedKey, history::preview, location::folder_of};
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant},
-        field::{CheckBox, Field},
-        icon::Icon,
+        display::{
+            badge::{Tone, badge},
+            icon::Icon,
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field},
+        },
         keyed::keyed,
     },
     data::{Boxed, memo},
@@ -17,9 +21,9 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Action,
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
     keys::{Key, KeyChange, KeyWatchEvents},
-    live::LiveMessage,
 };
 
 /// The maximum number of entries in memory. Older changes are in the key's history.

@@ -10,13 +10,13 @@ use super::facts::format_ttl;
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant},
-        copy::copy_id,
-        empty::empty_state,
-        field::Field,
+        display::{copy::copy_id, empty::empty_state, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Field,
+        },
         keyed::keyed,
         load::load,
-        problem::ProblemBox,
         task::Task,
     },
     data::{Boxed, PageData, memo},

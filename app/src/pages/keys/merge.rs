@@ -9,11 +9,11 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        diff::diff_view,
-        field::TextArea,
-        icon::Icon,
-        problem::ProblemBox,
+        display::{diff::diff_view, icon::Icon, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::TextArea,
+        },
         task::Task,
     },
     data::{Boxed, memo},

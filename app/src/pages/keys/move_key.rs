@@ -6,10 +6,12 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::{CheckBox, Field},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field},
+        },
+        layout::dialog::Dialog,
         task::Task,
     },
     data::Boxed,

@@ -6,10 +6,12 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::{Field, Select, TextArea},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select, TextArea},
+        },
+        layout::dialog::Dialog,
         task::Task,
     },
     data::{Boxed, memo},

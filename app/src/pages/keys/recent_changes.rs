@@ -5,12 +5,11 @@
 use super::{browser::KeyBrowser, on_undo_response};
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
+        display::{problem::ProblemBox, time},
+        forms::button::{Button, ButtonVariant},
         keyed::keyed,
-        problem::ProblemBox,
+        layout::dialog::Dialog,
         task::Task,
-        time,
     },
     data::Boxed,
     format, rpc,

@@ -5,10 +5,12 @@
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant, link_button},
-        dialog::{Dialog, open_while_some},
-        field::Select,
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::Select,
+        },
+        layout::dialog::{Dialog, open_while_some},
         task::Task,
     },
     data::Boxed,
@@ -19,9 +21,9 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId, Problem,
+    backups::snapshots::{ExtractKeysRequest, OpenedSnapshot},
     keys::Key,
     problem::FieldError,
-    snapshots::{ExtractKeysRequest, OpenedSnapshot},
 };
 
 /// Renders the dialog, which is open while `restoring` holds a prefix or an exact key.

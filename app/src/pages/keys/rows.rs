@@ -6,7 +6,7 @@
 
 use super::tree::{NavKey, Row, RowKind};
 use crate::{
-    components::{icon::Icon, keyed::keyed},
+    components::{display::icon::Icon, keyed::keyed},
     data::{Boxed, memo},
     format,
 };

@@ -6,14 +6,14 @@
 use super::browser::KeyBrowser;
 use crate::{
     components::{
-        button::{Button, ButtonVariant, link_button},
-        dialog::Dialog,
-        field::CheckBox,
+        display::{problem::ProblemBox, time},
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::CheckBox,
+        },
         keyed::keyed,
-        problem::ProblemBox,
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        time,
-        toast::Toasts,
     },
     data::Boxed,
     format, routes, rpc,

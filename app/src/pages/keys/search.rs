@@ -11,10 +11,11 @@ use super::{browser::KeyBrowser, rows, tree::NavKey};
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant},
-        field::{CheckBox, Field, Select, select_ref, text_ref},
-        icon::Icon,
-        problem::ProblemBox,
+        display::{icon::Icon, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field, Select, select_ref, text_ref},
+        },
         task::Task,
     },
     data::{Boxed, memo},

@@ -5,12 +5,13 @@
 use super::browser::KeyBrowser;
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::{CheckBox, Field, TextArea},
-        problem::ProblemBox,
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{CheckBox, Field, TextArea},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::Boxed,
     rpc,

@@ -6,10 +6,9 @@
 use super::{browser::KeyBrowser, scan_progress::ScanProgress};
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        problem::ProblemBox,
+        display::{problem::ProblemBox, time},
+        forms::button::{Button, ButtonVariant},
         task::Task,
-        time,
     },
     data::{Boxed, memo},
     rpc,

@@ -4,13 +4,11 @@
 use super::{browser, browser::KeyBrowser, browser_view, location::BrowserLocation};
 use crate::{
     components::{
-        button::{Button, ButtonVariant, link_button},
-        icon::Icon,
+        display::{icon::Icon, problem::ProblemBox, time},
+        forms::button::{Button, ButtonVariant, link_button},
+        keys::snapshot_opener::SnapshotOpener,
         load::load,
-        problem::ProblemBox,
-        snapshot_opener::SnapshotOpener,
         task::Task,
-        time,
     },
     data::{Boxed, PageData},
     error::AppError,
@@ -23,8 +21,8 @@ use leptos::{prelude::*, task::spawn_local};
 use leptos_router::hooks::use_location;
 use quorate_domain::{
     Problem, SnapshotId,
+    backups::snapshots::{OpenedSnapshot, Snapshot},
     keys::{Key, KeyPage},
-    snapshots::{OpenedSnapshot, Snapshot},
 };
 
 /// The opened snapshot and its first page of keys.

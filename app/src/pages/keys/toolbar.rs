@@ -5,7 +5,7 @@ use super::{
     settings,
 };
 use crate::{
-    components::button::{Button, ButtonVariant},
+    components::forms::button::{Button, ButtonVariant},
     data::{Boxed, memo},
     format,
 };

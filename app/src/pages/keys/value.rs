@@ -6,8 +6,8 @@
 use super::detail::SelectedKey;
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        icon::Icon,
+        display::icon::Icon,
+        forms::button::{Button, ButtonVariant},
         keyed::keyed,
     },
     data::{Boxed, memo},

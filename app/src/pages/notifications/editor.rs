@@ -2,18 +2,22 @@
 
 use crate::{
     components::{
-        dialog::{Dialog, open_while_some},
-        field::{CheckBox, Field, Select, TextArea},
-        form::{dialog_buttons, form},
+        forms::{
+            field::{CheckBox, Field, Select, TextArea},
+            form::{dialog_buttons, form},
+        },
+        layout::{
+            dialog::{Dialog, open_while_some},
+            toast::Toasts,
+        },
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     rpc,
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    findings::Severity,
+    monitoring::findings::Severity,
     notifications::{Channel, ChannelKind, ChannelRequest},
 };
 

@@ -2,8 +2,8 @@
 
 use crate::{
     components::{
-        field::{CheckBox, Select},
-        icon::Icon,
+        display::icon::Icon,
+        forms::field::{CheckBox, Select},
     },
     data::Boxed,
     wizards::option,

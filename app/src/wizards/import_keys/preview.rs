@@ -6,13 +6,10 @@
 use super::ImportWizard;
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant},
-        empty::empty_state,
-        icon::Icon,
-        key_difference::{diff_loader, key_difference_item},
+        display::{badge::Tone, empty::empty_state, icon::Icon, problem::ProblemBox},
+        forms::button::{Button, ButtonVariant},
         keyed::keyed,
-        problem::ProblemBox,
+        keys::key_difference::{diff_loader, key_difference_item},
         task::Task,
     },
     data::{Boxed, memo},

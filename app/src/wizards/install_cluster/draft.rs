@@ -4,12 +4,14 @@
 
 use crate::wizards::{self, MIB};
 use quorate_domain::{
-    cluster::Scheme,
-    install::{InstallMember, InstallParams},
-    operation::OperationKind,
-    plan::PlanRequest,
+    clusters::Scheme,
+    etcd::version::{OFFERED, Version},
+    operations::{
+        OperationKind,
+        install::{InstallMember, InstallParams},
+        plan::PlanRequest,
+    },
     problem::FieldError,
-    version::{OFFERED, Version},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,8 +109,8 @@ fn parse_number<N: std::str::FromStr>(text: &str, field: &str, errors: &mut Vec<
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::cluster::ConnectionMode;
-    use quorate_domain::install::BinarySource;
+    use quorate_domain::clusters::ConnectionMode;
+    use quorate_domain::operations::install::BinarySource;
 
     fn draft() -> InstallDraft {
         let member =

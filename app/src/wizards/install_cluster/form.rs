@@ -7,11 +7,12 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant, link_button},
-        empty::empty_state,
-        field::{CheckBox, Field, Select},
-        host_choice::HostPicker,
-        problem::ProblemBox,
+        display::{empty::empty_state, problem::ProblemBox},
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::{CheckBox, Field, Select},
+        },
+        hosts::host_choice::HostPicker,
         task::Task,
     },
     data::Boxed,
@@ -19,7 +20,7 @@ use crate::{
     wizards::{SourceFields, connection_options},
 };
 use leptos::prelude::*;
-use quorate_domain::host::HostSummary;
+use quorate_domain::hosts::HostSummary;
 
 #[derive(Clone, Copy)]
 pub(in crate::wizards) struct InstallForm {

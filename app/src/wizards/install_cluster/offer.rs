@@ -2,13 +2,13 @@
 //!
 //! A version that the user selected stays selected. Responses for an earlier source are discarded.
 
-use crate::{components::host_choice::HostPicker, data::memo, rpc, wizards::SourceFields};
+use crate::{components::hosts::host_choice::HostPicker, data::memo, rpc, wizards::SourceFields};
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     HostId,
-    install::{BinarySource, check_download_url},
-    packages::shared_releases,
-    version::{OFFERED, Version, suggested_version},
+    etcd::version::{OFFERED, Version, suggested_version},
+    hosts::packages::shared_releases,
+    operations::install::{BinarySource, check_download_url},
 };
 use std::time::Duration;
 

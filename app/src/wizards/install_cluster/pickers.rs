@@ -3,16 +3,18 @@
 use super::form::InstallForm;
 use crate::{
     components::{
-        badge::{Tone, badge},
-        field::checked_ref,
-        icon::Icon,
+        display::{
+            badge::{Tone, badge},
+            icon::Icon,
+        },
+        forms::field::checked_ref,
     },
     data::{Boxed, memo},
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    quorum::Tolerance,
-    version::{DATA_DATE, IssueSeverity, Version},
+    clusters::quorum::Tolerance,
+    etcd::version::{DATA_DATE, IssueSeverity, Version},
 };
 
 /// The host picker, with the quorum and fault tolerance of the selection.
@@ -27,7 +29,7 @@ pub(super) fn host_picker(form: InstallForm) -> AnyView {
         0 => "Most clusters have three members.".to_owned(),
         n => format!(
             "{n} selected: quorum {}, fault tolerance {}.",
-            quorate_domain::quorum::quorum(n),
+            quorate_domain::clusters::quorum::quorum(n),
             Tolerance::new(n, n).can_lose()
         ),
     };
@@ -145,7 +147,7 @@ pub(in crate::wizards) fn known_issues(version: Version) -> AnyView {
     if issues.is_empty() {
         return issue_count(version);
     }
-    let line = |issue: quorate_domain::version::KnownIssue| {
+    let line = |issue: quorate_domain::etcd::version::KnownIssue| {
         let (tone, label) = match issue.severity {
             IssueSeverity::Note => (Tone::Info, "note"),
             IssueSeverity::Avoid => (Tone::Risk, "avoid"),

@@ -6,10 +6,12 @@
 use super::RecoveryWizard;
 use crate::{
     components::{
-        button::Button,
-        field::Select,
-        problem::ProblemBox,
-        radio::{RadioOption, radio_group},
+        display::problem::ProblemBox,
+        forms::{
+            button::Button,
+            field::Select,
+            radio::{RadioOption, radio_group},
+        },
         task::Task,
     },
     data::{Boxed, memo},
@@ -21,7 +23,7 @@ use crate::{
 use leptos::{prelude::*, task::spawn_local};
 use quorate_domain::{
     Action,
-    snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault},
+    backups::snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault},
 };
 
 /// Older snapshots beyond this number are in a collapsed section.

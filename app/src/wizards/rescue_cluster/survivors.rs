@@ -1,15 +1,15 @@
 //! The table of surviving members, in the console's ranking order. Unreadable data is shown with the reason.
 
 use crate::{
-    components::{
+    components::display::{
         badge::Tone,
         table::{Cell, Column, Row},
     },
     format, routes,
 };
 use quorate_domain::{
+    backups::snapshots::{SurvivingData, Survivor, SurvivorState, SurvivorSummary, WalState},
     json_u64::JsonU64,
-    snapshots::{SurvivingData, Survivor, SurvivorState, SurvivorSummary, WalState},
 };
 
 pub(super) const COLUMNS: [Column; 7] = [
@@ -97,7 +97,7 @@ fn last_wal_entry(data: &SurvivingData) -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use quorate_domain::{HostId, snapshots::LogPosition};
+    use quorate_domain::{HostId, backups::snapshots::LogPosition};
 
     /// A member with readable data, unless its host is unreachable.
     pub(in crate::wizards::rescue_cluster) fn survivor(n: u8, presence: SurvivorState) -> Survivor {

@@ -5,8 +5,8 @@
 use super::RecoveryWizard;
 use crate::{
     components::{
-        button::{ButtonVariant, link_button},
-        icon::Icon,
+        display::icon::Icon,
+        forms::button::{ButtonVariant, link_button},
     },
     data::{Boxed, memo},
     routes,
@@ -14,8 +14,8 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     HostId,
+    backups::snapshots::{Survivor, SurvivorSummary},
     problem::FieldError,
-    snapshots::{Survivor, SurvivorSummary},
 };
 
 /// The members that the console cannot stop. The user must confirm that they are powered off.
@@ -188,7 +188,7 @@ fn host_checkbox(group: CheckboxGroup, (host, name, problem): HostToConfirm) -> 
 #[cfg(test)]
 mod tests {
     use super::{super::survivors::tests::survivor, *};
-    use quorate_domain::snapshots::SurvivorState;
+    use quorate_domain::backups::snapshots::SurvivorState;
 
     #[test]
     fn rescue_requires_confirmation_of_each_unreachable_host() {

@@ -3,7 +3,7 @@
 
 use crate::error::VaultError;
 use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use sha2::{Digest, Sha256};
 
 /// The length of the SHA-256 that etcd appends to a snapshot.

@@ -20,7 +20,7 @@ use object_store::{
     aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum},
     path::Path,
 };
-use quorate_domain::snapshots::S3Credentials;
+use quorate_domain::backups::snapshots::S3Credentials;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use secrecy::ExposeSecret;
 use std::{ops::Range, sync::Arc, time::Duration};

@@ -16,7 +16,7 @@ use futures::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use quorate_domain::snapshots::{S3Credentials, VaultLocation};
+use quorate_domain::backups::snapshots::{S3Credentials, VaultLocation};
 use secrecy::SecretString;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt::Display, ops::Range, path::Path, sync::Arc};

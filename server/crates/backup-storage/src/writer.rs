@@ -9,7 +9,7 @@ use crate::{
 };
 use age::x25519::Recipient;
 use bytes::Bytes;
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use std::{mem, sync::Arc};
 use tokio::{
     sync::mpsc,

@@ -1,7 +1,7 @@
 //! The authenticated caller of a request. An `Actor` is created once per request, by `sessions`, `tokens` or the CLI,
 //! and holds the user's rights at that moment. Only `permit` makes authorization decisions.
 
-use quorate_domain::{ClusterRole, Rights, Role, Timestamp, TokenId, UserId, users::SessionInfo};
+use quorate_domain::{ClusterRole, Rights, Role, Timestamp, TokenId, UserId, auth::users::SessionInfo};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthMethod {

@@ -13,7 +13,7 @@ use crate::{
     audit::Audit,
     context::{OpenedSnapshots, area},
 };
-use quorate_domain::serving::ServingInfo;
+use quorate_domain::auth::serving::ServingInfo;
 use std::sync::{Arc, RwLock};
 
 area! {

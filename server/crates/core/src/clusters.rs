@@ -18,8 +18,8 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, OperationId, Timestamp,
-    cluster::{ClusterEvent, ClusterRecord, ClusterView, client_url},
-    operation::OutputLine,
+    clusters::{ClusterEvent, ClusterRecord, ClusterView, client_url},
+    operations::OutputLine,
 };
 use quorate_etcd::{Access, MemberEndpoint};
 use quorate_store::NewClusterEvent;

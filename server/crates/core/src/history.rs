@@ -9,7 +9,7 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, Scope,
-    history::{MetricHistory, MetricRange},
+    monitoring::history::{MetricHistory, MetricRange},
 };
 use quorate_store::MetricStore;
 use std::time::Duration;

@@ -28,12 +28,10 @@ use crate::{
 };
 use quorate_domain::{
     HostId, Problem, SecretId, SshKeyId,
-    host::{ConsoleKey, Contact, Elevation, EtcdFacts, HostSummary, Trust},
-    host_history::HostEventKind,
-    jump,
-    live::LiveMessage,
+    clusters::live::LiveMessage,
+    hosts::{ConsoleKey, Contact, Elevation, EtcdFacts, HostSummary, Trust, history::HostEventKind, jump},
     names::{SshTarget, check_name},
-    plan::Check,
+    operations::plan::Check,
 };
 use quorate_remote::HostPool;
 use quorate_store::{HostAddress, NewHostEvent, PastedKeys, StoreError, Tx};

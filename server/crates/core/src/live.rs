@@ -29,12 +29,12 @@ use hub::Hub;
 use poller::{Poller, PollerInputs, Refresh};
 use quorate_domain::{
     ClusterId, HostId, OperationId, Timestamp,
-    cluster::{ClusterEvent, ClusterRecord, ClusterView, UnitState},
-    fleet::ClusterNotes,
-    history::{RecentMetrics, Sample},
+    clusters::{ClusterEvent, ClusterRecord, ClusterView, UnitState, fleet::ClusterNotes, live::LiveMessage},
     json_u64::JsonU64,
-    live::LiveMessage,
-    trend::Trend,
+    monitoring::{
+        history::{RecentMetrics, Sample},
+        trend::Trend,
+    },
 };
 use quorate_etcd::MemberEndpoint;
 use recorder::{EventBatch, EventRecorder};

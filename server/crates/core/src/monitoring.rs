@@ -18,8 +18,8 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Problem,
-    findings::{Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings},
-    snapshots::BackupHealth,
+    backups::snapshots::BackupHealth,
+    monitoring::findings::{Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings},
 };
 use std::{
     collections::{BTreeMap, HashSet},

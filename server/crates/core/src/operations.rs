@@ -38,10 +38,10 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, OperationId, Problem,
-    operation::{
+    operations::{
         OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
+        plan::{PlanRequest, PlanView},
     },
-    plan::{PlanRequest, PlanView},
 };
 use quorate_operations::{OperationError, Plan, PlanError, runbook};
 use quorate_store::OperationRow;
@@ -112,7 +112,7 @@ impl Operations {
         permit: &RunPermit,
         kind: &str,
         params: &serde_json::Value,
-    ) -> Result<quorate_domain::operation::OperationParams, CoreError> {
+    ) -> Result<quorate_domain::operations::OperationParams, CoreError> {
         let cluster = named_cluster(params);
         let params = parse_kind(kind)?.params(params).map_err(|error| PlanError::Malformed(error.to_string()))?;
         self.keys.check_keys(permit.actor(), &params).await?;

@@ -10,9 +10,9 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind, Role, Scope, TokenScope,
-    access::allows,
+    auth::access::allows,
     keys::{self, Key},
-    plan::OperationClass,
+    operations::plan::OperationClass,
 };
 use std::marker::PhantomData;
 

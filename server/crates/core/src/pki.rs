@@ -15,7 +15,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Problem,
-    cluster::{ClusterRecord, Scheme},
+    clusters::{ClusterRecord, Scheme},
     names::check_name,
     pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate},
 };

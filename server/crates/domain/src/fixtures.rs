@@ -1,19 +1,20 @@
 //! Base values for tests in all crates. A test overrides the fields it depends on with struct update syntax.
 
 use crate::{
-    approval::{ApprovalRequest, ApprovalState},
-    cluster::{ClusterRecord, ClusterView, ConnectionMode, MemberStatus, Scheme},
-    fleet::ClusterNotes,
-    host::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust},
-    host_task::HostTask,
+    backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation},
+    clusters::{
+        ClusterRecord, ClusterView, ConnectionMode, MemberStatus, Scheme, fleet::ClusterNotes, quorum::Tolerance,
+    },
+    etcd::version::{Arch, Version},
+    hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust, task::HostTask},
     ids::{ApprovalId, ClusterId, DrillId, HostId, HostTaskId, MemberId, OperationId, SnapshotId, UserId, VaultId},
     json_u64::JsonU64,
-    operation::{OperationState, OperationSummary},
-    plan::OperationClass,
-    quorum::Tolerance,
-    snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation},
+    operations::{
+        OperationState, OperationSummary,
+        approval::{ApprovalRequest, ApprovalState},
+        plan::OperationClass,
+    },
     time::Timestamp,
-    version::{Arch, Version},
 };
 
 /// A verified snapshot with no content.
@@ -229,7 +230,7 @@ pub fn host_task() -> HostTask {
         member: "lab3".into(),
         peer_url: "http://10.77.0.13:2380".into(),
         data_dir: "/var/lib/etcd".into(),
-        layout: crate::cluster::Layout::default(),
+        layout: crate::clusters::Layout::default(),
         cluster_token: String::new(),
         token: "tok".into(),
         created_by_operation: OperationId::from_random([5; 10]),

@@ -2,8 +2,8 @@
 
 use crate::{
     Timestamp,
-    findings::{Alert, Severity},
     ids::ChannelId,
+    monitoring::findings::{Alert, Severity},
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -2,7 +2,7 @@
 
 use crate::{access::Access, client::MemberClient, error::EtcdError, wire};
 use etcd_client::{Permission, PermissionType, RoleRevokePermissionOptions};
-use quorate_domain::etcd_auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
+use quorate_domain::etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use crate::{
     pager::{INITIAL_LIMIT, PageSize, reduced_limit},
     window::{Window, next_start},
 };
-use quorate_domain::{json_u64::JsonU64, snapshots::ContentSummary};
+use quorate_domain::{backups::snapshots::ContentSummary, json_u64::JsonU64};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::task::spawn_blocking;

@@ -6,7 +6,7 @@ use etcd_client::{
     Client, Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, ResponseHeader,
     SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use std::time::Duration;
 
 /// The maximum response size. tonic's default of 4 MiB is less than etcd may send.

@@ -2,7 +2,7 @@
 //! and a login needs quorum. `/metrics` needs neither.
 
 use crate::{client::MemberClient, error::EtcdError, status::StatusReply};
-use quorate_domain::{MemberId, cluster::MemberStatus, json_u64::JsonU64};
+use quorate_domain::{MemberId, clusters::MemberStatus, json_u64::JsonU64};
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep};
 

@@ -44,7 +44,7 @@ pub use log_line::LogLine;
 pub use maintenance::KvHash;
 pub use members::{Consistency, ListedMember, MemberList, bootstrap_member_id};
 pub use permissions::GrantedRange;
-pub use quorate_domain::cluster::{Alarm, alarms};
+pub use quorate_domain::clusters::{Alarm, alarms};
 pub use snapshot::{SnapshotChunk, SnapshotStream};
 pub use status::StatusReply;
 pub use v2::V2Store;

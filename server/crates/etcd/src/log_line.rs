@@ -1,7 +1,7 @@
 //! Parses etcd's log lines and explains well-known messages. Parsing never fails; an unknown line has no explanation.
 //! The phrases were checked against the binaries of 3.4.23, 3.5.16 and 3.5.30.
 
-use quorate_domain::journal::{Explanation, LineLevel, Remedy};
+use quorate_domain::clusters::journal::{Explanation, LineLevel, Remedy};
 use serde_json::{Map, Value};
 use std::fmt::Write;
 

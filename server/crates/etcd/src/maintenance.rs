@@ -3,7 +3,7 @@
 use crate::{client::MemberClient, error::EtcdError, kv::Range};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions};
 use quorate_domain::{
-    cluster::{Alarm, CORRUPT},
+    clusters::{Alarm, CORRUPT},
     json_u64::JsonU64,
 };
 use std::time::Duration;

@@ -6,7 +6,7 @@ use crate::{
     error::EtcdError,
     kv::{Range, RangeEnd},
 };
-use quorate_domain::patroni::{PatroniNode, PatroniScope};
+use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use serde::Deserialize;
 use std::{collections::BTreeSet, time::Duration};
 

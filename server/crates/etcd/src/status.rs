@@ -4,7 +4,7 @@
 use crate::error::EtcdError;
 use quorate_domain::{
     MemberId,
-    cluster::{Alarm, MemberStatus, alarms},
+    clusters::{Alarm, MemberStatus, alarms},
     json_u64::JsonU64,
 };
 use std::time::Duration;

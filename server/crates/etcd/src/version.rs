@@ -2,7 +2,7 @@
 
 use crate::{client::MemberClient, error::EtcdError, http, members::ListedMember};
 use etcd_client::DowngradeOptions;
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;

@@ -7,7 +7,7 @@ use crate::{
 };
 use quorate_domain::{
     keys::{ValueDiff, YamlDiff},
-    plan::{DiffChange, DiffLine},
+    operations::plan::{DiffChange, DiffLine},
 };
 use sha2::{Digest, Sha256};
 use similar::{ChangeTag, TextDiff};

@@ -11,11 +11,13 @@ use crate::{
 };
 use quorate_domain::{
     KeyFileId,
-    cluster::ClusterRecord,
+    clusters::ClusterRecord,
     json_u64::JsonU64,
     keys::{ImportAction, ImportMode, KUBERNETES_PREFIX, Key},
-    operation::{OperationKind, format_thousands},
-    plan::{Check, Verdict},
+    operations::{
+        OperationKind, format_thousands,
+        plan::{Check, Verdict},
+    },
 };
 use quorate_etcd::MemberClient;
 use quorate_keys::{

@@ -3,11 +3,13 @@
 use crate::{context::Planner, error::PlanError, plan::Plan};
 use quorate_domain::{
     ClusterId,
-    cluster::{Capability, capability},
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    snapshots::SurvivorSummary,
-    version::Version,
+    backups::snapshots::SurvivorSummary,
+    clusters::{Capability, capability},
+    etcd::version::Version,
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 
 impl Planner {

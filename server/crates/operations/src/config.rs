@@ -19,8 +19,8 @@ mod yaml;
 
 use crate::steps::{accounts, files::Ownership};
 use quorate_domain::{
-    cluster::DEFAULT_UNIT,
-    etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH},
+    clusters::DEFAULT_UNIT,
+    etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH},
 };
 pub(crate) use read::ReadError;
 use resolve::{Context, Resolved};

@@ -3,8 +3,8 @@
 use crate::{context::Planner, effect::ClusterTarget, observe::Observation};
 use futures::future::join_all;
 use quorate_domain::{
+    clusters::space::{ConsistencyReport, MemberHash},
     json_u64::JsonU64,
-    space::{ConsistencyReport, MemberHash},
 };
 use quorate_etcd::{EtcdError, KvHash, ListedMember, MemberClient};
 use std::time::Duration;

@@ -6,14 +6,13 @@ use crate::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKe
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::ClusterRecord,
-    host::HostSummary,
-    host_task::HostTask,
+    backups::snapshots::{ContentSummary, Snapshot},
+    clusters::ClusterRecord,
+    hosts::{HostSummary, task::HostTask},
     json_u64::JsonU64,
     keys::Key,
-    operation::{LogEntry, OutputLine, Progress},
+    operations::{LogEntry, OutputLine, Progress},
     pki::ClusterPki,
-    snapshots::{ContentSummary, Snapshot},
 };
 use quorate_etcd::Access;
 use quorate_remote::Target;

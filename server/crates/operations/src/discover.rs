@@ -8,7 +8,7 @@ pub(crate) use process::EtcdServer;
 
 use crate::{config::MemberConfig, steps::HOST_DIR};
 use process::{LIST_PROCESSES_SCRIPT, ProcessInfo, layout_of};
-use quorate_domain::{cluster::Layout, etcd_conf::DROP_IN_PATH};
+use quorate_domain::{clusters::Layout, etcd::conf::DROP_IN_PATH};
 use quorate_remote::{Command, Host};
 use std::time::Duration;
 

@@ -12,9 +12,11 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId,
-    config::{self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings},
-    etcd_conf::{DROP_IN, DROP_IN_PATH, UNIT},
-    version::Version,
+    clusters::config::{self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings},
+    etcd::{
+        conf::{DROP_IN, DROP_IN_PATH, UNIT},
+        version::Version,
+    },
 };
 use quorate_remote::{Command, Host, facts};
 use std::time::Duration;

@@ -30,11 +30,11 @@ pub(crate) use version::{downgrade_command, minor_version};
 
 use quorate_domain::{
     HostId, SecretId,
-    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
-    host::HostSummary,
+    backups::snapshots::ContentSummary,
+    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
+    etcd::version::{Arch, Version},
+    hosts::HostSummary,
     json_u64::JsonU64,
-    snapshots::ContentSummary,
-    version::{Arch, Version},
 };
 use serde::{Deserialize, Serialize};
 

@@ -16,10 +16,9 @@ use crate::{
 use lanes::StepError;
 use quorate_domain::{
     ClusterId, OperationId, SnapshotId,
-    config::MemberConfig,
-    operation::{LogKind, OperationParams, OperationState, Progress, StepState},
-    patroni::PatroniScope,
-    snapshots::SurvivorSummary,
+    backups::snapshots::SurvivorSummary,
+    clusters::{config::MemberConfig, patroni::PatroniScope},
+    operations::{LogKind, OperationParams, OperationState, Progress, StepState},
 };
 use quorate_store::{NewOperation, OperationRow, Store, StoreError};
 use std::{

@@ -12,7 +12,7 @@ use crate::{
     render, shell,
 };
 use futures::future::BoxFuture;
-use quorate_domain::{ClusterId, OperationId, operation::StepProgress};
+use quorate_domain::{ClusterId, OperationId, operations::StepProgress};
 use quorate_remote::{Command, FileDestination, Host, PutFile, releases};
 use std::{
     sync::Arc,

@@ -36,9 +36,9 @@ pub mod upgrade_cluster;
 use crate::{context::Planner, error::PlanError, membership::PlanningContext, plan::Plan};
 use futures::future::BoxFuture;
 use quorate_domain::{
+    clusters::patroni::WriteOutage,
     names::check_name,
-    operation::{OperationKind, OperationParams},
-    patroni::WriteOutage,
+    operations::{OperationKind, OperationParams},
 };
 use serde::Serialize;
 

@@ -26,9 +26,8 @@ use crate::{
     steps::{ReversibleActions, service},
 };
 use quorate_domain::{
-    cluster::MemberRole,
-    plan::{Check, Verdict},
-    quorum::MembershipChange,
+    clusters::{MemberRole, quorum::MembershipChange},
+    operations::plan::{Check, Verdict},
 };
 
 /// The maximum lag of a learner at promotion, in Raft entries. etcd itself requires only 90% of the leader's log, which

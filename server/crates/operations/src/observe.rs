@@ -12,11 +12,13 @@ use crate::{
 use futures::future::{join_all, select_ok};
 use quorate_domain::{
     HostId, MemberId,
-    cluster::{ClusterMemberRecord, ConnectionMode, MemberRole, client_url},
-    host::HostSummary,
+    clusters::{
+        ClusterMemberRecord, ConnectionMode, MemberRole, client_url,
+        quorum::{MemberState, Roster},
+    },
+    etcd::version::Version,
+    hosts::HostSummary,
     names::split_url,
-    quorum::{MemberState, Roster},
-    version::Version,
 };
 use quorate_etcd::{
     Access, Consistency, EtcdError, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply,
@@ -329,7 +331,7 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{cluster::MemberStatus, json_u64::JsonU64};
+    use quorate_domain::{clusters::MemberStatus, json_u64::JsonU64};
 
     fn listed(id: u64, learner: bool) -> ListedMember {
         ListedMember {

@@ -11,9 +11,11 @@ use crate::{
 use futures::future::select_ok;
 use quorate_domain::{
     ClusterId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    operation::OperationKind,
-    patroni::{self, PatroniScope},
+    clusters::{
+        ClusterMemberRecord, ClusterRecord,
+        patroni::{self, PatroniScope},
+    },
+    operations::OperationKind,
 };
 use std::time::Duration;
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, HostId,
-    plan::{Check, Confirmation, OperationClass, Verdict},
+    operations::plan::{Check, Confirmation, OperationClass, Verdict},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

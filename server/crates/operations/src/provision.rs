@@ -18,9 +18,11 @@ pub(crate) use survey::{Survey, SurveyedHost, default_peer_address, gather, owne
 use crate::{context::Planner, error::PlanError, plan::Login};
 use quorate_domain::{
     HostId,
-    host::{Elevation, HostSummary, Trust},
-    install::InstallMember,
-    plan::{Check, Verdict},
+    hosts::{Elevation, HostSummary, Trust},
+    operations::{
+        install::InstallMember,
+        plan::{Check, Verdict},
+    },
 };
 
 /// Loads the hosts of `members`, in the same order. An unregistered host is a validation error.
@@ -79,7 +81,7 @@ pub(crate) fn login(host: &HostSummary) -> (HostId, Login) {
 mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::host;
-    use quorate_domain::host::HostKey;
+    use quorate_domain::hosts::HostKey;
 
     #[test]
     fn detects_one_machine_with_two_addresses_by_its_host_key() {

@@ -5,7 +5,7 @@ use crate::{
     effect::{ClusterTarget, MemberTarget},
 };
 use futures::future::join_all;
-use quorate_domain::quorum::quorum;
+use quorate_domain::clusters::quorum::quorum;
 use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply};
 use std::time::Duration;
 use tokio::time::timeout;

@@ -6,7 +6,7 @@ use crate::{
     runbook, shell,
 };
 use quorate_domain::{
-    plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView},
+    operations::plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView},
     plural::pluralize,
 };
 use similar::{ChangeTag, TextDiff};

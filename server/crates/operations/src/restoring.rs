@@ -8,13 +8,15 @@ pub(crate) use alarms::{InheritedAlarms, smallest_quota};
 use crate::{context::Planner, effect::SnapshotRef, error::PlanError};
 use quorate_domain::{
     ClusterId, SnapshotId,
-    cluster::ClusterRecord,
+    backups::snapshots::{RevisionBump, Snapshot, V2_OMITTED, calculate_bump},
+    clusters::ClusterRecord,
+    etcd::version::Version,
     json_u64::JsonU64,
-    operation::format_thousands,
-    plan::{Check, Verdict},
+    operations::{
+        format_thousands,
+        plan::{Check, Verdict},
+    },
     plural::pluralize,
-    snapshots::{RevisionBump, Snapshot, V2_OMITTED, calculate_bump},
-    version::Version,
 };
 use quorate_remote::STAGING_DIR;
 
@@ -235,7 +237,7 @@ pub(crate) mod tests {
     use super::*;
     use quorate_domain::{
         Timestamp, VaultId,
-        snapshots::{ContentSummary, SnapshotState},
+        backups::snapshots::{ContentSummary, SnapshotState},
     };
 
     /// A verified snapshot from etcd 3.5.16 at revision 1000.

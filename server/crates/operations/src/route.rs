@@ -2,7 +2,7 @@
 //! a tunnel, TLS still verifies the host name in the URL.
 
 use quorate_domain::{
-    cluster::ConnectionMode,
+    clusters::ConnectionMode,
     names::{is_loopback, split_url},
 };
 use quorate_etcd::Via;

@@ -10,7 +10,7 @@ use crate::{
 use etcdctl::etcdctl_command;
 use quorate_domain::{
     HostId,
-    operation::{Progress, StepState},
+    operations::{Progress, StepState},
 };
 use std::fmt::Write as _;
 

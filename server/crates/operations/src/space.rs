@@ -10,11 +10,9 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
-    cluster::{MemberStatus, NOSPACE},
-    plan::{Check, Verdict},
+    clusters::{MemberStatus, NOSPACE, quorum::MembershipChange, space::fragmentation},
+    operations::plan::{Check, Verdict},
     plural::format_bytes,
-    quorum::MembershipChange,
-    space::fragmentation,
 };
 use quorate_etcd::{MemberClient, Range, RangeEnd};
 use quorate_remote::{Command, Host};

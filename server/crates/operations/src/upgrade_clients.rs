@@ -7,9 +7,9 @@ pub(crate) use v2::{V2Data, v2_data};
 
 use crate::{context::Planner, membership::PlanningContext};
 use quorate_domain::{
-    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
-    plan::{Check, Verdict},
-    version::Version,
+    clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
+    etcd::version::Version,
+    operations::plan::{Check, Verdict},
 };
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use crate::{
     pool::HostPool,
     target::{Login, Target},
 };
-use quorate_domain::host::KeyInstallResult;
+use quorate_domain::hosts::KeyInstallResult;
 use std::slice;
 
 /// The start of both scripts. The shell function `alone` locks `$file` across hosts with a symlink that names the

@@ -4,7 +4,7 @@
 //! that includes the text, never a specific but wrong error.
 
 use crate::{command::Output, error::RemoteError, target::Target};
-use quorate_domain::{host::Elevation, names::url_host};
+use quorate_domain::{hosts::Elevation, names::url_host};
 use std::time::Duration;
 
 /// Determines from ssh's log why the login failed.

@@ -4,7 +4,7 @@
 //! remote process. A password is never an argument.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use quorate_domain::host::Elevation;
+use quorate_domain::hosts::Elevation;
 use std::{borrow::Cow, fmt, time::Duration};
 
 /// How many bytes of stderr are kept.

@@ -233,7 +233,7 @@ pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), RemoteError> 
 mod tests {
     use super::*;
     use crate::{key::ConsoleKey, pool::HostPool};
-    use quorate_domain::{HostId, host::Elevation};
+    use quorate_domain::{HostId, hosts::Elevation};
 
     #[tokio::test]
     async fn logins_with_the_same_key_use_separate_key_files() {

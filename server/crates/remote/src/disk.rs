@@ -2,7 +2,7 @@
 //! would slow that etcd's disk. Its temporary file is removed.
 
 use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::host::DiskLatency;
+use quorate_domain::hosts::DiskLatency;
 use std::time::Duration;
 
 const WRITES: u32 = 50;

@@ -1,7 +1,7 @@
 //! Errors between the console and a host. Each message says what happened and what to do, and never contains a secret.
 //! `classify` derives them from the output of ssh and sudo.
 
-use quorate_domain::host::HostKey;
+use quorate_domain::hosts::HostKey;
 use std::{io, sync::Arc, time::Duration};
 
 /// Any error of this crate. `host` is the host's name in the console.

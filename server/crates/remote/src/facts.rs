@@ -6,7 +6,7 @@ mod parse;
 pub use parse::{ClockSample, parse};
 
 use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::{Timestamp, host::HostFacts, install::Footprint};
+use quorate_domain::{Timestamp, hosts::HostFacts, operations::install::Footprint};
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! The command that opens a port in a host's firewall. The console shows it and never changes a firewall itself.
 
 use crate::{command::Command, host::Host};
-use quorate_domain::plan::{Check, Verdict};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// $1 an address or name of this host. Prints `ufw`, or `firewalld` and the zone that filters traffic to that address.
 const PROBE: &str = r#"if firewall-cmd --state >/dev/null 2>&1; then

@@ -17,7 +17,7 @@ use crate::{
 };
 use quorate_domain::{
     HostId,
-    host::{Elevation, HostKey},
+    hosts::{Elevation, HostKey},
 };
 use secrecy::{ExposeSecret, SecretString};
 use std::{

@@ -10,7 +10,7 @@ use crate::{
     key::ConsoleKey,
     pool::HostPool,
 };
-use quorate_domain::ssh_key::SshPublicKey;
+use quorate_domain::hosts::ssh_key::SshPublicKey;
 use secrecy::{ExposeSecret, SecretString};
 use ssh_agent_lib::{
     agent::Session,

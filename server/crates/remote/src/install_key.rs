@@ -14,7 +14,7 @@ use crate::{
     key::ConsoleKey,
     ssh_config::{self, ALIAS, CONNECT_SECONDS},
 };
-use quorate_domain::host::KeyInstallResult;
+use quorate_domain::hosts::KeyInstallResult;
 use secrecy::SecretString;
 use std::{fs, process::Stdio, time::Duration};
 use tokio::time::timeout;

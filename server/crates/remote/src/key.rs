@@ -2,7 +2,7 @@
 //! only as a `SecretString` for encrypted storage. `agent` signs with it.
 
 use crate::error::RemoteError;
-use quorate_domain::{host, ssh_key::SshPublicKey};
+use quorate_domain::hosts::{self, ssh_key::SshPublicKey};
 use rand::RngCore;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest, Sha256};
@@ -84,7 +84,7 @@ impl ConsoleKey {
     }
 
     /// The public keys as pages show them, with a command that installs both.
-    pub fn describe(&self) -> host::ConsoleKey {
+    pub fn describe(&self) -> hosts::ConsoleKey {
         let public_key = self.public_line();
         let ecdsa_public_key = self.ecdsa().map(|key| key.public_line()).unwrap_or_default();
         let add = |line: &str| {
@@ -97,7 +97,7 @@ impl ConsoleKey {
             add(&public_key),
             add(&ecdsa_public_key)
         );
-        host::ConsoleKey { public_key, ecdsa_public_key, fingerprint: self.fingerprint(), one_liner }
+        hosts::ConsoleKey { public_key, ecdsa_public_key, fingerprint: self.fingerprint(), one_liner }
     }
 }
 

@@ -4,7 +4,7 @@
 //! line is reported, never skipped.
 
 use crate::{error::RemoteError, scan::host_key};
-use quorate_domain::host::HostKey;
+use quorate_domain::hosts::HostKey;
 use ssh_agent_lib::ssh_key::known_hosts::{self, Entry};
 use std::{io, process::Stdio, time::Duration};
 use tokio::{io::AsyncWriteExt, process, time::timeout};

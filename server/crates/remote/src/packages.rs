@@ -2,7 +2,7 @@
 //! `domain::packages` maps packages to releases.
 
 use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::packages::{Package, PackageManager, Packages};
+use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
 use std::time::Duration;
 
 /// dnf loads the metadata of all packages.

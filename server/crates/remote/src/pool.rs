@@ -16,7 +16,7 @@ use crate::{
 use openssh::Session;
 use quorate_domain::{
     HostId,
-    host::{HostKey, KeyInstallResult},
+    hosts::{HostKey, KeyInstallResult},
 };
 use secrecy::{ExposeSecret, SecretString};
 use std::{

@@ -2,7 +2,7 @@
 //! a two-second timeout. `domain::preflight` evaluates the results.
 
 use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::{host::PortReachability, names::check_address};
+use quorate_domain::{hosts::PortReachability, names::check_address};
 use std::time::Duration;
 
 /// Arguments: host port host port … Prints `n status text` for each, all tried at once.

@@ -8,7 +8,7 @@ mod fetch;
 
 pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_available};
 
-use quorate_domain::version::{Arch, Version};
+use quorate_domain::etcd::version::{Arch, Version};
 
 /// The base URL of the official releases.
 pub const OFFICIAL_BASE: &str = "https://github.com/etcd-io/etcd/releases/download";

@@ -11,7 +11,7 @@ use crate::{
     host::{Host, password_line},
 };
 use openssh::{Child, ChildStderr, ChildStdin, ChildStdout};
-use quorate_domain::host::Elevation;
+use quorate_domain::hosts::Elevation;
 use rand::RngCore;
 use std::{
     io,

@@ -8,7 +8,7 @@ use crate::{
     target::Target,
 };
 use futures::future::join_all;
-use quorate_domain::{host::HostKey, names::check_address};
+use quorate_domain::{hosts::HostKey, names::check_address};
 use ssh_agent_lib::ssh_key::{HashAlg, PublicKey};
 use std::{fs, io, path::Path, process::Stdio, time::Duration};
 use tokio::{net::TcpStream, process, time::timeout};

@@ -253,7 +253,7 @@ pub(crate) fn checked_path(path: &Path) -> Result<&str, RemoteError> {
 mod tests {
     use super::*;
     use crate::target::{Login, authority, revoked};
-    use quorate_domain::{HostId, host::Elevation};
+    use quorate_domain::{HostId, hosts::Elevation};
 
     fn target() -> Target {
         Target {

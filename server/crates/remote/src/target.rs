@@ -2,7 +2,7 @@
 //! neither can be logged.
 
 use crate::key::ConsoleKey;
-use quorate_domain::{HostId, host::Elevation, names::url_host};
+use quorate_domain::{HostId, hosts::Elevation, names::url_host};
 use secrecy::{ExposeSecret, SecretString};
 use std::{path::PathBuf, sync::Arc};
 

@@ -3,10 +3,10 @@
 
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
-    history::Sample,
+    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
+    etcd::version::Version,
     json_u64::JsonU64,
-    version::Version,
+    monitoring::history::Sample,
 };
 use quorate_store::{HISTORY_FILE, MasterKey, MetricStore, Store};
 use std::{

@@ -11,8 +11,10 @@ pub use search::AuditRedaction;
 
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::Cells,
-    tx::{Db, Query},
+    database::{
+        cells::Cells,
+        tx::{Db, Query},
+    },
 };
 use chain::{ChainVerifier, HASH_FORMAT};
 use quorate_domain::{

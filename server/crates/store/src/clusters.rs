@@ -1,16 +1,22 @@
 //! Registered clusters and their expected members. Names are unique, ignoring case, and a host has at most one member.
 //! This is the inventory, not the live status.
 
+pub(crate) mod events;
+pub(crate) mod fleet;
+pub(crate) mod revision_marks;
+
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::{self, Cells},
-    tx::{Db, Query},
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
 };
 use quorate_domain::{
     ClusterId, HostId, SecretId,
-    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
+    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
+    etcd::version::Version,
     json_u64::JsonU64,
-    version::Version,
 };
 use sqlx::sqlite::SqliteRow;
 

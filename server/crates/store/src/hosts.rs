@@ -1,15 +1,21 @@
 //! Registered hosts. Names and address-port pairs are unique. A host cannot be deleted while it has a member, is
 //! claimed by an unfinished operation, or is a jump host. Its encrypted sudo password is bound to its ID.
 
+pub(crate) mod cas;
+pub(crate) mod events;
+pub(crate) mod ssh_keys;
+pub(crate) mod tasks;
+
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::{self, Cells},
-    tx::{Db, Query},
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
 };
 use quorate_domain::{
     HostId, SecretId, SshKeyId, Timestamp,
-    host::{Contact, Elevation, HostFacts, HostSummary, Trust},
-    jump,
+    hosts::{Contact, Elevation, HostFacts, HostSummary, Trust, jump},
 };
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;

@@ -3,13 +3,15 @@
 
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::{self, Cells},
-    tx::Db,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
 };
 use quorate_domain::{
     SecretId, Timestamp,
-    findings::Alert,
     ids::ChannelId,
+    monitoring::findings::Alert,
     notifications::{Channel, ChannelKind, ChannelSettings},
 };
 use secrecy::SecretString;

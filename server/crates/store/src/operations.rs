@@ -2,19 +2,22 @@
 //! host, and a conflict names the holder. Operations that claim neither are limited to one per kind. Plans are opaque
 //! to this crate.
 
+pub(crate) mod approvals;
+pub(crate) mod defrag_schedules;
 mod lists;
 mod log;
 pub(crate) mod output;
 
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::{self, Cells},
-    tx::{Db, Query},
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
 };
 use quorate_domain::{
     ClusterId, HostId, OperationId, Timestamp,
-    operation::{OperationState, Progress},
-    plan::OperationClass,
+    operations::{OperationState, Progress, plan::OperationClass},
 };
 use sqlx::sqlite::SqliteRow;
 

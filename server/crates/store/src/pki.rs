@@ -2,12 +2,13 @@
 
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::{self, Cells},
-    encryption::EncryptionContext,
-    secrets::encrypted_from_row,
-    tx::{Db, Query},
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
+    secrets::{encrypted_from_row, encryption::EncryptionContext},
 };
-use quorate_domain::{ClusterId, SecretId, cluster::Scheme, pki::CaSlot};
+use quorate_domain::{ClusterId, SecretId, clusters::Scheme, pki::CaSlot};
 use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";

@@ -1,11 +1,17 @@
 //! Encrypted secrets, stored by ID. A secret is bound to its ID and purpose, so reading it with another purpose or from
 //! another row fails.
 
+pub(crate) mod encryption;
+pub(crate) mod master_key;
+pub(crate) mod rotate;
+
 use crate::{
     Result, Store, Tx,
-    cells::Cells,
-    encryption::{EncryptedValue, EncryptionContext},
-    tx::{Db, Query},
+    database::{
+        cells::Cells,
+        tx::{Db, Query},
+    },
+    secrets::encryption::{EncryptedValue, EncryptionContext},
 };
 use quorate_domain::{SecretId, Timestamp};
 use secrecy::SecretString;

@@ -3,10 +3,11 @@
 
 use crate::{
     Result, Store, Tx,
-    cells::{self, Cells},
-    encryption::EncryptionContext,
-    secrets::encrypted_from_row,
-    tx::{Db, Query},
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
+    secrets::{encrypted_from_row, encryption::EncryptionContext},
 };
 use secrecy::SecretString;
 use serde::{Serialize, de::DeserializeOwned};

@@ -2,11 +2,16 @@
 //! is verified before anything else is done.
 
 use crate::{
-    MasterKey, Result, StoreError, Tx, data_dir,
-    encryption::{Cipher, EncryptedValue, EncryptionContext},
-    migrations::MIGRATOR,
-    rotate,
-    tx::{Db, Query},
+    MasterKey, Result, StoreError, Tx,
+    database::{
+        data_dir,
+        migrations::MIGRATOR,
+        tx::{Db, Query},
+    },
+    secrets::{
+        encryption::{Cipher, EncryptedValue, EncryptionContext},
+        rotate,
+    },
 };
 use secrecy::SecretString;
 use sqlx::{

@@ -3,7 +3,7 @@
 
 use crate::error::TempEtcdError;
 use flate2::read::GzDecoder;
-use quorate_domain::version::{Arch, Version};
+use quorate_domain::etcd::version::{Arch, Version};
 use quorate_remote::releases;
 use std::{
     fs::{self, OpenOptions},

@@ -1,6 +1,6 @@
 //! Errors of a temporary etcd, with messages that an operator can act on.
 
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use quorate_etcd::EtcdError;
 use quorate_remote::RemoteError;
 use std::{io, path::Path};

@@ -5,7 +5,7 @@
 //! after the unit has stopped.
 
 use crate::{error::TempEtcdError, local::MEMBER_NAME};
-use quorate_domain::version::Arch;
+use quorate_domain::etcd::version::Arch;
 use quorate_remote::{Command, Host, RemoteError};
 use std::{path::Path, sync::Arc, time::Duration};
 

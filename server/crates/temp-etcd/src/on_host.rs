@@ -10,7 +10,7 @@ use crate::{
     leases,
     local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe},
 };
-use quorate_domain::{json_u64::JsonU64, version::Version};
+use quorate_domain::{etcd::version::Version, json_u64::JsonU64};
 use quorate_etcd::{Access, EtcdError, MemberClient, MemberEndpoint};
 use quorate_remote::{Command, releases::Release};
 use std::{path::Path, time::Duration};

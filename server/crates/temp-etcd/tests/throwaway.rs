@@ -1,6 +1,6 @@
 //! Snapshots of real clusters, restored into temporary etcd processes. These tests make no assertions about timing.
 
-use quorate_domain::{json_u64::JsonU64, version::Version};
+use quorate_domain::{etcd::version::Version, json_u64::JsonU64};
 use quorate_etcd::{Access, ContentAt, GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content};
 use quorate_temp_etcd::{Binaries, ScratchDir, TempEtcd, TempEtcdError, clean_up_leftovers};
 use quorate_testkit::{

@@ -2,7 +2,10 @@
 
 use super::{ServeProcess, quorate, run, run_with_stdin, stderr_text, temp_dir};
 use crate::support::{PASSWORD, until};
-use quorate_domain::{ClusterId, OperationId, Timestamp, operation::LogKind, plan::OperationClass};
+use quorate_domain::{
+    ClusterId, OperationId, Timestamp,
+    operations::{LogKind, plan::OperationClass},
+};
 use quorate_store::{MasterKey, NewOperation, Store};
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};

@@ -127,7 +127,7 @@ async fn nothing_that_was_released_disappears_and_no_new_input_is_required() {
     command.build();
     add_command_facts("quorate", &command, &mut current);
     current.extend(
-        quorate_domain::operation::OperationKind::ALL.iter().map(|kind| format!("operation kind {}", kind.name())),
+        quorate_domain::operations::OperationKind::ALL.iter().map(|kind| format!("operation kind {}", kind.name())),
     );
     current.extend(config_keys());
     current.extend(make_targets());

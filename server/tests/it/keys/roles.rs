@@ -6,9 +6,8 @@ use crate::support::PASSWORD;
 use quorate_core::{actor::Actor, permit::act};
 use quorate_domain::{
     HostId, Role, Scope, Timestamp,
-    host::{EtcdFacts, HostFacts, PortInUse},
-    host_history::HostEventKind,
-    tokens::CreateToken,
+    auth::tokens::CreateToken,
+    hosts::{EtcdFacts, HostFacts, PortInUse, history::HostEventKind},
 };
 use quorate_store::NewHostEvent;
 use reqwest::{Method, StatusCode};

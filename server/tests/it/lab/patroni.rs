@@ -1,7 +1,7 @@
 //! A real Patroni with PostgreSQL on this machine, which `make soak` installs, against a cluster in the lab.
 
 use super::TIMEOUT;
-use quorate_domain::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
+use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
 use quorate_testkit::{app::text, lab::Lab, until::until};
 use serde_json::Value;
 use std::{

@@ -2,7 +2,7 @@
 
 use super::{BINARY, CHANNELS, alert, enqueue};
 use quorate_core::clock::{Clock, SystemClock};
-use quorate_domain::findings::Severity;
+use quorate_domain::monitoring::findings::Severity;
 use quorate_testkit::{
     app::{App, text},
     etcd::{EtcdCluster, SETTLE_TIMEOUT},

@@ -2,7 +2,7 @@
 //! overdue.
 
 use crate::{
-    components::{
+    components::display::{
         badge::Tone,
         table::{Cell, Row},
     },
@@ -11,8 +11,10 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    console_backup::{ConsoleBackup, ConsoleBackupHealth},
-    snapshots::{SnapshotState, Vault, VaultLocation},
+    backups::{
+        console_backup::{ConsoleBackup, ConsoleBackupHealth},
+        snapshots::{SnapshotState, Vault, VaultLocation},
+    },
 };
 
 /// Returns the status messages, most severe first.

@@ -4,14 +4,14 @@
 //! rendered as plain text only.
 
 use crate::{
-    components::{button::Button, problem::ProblemBox, task::Task},
+    components::{display::problem::ProblemBox, forms::button::Button, task::Task},
     data::Boxed,
     rpc,
 };
 use leptos::prelude::*;
 use quorate_domain::{
     SnapshotId,
-    snapshots::{MemberFiles, SnapshotBundle},
+    backups::snapshots::{MemberFiles, SnapshotBundle},
 };
 
 pub(super) fn panel(id: SnapshotId) -> AnyView {
@@ -97,7 +97,7 @@ fn member_files(member: MemberFiles) -> AnyView {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::snapshots::Manifest;
+    use quorate_domain::backups::snapshots::Manifest;
 
     #[test]
     fn summarizes_the_manifest() {

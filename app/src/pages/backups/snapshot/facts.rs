@@ -2,12 +2,12 @@
 
 use super::super::list::origin_cell;
 use crate::{
-    components::{facts::fact_list, icon::Icon, table::Cell},
+    components::display::{facts::fact_list, icon::Icon, table::Cell},
     data::Boxed,
     format, routes,
 };
 use leptos::prelude::*;
-use quorate_domain::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
 
 /// Formats the progress, such as `Uploading: 12 MiB of 40 MiB`.
 pub(super) fn progress_text(snapshot: &Snapshot) -> String {
@@ -114,7 +114,7 @@ pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{json_u64::JsonU64, snapshots::SnapshotState};
+    use quorate_domain::{backups::snapshots::SnapshotState, json_u64::JsonU64};
 
     #[test]
     fn progress_text_shows_transferred_bytes() {

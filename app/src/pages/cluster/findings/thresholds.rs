@@ -2,11 +2,13 @@
 
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        field::Field,
-        form::{dialog_buttons, form},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Field,
+            form::{dialog_buttons, form},
+        },
+        layout::toast::Toasts,
         task::Task,
-        toast::Toasts,
     },
     data::Boxed,
     rpc,
@@ -14,7 +16,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    findings::{ThresholdField, Thresholds},
+    monitoring::findings::{ThresholdField, Thresholds},
 };
 
 /// Renders the form inside the dialog that `open` controls.

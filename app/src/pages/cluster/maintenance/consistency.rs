@@ -3,10 +3,12 @@
 use super::{has_alarm, start_button};
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant},
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row},
+        display::{
+            badge::{Tone, badge},
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row},
+        },
+        forms::button::{Button, ButtonVariant},
         task::Task,
     },
     data::{Boxed, memo},
@@ -15,9 +17,11 @@ use crate::{
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    cluster::CORRUPT,
-    operation::OperationKind,
-    space::{ConsistencyReport, ConsistencyVerdict, MemberHash},
+    clusters::{
+        CORRUPT,
+        space::{ConsistencyReport, ConsistencyVerdict, MemberHash},
+    },
+    operations::OperationKind,
 };
 
 const COLUMNS: [Column; 3] = [Column::text("Member"), Column::text("Hash"), Column::number("Compact revision")];

@@ -3,9 +3,11 @@
 use super::has_alarm;
 use crate::{
     components::{
-        button::Button,
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row},
+        display::{
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row},
+        },
+        forms::button::Button,
         task::Task,
     },
     data::{Boxed, memo},
@@ -16,7 +18,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::{CORRUPT, ClusterView},
+    clusters::{CORRUPT, ClusterView},
     keys::{KeyUsage, PrefixUsage},
 };
 

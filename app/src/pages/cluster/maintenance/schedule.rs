@@ -3,16 +3,15 @@
 use super::{super::security::Fetched, parse_number};
 use crate::{
     components::{
-        button::Button,
-        confirm::ConfirmDialog,
-        dialog::Dialog,
-        facts::fact_list,
-        field::Field,
-        form::{dialog_buttons, form},
-        problem::ProblemBox,
-        table::Cell,
+        display::{facts::fact_list, problem::ProblemBox, table::Cell},
+        forms::{
+            button::Button,
+            confirm::ConfirmDialog,
+            field::Field,
+            form::{dialog_buttons, form},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     format,
@@ -22,8 +21,8 @@ use crate::{
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    defrag_schedule::{DefragSchedule, DefragSettings},
     json_u64::JsonU64,
+    operations::defrag_schedule::{DefragSchedule, DefragSettings},
 };
 
 type FetchedSchedule = Fetched<Option<DefragSchedule>>;

@@ -3,13 +3,17 @@
 use super::{has_alarm, parse_number, start_button};
 use crate::{
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant},
-        dialog::Dialog,
-        field::Field,
-        form::{dialog_buttons, form},
-        icon::Icon,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            badge::Tone,
+            icon::Icon,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Field,
+            form::{dialog_buttons, form},
+        },
+        layout::dialog::Dialog,
         task::Task,
     },
     data::{Boxed, memo},
@@ -20,9 +24,11 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId,
-    cluster::{CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE},
-    operation::OperationKind,
-    space::{DEFAULT_KEEP_REVISIONS, fragmentation},
+    clusters::{
+        CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE,
+        space::{DEFAULT_KEEP_REVISIONS, fragmentation},
+    },
+    operations::OperationKind,
 };
 
 const COLUMNS: [Column; 7] = [

@@ -8,15 +8,18 @@ use super::{
 use crate::{
     clock::Clock,
     components::{
-        button::{Button, ButtonVariant, link_button},
-        dialog::Dialog,
-        facts::fact_list,
-        field::{CheckBox, Field, TextArea},
-        form::{dialog_buttons, form},
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            facts::fact_list,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::{CheckBox, Field, TextArea},
+            form::{dialog_buttons, form},
+        },
+        layout::{dialog::Dialog, toast::Toasts},
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     kinds,
@@ -27,8 +30,8 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Timestamp,
-    cluster::Scheme,
-    operation::OperationKind,
+    clusters::Scheme,
+    operations::OperationKind,
     pki::{CertificateInfo, ClusterPki},
 };
 

@@ -4,10 +4,12 @@ use super::Fetched;
 use crate::{
     clock::Clock,
     components::{
-        badge::Tone,
-        button::{Button, ButtonVariant, link_button},
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row},
+        display::{
+            badge::Tone,
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row},
+        },
+        forms::button::{Button, ButtonVariant, link_button},
     },
     data::{Boxed, memo},
     kinds,
@@ -16,9 +18,9 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Timestamp,
-    cluster::{ClusterView, Scheme},
-    findings::{Inspection, Severity, Thresholds, expiring_certificates},
-    operation::OperationKind,
+    clusters::{ClusterView, Scheme},
+    monitoring::findings::{Inspection, Severity, Thresholds, expiring_certificates},
+    operations::OperationKind,
     pki::{CertificateInfo, CertificateStatus, CertificateUse, Validity},
 };
 

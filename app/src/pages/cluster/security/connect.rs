@@ -3,11 +3,12 @@
 use super::certificates::date;
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        copy::CopyBox,
-        field::{Field, Select},
-        form::form,
-        icon::Icon,
+        display::{copy::CopyBox, icon::Icon},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select},
+            form::form,
+        },
         task::Task,
     },
     data::{Boxed, memo},
@@ -16,8 +17,10 @@ use crate::{
 };
 use leptos::prelude::*;
 use quorate_domain::{
-    cluster::{ClusterView, MemberRole, MemberView, Scheme, client_url},
-    connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE},
+    clusters::{
+        ClusterView, MemberRole, MemberView, Scheme, client_url,
+        connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE},
+    },
     pki::{ClientCertificate, ClusterPki, NewClientCertificate},
 };
 

@@ -6,14 +6,18 @@ use super::{
 };
 use crate::{
     components::{
-        button::{Button, ButtonVariant},
-        dialog::{Dialog, open_while_some},
-        field::{Field, Select},
-        form::{dialog_buttons, form},
+        display::table::{Cell, Column, DataTable, Row},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select},
+            form::{dialog_buttons, form},
+        },
         keyed::keyed,
-        table::{Cell, Column, DataTable, Row},
+        layout::{
+            dialog::{Dialog, open_while_some},
+            toast::Toasts,
+        },
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     error::AppError,
@@ -22,7 +26,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     Problem,
-    etcd_auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, ROOT},
+    etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, ROOT},
     keys::Key,
 };
 

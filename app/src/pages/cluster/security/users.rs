@@ -3,15 +3,21 @@
 use super::{Fetched, confirm_deletion, roles};
 use crate::{
     components::{
-        badge::{Tone, badge},
-        button::{Button, ButtonVariant, link_button},
-        dialog::{Dialog, open_while_some},
-        field::{CheckBox, Field},
-        form::{dialog_buttons, form},
-        problem::ProblemBox,
-        table::{Cell, Column, DataTable, Row, RowAction},
+        display::{
+            badge::{Tone, badge},
+            problem::ProblemBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            field::{CheckBox, Field},
+            form::{dialog_buttons, form},
+        },
+        layout::{
+            dialog::{Dialog, open_while_some},
+            toast::Toasts,
+        },
         task::Task,
-        toast::Toasts,
     },
     data::{Boxed, memo},
     error::AppError,
@@ -21,7 +27,7 @@ use crate::{
 use leptos::prelude::*;
 use quorate_domain::{
     ClusterId, Problem,
-    etcd_auth::{EtcdAuth, EtcdUser, ROOT},
+    etcd::auth::{EtcdAuth, EtcdUser, ROOT},
 };
 
 const COLUMNS: [Column; 3] = [Column::text("User"), Column::text("Roles"), Column::actions()];

@@ -3,7 +3,11 @@
 
 use super::{LeasesPageState, key_count_text, key_links};
 use crate::{
-    components::{confirm::ConfirmDialog, dialog::open_while_some, field::Field, task::Task, toast::Toasts},
+    components::{
+        forms::{confirm::ConfirmDialog, field::Field},
+        layout::{dialog::open_while_some, toast::Toasts},
+        task::Task,
+    },
     data::memo,
     format, rpc,
 };

@@ -3,7 +3,7 @@
 
 use crate::error::VaultError;
 use object_store::{Error, client::HttpError};
-use quorate_domain::snapshots::S3Credentials;
+use quorate_domain::backups::snapshots::S3Credentials;
 use std::error::Error as _;
 
 /// Error codes of S3 and compatible stores. MinIO's codes start with X.

@@ -3,7 +3,7 @@
 
 use axum::{Router, body::to_bytes, extract::Request, http::StatusCode};
 use quorate_backup_storage::{AwsChain, Vault, VaultError, VaultSecrets};
-use quorate_domain::snapshots::{S3Credentials, VaultLocation};
+use quorate_domain::backups::snapshots::{S3Credentials, VaultLocation};
 use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY, Server};
 use serde_json::json;
 use std::sync::{Arc, Mutex};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
 use quorate_backup_storage::{Vault, VaultError, VaultSecrets};
-use quorate_domain::snapshots::VaultLocation;
+use quorate_domain::backups::snapshots::VaultLocation;
 use secrecy::SecretString;
 use std::{convert::Infallible, net::SocketAddr, os::unix::fs::PermissionsExt, path::Path};
 use tempfile::TempDir;

@@ -7,7 +7,8 @@ use crate::{
     permit::{Act, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of},
 };
 use quorate_domain::{
-    ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId, plan::OperationClass,
+    ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId,
+    operations::plan::OperationClass,
 };
 
 impl Auth {

@@ -32,7 +32,7 @@ use crate::{
 use provider::{OidcError, Provider, VerifiedIdentity};
 use quorate_domain::{
     Problem, Role,
-    oidc::{Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy},
+    auth::oidc::{Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy},
 };
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::PoisonError;

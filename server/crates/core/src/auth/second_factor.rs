@@ -18,7 +18,7 @@ use crate::{
 use quorate_domain::{
     Problem, ProblemKind, UserId,
     audit::AuditOutcome,
-    users::{LoginPolicy, RecoveryCodes, TotpEnrolment, TwoFactorStatus},
+    auth::users::{LoginPolicy, RecoveryCodes, TotpEnrolment, TwoFactorStatus},
 };
 use quorate_store::{SecondFactorRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};

@@ -4,7 +4,7 @@ use crate::{
     auth::Auth,
     permit::{Permit, act},
 };
-use quorate_domain::serving::ServingInfo;
+use quorate_domain::auth::serving::ServingInfo;
 use std::sync::PoisonError;
 
 impl Auth {

@@ -16,7 +16,7 @@ use crate::{
     error::CoreError,
     jobs::Jobs,
 };
-use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId, audit::AuditOutcome, users::LoginStep};
+use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId, audit::AuditOutcome, auth::users::LoginStep};
 use quorate_store::{SessionRow, UserRow};
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};

@@ -14,7 +14,7 @@ use crate::{
 use quorate_domain::{
     Problem, ProblemKind, Role, UserId,
     audit::AuditOutcome,
-    users::{OneTimeCode, UserState, check_user_name},
+    auth::users::{OneTimeCode, UserState, check_user_name},
 };
 use quorate_store::{CodePurpose, CodeRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};

@@ -13,10 +13,12 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorate_domain::{
     Action, ClusterId, Problem, ProblemKind, Rights, Role, Scope, Timestamp, TokenId, TokenScope, UserId,
     audit::AuditOutcome,
+    auth::{
+        tokens::{CreateToken, MAX_CLUSTERS_PER_TOKEN, TokenExpiry, TokenSummary},
+        users::{UserKind, UserState},
+    },
     names,
     problem::FieldError,
-    tokens::{CreateToken, MAX_CLUSTERS_PER_TOKEN, TokenExpiry, TokenSummary},
-    users::{UserKind, UserState},
 };
 use quorate_store::{TokenRow, UserRow};
 use secrecy::SecretString;

@@ -27,7 +27,7 @@ use crate::{
 use quorate_domain::{
     ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleAssignment, UserId,
     audit::AuditOutcome,
-    users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name},
+    auth::users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name},
 };
 use quorate_store::{Tx, UserRow};
 use secrecy::SecretString;

@@ -13,12 +13,15 @@ use futures::TryStreamExt;
 use quorate_backup_storage::{ContentKind, Vault as Storage, VaultError, names};
 use quorate_domain::{
     ConsoleBackupId, Problem, ProblemKind, Timestamp, VaultId,
-    console_backup::{
-        ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
+    backups::{
+        console_backup::{
+            ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule,
+            NewConsoleSchedule,
+        },
+        snapshots::SnapshotState,
     },
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
-    live::LiveMessage,
-    snapshots::SnapshotState,
 };
 use quorate_store::{BackupStamp, DatabaseBackup, StoreError, VaultRow};
 use std::time::Duration;

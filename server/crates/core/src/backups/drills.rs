@@ -17,10 +17,10 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, ClusterVisibility, HostId, Problem,
+    backups::snapshots::{ContentSummary, Drill, NewDrill, Snapshot, SnapshotState},
     ids::{DrillId, SnapshotId},
     json_u64::JsonU64,
     plural::pluralize,
-    snapshots::{ContentSummary, Drill, NewDrill, Snapshot, SnapshotState},
 };
 use quorate_etcd::{ContentAt, content};
 use std::time::Duration;

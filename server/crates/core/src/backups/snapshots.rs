@@ -31,8 +31,8 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, OperationId, ScheduleId, SnapshotId, Timestamp, VaultId,
-    live::LiveMessage,
-    snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation},
+    backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation},
+    clusters::live::LiveMessage,
 };
 use quorate_store::{SnapshotFilter, StoreError};
 use std::{

@@ -14,9 +14,9 @@ use crate::{
 use quorate_backup_storage::{Vault as Storage, VaultError, VaultSecrets};
 use quorate_domain::{
     Problem, ProblemKind, SecretId, VaultId,
+    backups::snapshots::{NewVault, Vault, VaultLocation},
     json_u64::JsonU64,
     plural::pluralize,
-    snapshots::{NewVault, Vault, VaultLocation},
 };
 use quorate_store::{StoreError, Tx, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 use secrecy::{ExposeSecret, SecretString};

@@ -8,9 +8,9 @@ use crate::{
 };
 use quorate_domain::{
     Problem, ProblemKind, SecretId,
+    backups::snapshots::Snapshot,
+    etcd::version::{Arch, Version},
     ids::{DrillId, SnapshotId},
-    snapshots::Snapshot,
-    version::{Arch, Version},
 };
 use quorate_etcd::Access;
 use quorate_remote::releases;

@@ -8,9 +8,11 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, HostId, Problem, ProblemKind,
-    cluster::{ClusterRecord, ClusterView},
-    fleet::{ClusterNotes, Filter, SavedFilter, normalize_labels, search_text},
-    trend::Trend,
+    clusters::{
+        ClusterRecord, ClusterView,
+        fleet::{ClusterNotes, Filter, SavedFilter, normalize_labels, search_text},
+    },
+    monitoring::trend::Trend,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

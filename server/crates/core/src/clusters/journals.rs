@@ -10,9 +10,11 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, Problem, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    journal::{JournalLine, MemberJournal},
-    live::LiveMessage,
+    clusters::{
+        ClusterMemberRecord, ClusterRecord,
+        journal::{JournalLine, MemberJournal},
+        live::LiveMessage,
+    },
 };
 use quorate_etcd::LogLine;
 use quorate_remote::{JournalEntry, JournalStart};

@@ -10,7 +10,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Problem, ProblemKind, UserId,
-    fleet::{Maintenance, MaintenancePhase, NewMaintenance},
+    clusters::fleet::{Maintenance, MaintenancePhase, NewMaintenance},
 };
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use crate::{clusters::Clusters, jobs::Jobs};
 use futures::{StreamExt, future::join_all, stream};
 use quorate_domain::{
     ClusterId, HostId,
-    cluster::{ClusterMemberRecord, ClusterRecord, UnitState},
+    clusters::{ClusterMemberRecord, ClusterRecord, UnitState},
 };
 use quorate_remote::Command;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::{
     error::CoreError,
     permit::{Permit, act},
 };
-use quorate_domain::{ClusterId, snapshots::BackupHealth};
+use quorate_domain::{ClusterId, backups::snapshots::BackupHealth};
 
 /// With more clusters than this, the cached status is used, because querying it for every page would be too slow.
 const QUERY_LIMIT: usize = 100;

@@ -12,9 +12,9 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::{ClusterView, HealthLevel, MemberRole, Reachability},
-    findings::Finding,
-    snapshots::BackupHealth,
+    backups::snapshots::BackupHealth,
+    clusters::{ClusterView, HealthLevel, MemberRole, Reachability},
+    monitoring::findings::Finding,
 };
 use std::collections::BTreeMap;
 use text::MetricsWriter;
@@ -179,7 +179,7 @@ fn write_measurements(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<
             }
         }
     };
-    let max_of = |cluster: &ClusterMetricsInput<'_>, field: fn(&quorate_domain::cluster::MemberStatus) -> u64| {
+    let max_of = |cluster: &ClusterMetricsInput<'_>, field: fn(&quorate_domain::clusters::MemberStatus) -> u64| {
         cluster.view.members.iter().filter_map(|m| m.status.as_ref()).map(field).max().map(|value| value as f64)
     };
     gauge("quorate_cluster_db_size_bytes", "Largest database size among the members.", &|t| {
@@ -242,7 +242,7 @@ fn write_members(text: &mut MetricsWriter, clusters: &[ClusterMetricsInput<'_>])
     text.family(name, "Number of members by role and reachability.");
     for cluster in clusters {
         let members = || cluster.view.members.iter();
-        let is_reachable = |m: &quorate_domain::cluster::MemberView| m.reachability == Reachability::Answering;
+        let is_reachable = |m: &quorate_domain::clusters::MemberView| m.reachability == Reachability::Answering;
         let counts = [
             ("answering", members().filter(|m| m.role == MemberRole::Voter && is_reachable(m)).count()),
             ("unreachable", members().filter(|m| m.role == MemberRole::Voter && !is_reachable(m)).count()),

@@ -14,10 +14,12 @@ use crate::{
 };
 use quorate_domain::{
     HostTaskId, OperationId, Timestamp,
-    console_backup::{ConsoleRestore, ConsoleSchedule},
-    operation::{LogKind, Progress},
+    backups::{
+        console_backup::{ConsoleRestore, ConsoleSchedule},
+        snapshots::Schedule,
+    },
+    operations::{LogKind, Progress},
     plural::pluralize,
-    snapshots::Schedule,
 };
 use quorate_store::{OperationRow, Tx};
 

@@ -10,11 +10,8 @@ use crate::{
 };
 use quorate_domain::{
     HostId, Problem, Timestamp,
-    fleet::normalize_labels,
-    host::{Contact, Elevation, HostSummary, NewHost, Trust},
-    host_ca::KnownHostsLines,
-    host_history::HostEventKind,
-    jump,
+    clusters::fleet::normalize_labels,
+    hosts::{Contact, Elevation, HostSummary, NewHost, Trust, ca::KnownHostsLines, history::HostEventKind, jump},
     names::{SshTarget, check_name},
     problem::FieldError,
 };

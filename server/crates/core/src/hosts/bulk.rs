@@ -11,9 +11,11 @@ use crate::{
 };
 use quorate_domain::{
     HostId, Problem,
-    fleet::{HostSelection, normalize_labels, update_labels},
-    host::HostSummary,
-    live::LiveMessage,
+    clusters::{
+        fleet::{HostSelection, normalize_labels, update_labels},
+        live::LiveMessage,
+    },
+    hosts::HostSummary,
 };
 
 impl Hosts {

@@ -4,8 +4,7 @@
 use crate::{error::chain, hosts::Hosts};
 use quorate_domain::{
     HostId,
-    host::{Elevation, HostSummary, Trust},
-    jump,
+    hosts::{Elevation, HostSummary, Trust, jump},
 };
 use quorate_remote::{Host, Target, authority, revoked};
 use quorate_store::HostCaRow;

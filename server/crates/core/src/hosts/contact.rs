@@ -12,7 +12,7 @@ use futures::future::join_all;
 use quorate_domain::{
     HostId, Problem, ProblemKind,
     audit::AuditOutcome,
-    host::{Contact, DEFAULT_DATA_DIR, DEFAULT_PORTS, HostFacts, HostKey, HostSummary, KeyInstallResult, Trust},
+    hosts::{Contact, DEFAULT_DATA_DIR, DEFAULT_PORTS, HostFacts, HostKey, HostSummary, KeyInstallResult, Trust},
 };
 use quorate_remote::{Command, Host, RemoteError, disk, facts, packages};
 use secrecy::SecretString;

@@ -9,8 +9,10 @@ use crate::{
 };
 use quorate_domain::{
     HostId, Problem, Timestamp,
-    host::HostSummary,
-    host_history::{HistoryCursor, HostEvent, change_events},
+    hosts::{
+        HostSummary,
+        history::{HistoryCursor, HostEvent, change_events},
+    },
 };
 use quorate_store::{NewHostEvent, Tx};
 

@@ -9,11 +9,13 @@ use crate::{
 };
 use quorate_domain::{
     HostCaId, Problem,
-    host::{HostSummary, Trust},
-    host_ca::{HostCa, NewHostCa, normalize_patterns},
+    hosts::{
+        HostSummary, Trust,
+        ca::{HostCa, NewHostCa, normalize_patterns},
+        ssh_key::SshPublicKey,
+    },
     names::check_name,
     plural::pluralize,
-    ssh_key::SshPublicKey,
 };
 use quorate_remote::{host_key, known_hosts::KnownHostsLine};
 use quorate_store::{HostCaRow, Tx};

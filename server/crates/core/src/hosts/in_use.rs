@@ -1,7 +1,7 @@
 //! Refuses changes to a host that restore drills depend on.
 
 use crate::{error::CoreError, hosts::Hosts};
-use quorate_domain::{HostId, snapshots::Schedule};
+use quorate_domain::{HostId, backups::snapshots::Schedule};
 
 impl Hosts {
     /// Fails while a drill is running on the host.

@@ -14,8 +14,10 @@ use crate::{
 };
 use quorate_domain::{
     Problem,
-    host::{Contact, HostKey, HostSummary, Trust},
-    host_ca::{KnownHostsImportResult, KnownHostsLines, normalize_patterns},
+    hosts::{
+        Contact, HostKey, HostSummary, Trust,
+        ca::{KnownHostsImportResult, KnownHostsLines, normalize_patterns},
+    },
     plural::pluralize,
 };
 use quorate_remote::{

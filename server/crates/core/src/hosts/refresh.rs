@@ -5,7 +5,7 @@ use crate::{
     error::{CoreError, chain},
     hosts::Hosts,
 };
-use quorate_domain::{HostId, Timestamp, host::HostFacts, live::LiveMessage, operation::OperationSummary};
+use quorate_domain::{HostId, Timestamp, clusters::live::LiveMessage, hosts::HostFacts, operations::OperationSummary};
 
 impl Hosts {
     /// Probes the hosts in the background. Unlike a check, this writes nothing to them, because the next operation may

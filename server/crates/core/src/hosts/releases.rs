@@ -8,8 +8,8 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     Problem,
-    install::check_download_url,
-    version::{Arch, OFFERED, Version, VersionOffer},
+    etcd::version::{Arch, OFFERED, Version, VersionOffer},
+    operations::install::check_download_url,
 };
 use quorate_remote::releases;
 use std::time::Duration;

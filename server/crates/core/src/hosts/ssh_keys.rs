@@ -11,9 +11,11 @@ use crate::{
 };
 use quorate_domain::{
     Problem, SecretId, SshKeyId,
-    host::HostSummary,
+    hosts::{
+        HostSummary,
+        ssh_key::{SshKey, check_socket},
+    },
     names::check_name,
-    ssh_key::{SshKey, check_socket},
 };
 use quorate_remote::{ConsoleKey, KeyImportError, Login, list_agent_keys};
 use quorate_store::{SshKeyKind, SshKeyRow};

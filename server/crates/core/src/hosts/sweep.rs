@@ -14,8 +14,10 @@ use crate::{
 };
 use quorate_domain::{
     HostId,
-    fleet::{BulkCheckProgress, HostSelection},
-    live::LiveMessage,
+    clusters::{
+        fleet::{BulkCheckProgress, HostSelection},
+        live::LiveMessage,
+    },
     plural::pluralize,
 };
 use std::collections::VecDeque;

@@ -16,7 +16,7 @@ use crate::{
 use quorate_domain::{
     HostId, Problem, ProblemKind, Timestamp,
     audit::AuditOutcome,
-    host::{Contact, HostKey, HostSummary, Trust},
+    hosts::{Contact, HostKey, HostSummary, Trust},
 };
 use quorate_remote::{KnownHosts, RemoteError, Target};
 use quorate_store::{PastedKeys, Tx};

@@ -4,7 +4,7 @@
 
 use quorate_domain::{
     HostCaId,
-    host::{HostKey, Trust},
+    hosts::{HostKey, Trust},
 };
 use quorate_store::PastedKeys;
 

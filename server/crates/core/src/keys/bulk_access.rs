@@ -14,7 +14,7 @@ use crate::{
 use quorate_domain::{
     Action, ClusterId, KeyFileId, OperationId, Problem, ProblemKind, Scope,
     keys::{CopyKeysParams, Key},
-    operation::{OperationKind, OperationParams},
+    operations::{OperationKind, OperationParams},
 };
 use quorate_operations::Plan;
 use serde_json::Value;

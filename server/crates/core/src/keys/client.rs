@@ -12,7 +12,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, MemberId, Problem, ProblemKind,
-    cluster::{ClusterRecord, ClusterView, MemberRole, MemberView},
+    clusters::{ClusterRecord, ClusterView, MemberRole, MemberView},
 };
 use quorate_etcd::{EtcdError, MemberClient};
 use std::{
@@ -287,7 +287,7 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
 mod tests {
     use super::*;
     use crate::live::fixtures::{self, view};
-    use quorate_domain::{Timestamp, cluster::Reachability};
+    use quorate_domain::{Timestamp, clusters::Reachability};
     use tonic::{Code, Status};
 
     fn member(id: u64, role: MemberRole, is_reachable: bool) -> MemberView {

@@ -11,8 +11,8 @@ use crate::{
 use quorate_domain::{
     Problem, ProblemKind,
     audit::AuditOutcome,
-    cluster::ClusterRecord,
-    etcd_auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions},
+    clusters::ClusterRecord,
+    etcd::auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions},
 };
 use quorate_etcd::{EtcdError, MemberClient, RawCredentials};
 use secrecy::{ExposeSecret, SecretString};

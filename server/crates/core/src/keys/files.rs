@@ -16,7 +16,7 @@ use quorate_domain::{
     ClusterId, KeyFileId, Problem, ProblemKind,
     json_u64::JsonU64,
     keys::{ImportOptions, Key, KeyFile, MAX_FILE_BYTES, MAX_FILE_KEYS, ParseReport},
-    operation::format_thousands,
+    operations::format_thousands,
     plural::pluralize,
 };
 use quorate_keys::{

@@ -16,8 +16,8 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, Problem, Scope,
+    clusters::live::LiveMessage,
     keys::{Key, KeyChange, KeySettings, KeyWatchEvents},
-    live::LiveMessage,
 };
 use quorate_etcd::{KeyWatch, Range, RangeEnd, WatchBatch, WatchEnd, WatchRange, WatchedEvent};
 use quorate_keys::VisibleKeys;

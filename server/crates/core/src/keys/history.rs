@@ -15,9 +15,9 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId,
+    etcd::version::Version,
     json_u64::JsonU64,
     keys::{HistoryPage, HistoryQuery, Key, KeyChange, KeyMeta},
-    version::Version,
 };
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd, WatchEnd, WatchRange, WatchedEvent};
 use quorate_keys::forms;

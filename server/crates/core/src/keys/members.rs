@@ -12,7 +12,7 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     Scope,
-    cluster::{ClusterRecord, MemberView},
+    clusters::{ClusterRecord, MemberView},
     json_u64::JsonU64,
     keys::{Key, MemberReading, ReplicationCheck},
 };

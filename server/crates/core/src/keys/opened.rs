@@ -11,10 +11,10 @@ use crate::{
 };
 use quorate_domain::{
     Action, ClusterId, ClusterVisibility, Problem, ProblemKind, Scope, Timestamp,
+    backups::snapshots::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase, Snapshot},
     ids::SnapshotId,
     json_u64::JsonU64,
     keys::{ImportFormat, KeyFile},
-    snapshots::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase, Snapshot},
 };
 use quorate_temp_etcd::TempEtcd;
 use std::{

@@ -5,19 +5,19 @@
 
 use quorate_domain::{
     ClusterId, HostId, MemberId, OperationId, Timestamp,
-    cluster::{
+    clusters::{
         ClusterMemberRecord, ClusterRecord, ClusterView, HealthReason, MemberRole, MemberStatus, MemberView,
         Reachability, UnitState,
+        fleet::ClusterNotes,
+        quorum::{Tolerance, quorum},
     },
-    fleet::ClusterNotes,
     json_u64::JsonU64,
-    quorum::{Tolerance, quorum},
 };
 use quorate_etcd::{ListedMember, StatusReply, alarms, bootstrap_member_id};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason for a member that has not been polled yet. Its health is unknown.
-pub use quorate_domain::cluster::NOT_POLLED;
+pub use quorate_domain::clusters::NOT_POLLED;
 
 /// How long responding voters without a leader count as holding an election. After that, they count as partitioned.
 const ELECTION_GRACE_MILLIS: i64 = 5_000;

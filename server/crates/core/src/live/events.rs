@@ -6,7 +6,7 @@
 use super::assemble::{NOT_POLLED, leader, name_of};
 use quorate_domain::{
     MemberId,
-    cluster::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability},
+    clusters::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability},
 };
 
 /// An event that has not been stored yet.

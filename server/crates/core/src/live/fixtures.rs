@@ -2,7 +2,7 @@
 
 use quorate_domain::{
     MemberId, Timestamp,
-    cluster::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
+    clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
     json_u64::JsonU64,
 };
 

@@ -7,8 +7,10 @@
 use super::{sampler::Sampler, serialized_message::SerializedMessage};
 use async_trait::async_trait;
 use quorate_domain::{
-    ClusterId, HostId, OperationId, SnapshotId, cluster::ClusterView, live::LiveMessage, operation::OutputLine,
-    snapshots::SnapshotState,
+    ClusterId, HostId, OperationId, SnapshotId,
+    backups::snapshots::SnapshotState,
+    clusters::{ClusterView, live::LiveMessage},
+    operations::OutputLine,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -9,7 +9,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
-use quorate_domain::cluster::ClusterRecord;
+use quorate_domain::clusters::ClusterRecord;
 use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, MemberList, StatusReply};
 use std::{
     sync::{Arc, Mutex, PoisonError},

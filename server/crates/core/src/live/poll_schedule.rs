@@ -3,7 +3,7 @@
 
 use quorate_domain::{
     ClusterId,
-    cluster::{ClusterView, Reachability},
+    clusters::{ClusterView, Reachability},
 };
 use std::{sync::LazyLock, time::Duration};
 use tokio::time::Instant;

@@ -23,11 +23,10 @@ use super::{
 use crate::clock::Clock;
 use quorate_domain::{
     HostId, MemberId, OperationId, Timestamp,
-    cluster::{
+    clusters::{
         ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability,
-        UnitState,
+        UnitState, fleet::ClusterNotes,
     },
-    fleet::ClusterNotes,
 };
 use quorate_etcd::{MemberList, StatusReply};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -2,7 +2,7 @@
 //! not lose them while the console runs.
 
 use super::{EventSink, NewEvent, hub::Hub};
-use quorate_domain::{ClusterId, Timestamp, live::LiveMessage};
+use quorate_domain::{ClusterId, Timestamp, clusters::live::LiveMessage};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_util::sync::CancellationToken;

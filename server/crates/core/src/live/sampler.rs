@@ -3,8 +3,8 @@
 use super::{scrape::MetricsReading, trend::TrendBuffer};
 use quorate_domain::{
     MemberId, Timestamp,
-    cluster::MemberStatus,
-    history::{RecentMemberMetrics, RecentMetrics, Sample},
+    clusters::MemberStatus,
+    monitoring::history::{RecentMemberMetrics, RecentMetrics, Sample},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -140,7 +140,7 @@ impl MemberSamples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{fixtures::member_status, history::Metric, json_u64::JsonU64};
+    use quorate_domain::{fixtures::member_status, json_u64::JsonU64, monitoring::history::Metric};
 
     /// One sample per minute, from the database size and the total numbers of fast and slow fsyncs.
     fn sampled(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> (Samples, Timestamp) {

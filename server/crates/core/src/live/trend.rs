@@ -4,9 +4,9 @@
 
 use quorate_domain::{
     Timestamp,
-    cluster::{ClusterView, Reachability},
+    clusters::{ClusterView, Reachability},
     json_u64::JsonU64,
-    trend::Trend,
+    monitoring::trend::Trend,
 };
 use std::collections::{BTreeMap, VecDeque};
 

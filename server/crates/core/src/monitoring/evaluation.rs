@@ -4,13 +4,12 @@ use super::Monitoring;
 use crate::error::CoreError;
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::ClusterView,
-    findings::{
+    clusters::{ClusterView, live::LiveMessage},
+    monitoring::findings::{
         Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents,
         Severity, evaluate, paused_operation,
     },
-    live::LiveMessage,
-    operation::OperationSummary,
+    operations::OperationSummary,
 };
 use std::{
     cmp::Reverse,

@@ -5,8 +5,8 @@ use crate::error::{CoreError, chain};
 use futures::{StreamExt, future::join_all, stream};
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord, ClusterView},
-    findings::{Disk, Inspection},
+    clusters::{ClusterMemberRecord, ClusterRecord, ClusterView},
+    monitoring::findings::{Disk, Inspection},
 };
 use quorate_remote::Command;
 use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};

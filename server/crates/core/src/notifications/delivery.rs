@@ -13,8 +13,8 @@ use crate::{
 };
 use quorate_domain::{
     Problem,
-    findings::Alert,
     ids::ChannelId,
+    monitoring::findings::Alert,
     notifications::{Channel, ChannelKind},
 };
 use quorate_store::StoreError;

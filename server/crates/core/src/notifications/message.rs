@@ -1,6 +1,6 @@
 //! The content of notifications, and its format for each kind of channel.
 
-use quorate_domain::{Timestamp, discovery::prometheus_labels, findings::Alert};
+use quorate_domain::{Timestamp, clusters::discovery::prometheus_labels, monitoring::findings::Alert};
 use serde_json::{Value, json};
 
 /// Evidence can quote long error output. Chat messages show only its beginning.
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
     use quorate_domain::{
         ClusterId,
-        findings::{Finding, FindingCode, Severity},
+        monitoring::findings::{Finding, FindingCode, Severity},
     };
 
     fn message(resolved_at: Option<Timestamp>) -> Message {

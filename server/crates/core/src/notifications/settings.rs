@@ -4,7 +4,7 @@ use super::email;
 use crate::error::CoreError;
 use quorate_domain::{
     Problem,
-    fleet::normalize_labels,
+    clusters::fleet::normalize_labels,
     notifications::{ChannelKind, ChannelRequest, ChannelSettings},
 };
 use rustls::{

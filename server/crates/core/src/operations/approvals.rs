@@ -22,12 +22,14 @@ use crate::{
 use parties::UserAccess;
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Scope,
-    approval::{
-        ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF_KIND,
-        normalize_reason,
+    clusters::live::LiveMessage,
+    operations::{
+        approval::{
+            ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF_KIND,
+            normalize_reason,
+        },
+        plan::PlanView,
     },
-    live::LiveMessage,
-    plan::PlanView,
 };
 use quorate_operations::Plan;
 use quorate_store::{ApprovalDecision, ApprovalRow, Tx};

@@ -7,7 +7,7 @@ use crate::{
     permit::{RunPermit, scope_of},
 };
 use quorate_domain::{
-    Action, ClusterId, HostId, Problem, ProblemKind, Scope, cluster::ClusterRecord, operation::References,
+    Action, ClusterId, HostId, Problem, ProblemKind, Scope, clusters::ClusterRecord, operations::References,
 };
 use serde_json::Value;
 

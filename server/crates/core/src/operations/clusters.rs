@@ -7,8 +7,10 @@ use crate::{
     permit::{Permit, RunPermit, act},
 };
 use quorate_domain::{
-    ClusterId, Problem, ProblemKind, Scope, SnapshotId, config::MemberConfig, operation::References,
-    patroni::PatroniScope, plan::OperationClass, snapshots::SurvivorSummary,
+    ClusterId, Problem, ProblemKind, Scope, SnapshotId,
+    backups::snapshots::SurvivorSummary,
+    clusters::{config::MemberConfig, patroni::PatroniScope},
+    operations::{References, plan::OperationClass},
 };
 use quorate_store::StoreError;
 

@@ -11,7 +11,7 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId, Problem, ProblemKind, Scope, SecretId,
-    cluster::{
+    clusters::{
         Capability, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole, MemberView,
         Reachability, capabilities, client_url,
     },

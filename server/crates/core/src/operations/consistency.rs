@@ -5,7 +5,7 @@ use crate::{
     operations::Operations,
     permit::{Permit, act},
 };
-use quorate_domain::space::ConsistencyReport;
+use quorate_domain::clusters::space::ConsistencyReport;
 use quorate_operations::effect::ClusterTarget;
 
 impl Operations {

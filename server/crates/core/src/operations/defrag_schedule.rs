@@ -10,12 +10,13 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, MemberId, OperationId, Problem, ProblemKind, Timestamp,
-    cluster::ClusterView,
-    defrag_schedule::{DefragRun, DefragSchedule, DefragSettings},
-    operation::OperationParams,
-    plan::Verdict,
+    clusters::{ClusterView, space::DefragmentParams},
+    operations::{
+        OperationParams,
+        defrag_schedule::{DefragRun, DefragSchedule, DefragSettings},
+        plan::Verdict,
+    },
     problem::FieldError,
-    space::DefragmentParams,
 };
 use std::time::Duration;
 
@@ -145,10 +146,9 @@ impl Operations {
 mod tests {
     use super::*;
     use quorate_domain::{
-        cluster::{MemberRole, MemberStatus, MemberView, Reachability},
+        clusters::{MemberRole, MemberStatus, MemberView, Reachability, quorum::Tolerance},
         fixtures,
         json_u64::JsonU64,
-        quorum::Tolerance,
     };
 
     const DUE: Timestamp = Timestamp(1_000_000);

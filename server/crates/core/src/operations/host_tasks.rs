@@ -11,11 +11,12 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     HostId, HostTaskId, Problem, ProblemKind,
-    host::HostSummary,
-    host_task::{FinishRemovalParams, HostTask},
-    live::LiveMessage,
-    operation::{OperationAction, OperationParams, OperationState},
-    plan::Verdict,
+    clusters::live::LiveMessage,
+    hosts::{
+        HostSummary,
+        task::{FinishRemovalParams, HostTask},
+    },
+    operations::{OperationAction, OperationParams, OperationState, plan::Verdict},
 };
 use quorate_operations::Plan;
 use quorate_store::OperationRow;

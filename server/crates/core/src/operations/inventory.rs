@@ -8,15 +8,13 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::ClusterRecord,
-    host::HostSummary,
-    host_task::HostTask,
+    backups::snapshots::{ContentSummary, Snapshot, SnapshotState},
+    clusters::{ClusterRecord, live::LiveMessage},
+    hosts::{HostSummary, task::HostTask},
     json_u64::JsonU64,
     keys::{Key, KeyFile},
-    live::LiveMessage,
-    operation::{LogEntry, OperationSummary, OutputLine, Progress, StepState},
+    operations::{LogEntry, OperationSummary, OutputLine, Progress, StepState},
     pki::ClusterPki,
-    snapshots::{ContentSummary, Snapshot, SnapshotState},
 };
 use quorate_etcd::{Access, content};
 use quorate_operations::{
@@ -506,7 +504,7 @@ impl Operations {
 mod tests {
     use super::*;
     use crate::testing::test_console;
-    use quorate_domain::{cluster::ConnectionMode, install::InstallParams};
+    use quorate_domain::{clusters::ConnectionMode, operations::install::InstallParams};
     use quorate_operations::effect::MemberTarget;
 
     #[tokio::test]

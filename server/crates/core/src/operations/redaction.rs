@@ -2,7 +2,7 @@
 //! counts only.
 
 use crate::keys::{KeyLocation, key_locations};
-use quorate_domain::{Action, Rights, plan::PlanView};
+use quorate_domain::{Action, Rights, operations::plan::PlanView};
 
 /// Removes key names from a plan, unless `rights` allow seeing all affected keys.
 pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
@@ -33,7 +33,7 @@ mod tests {
     use quorate_domain::{
         ClusterId, ClusterRole, Role, RoleAssignment,
         keys::{Key, KeyRule},
-        plan::{Check, EffectView, OperationClass, PlanStep, Verdict},
+        operations::plan::{Check, EffectView, OperationClass, PlanStep, Verdict},
     };
     use serde_json::{Value, json};
 

@@ -8,10 +8,8 @@ use crate::{
 };
 use quorate_domain::{
     Problem, ProblemKind,
-    cluster::{ClusterRecord, Scheme},
-    operation::{OperationKind, OperationParams},
-    plan::Verdict,
-    tls::RenewParams,
+    clusters::{ClusterRecord, Scheme},
+    operations::{OperationKind, OperationParams, plan::Verdict, tls::RenewParams},
 };
 use std::time::Duration;
 

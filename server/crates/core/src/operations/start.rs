@@ -9,9 +9,11 @@ use crate::{
     permit::RunPermit,
 };
 use quorate_domain::{
-    ClusterId, OperationId, Problem, ProblemKind, UserId, approval,
-    operation::{OperationAction, OperationKind, OperationState},
-    plan::{PlanView, StartOutcome, StartRequest},
+    ClusterId, OperationId, Problem, ProblemKind, UserId,
+    operations::{
+        OperationAction, OperationKind, OperationState, approval,
+        plan::{PlanView, StartOutcome, StartRequest},
+    },
 };
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
@@ -249,7 +251,11 @@ fn locked_error(holder: &OperationId, resource: &str) -> CoreError {
 mod tests {
     use super::*;
     use crate::testing::test_console;
-    use quorate_domain::{Timestamp, fleet::NewMaintenance, operation::LogKind, plan::OperationClass};
+    use quorate_domain::{
+        Timestamp,
+        clusters::fleet::NewMaintenance,
+        operations::{LogKind, plan::OperationClass},
+    };
     use quorate_operations::plan::{Lane, Step};
 
     fn plan(kind: &str, cluster: &ClusterId) -> Plan {

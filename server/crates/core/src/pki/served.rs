@@ -7,7 +7,7 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
+    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
     names::{is_loopback, split_url},
     pki::{CertificateInfo, CertificateStatus, CertificateUse},
 };

@@ -8,12 +8,15 @@ use quorate_core::{
 };
 use quorate_domain::{
     ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Role, Scope, Timestamp,
-    approval::{
-        ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, REQUEST_TTL_MILLIS, TwoPersonRule,
+    auth::tokens::CreateToken,
+    operations::{
+        OperationDetail, OperationState,
+        approval::{
+            ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, REQUEST_TTL_MILLIS,
+            TwoPersonRule,
+        },
+        plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
     },
-    operation::{OperationDetail, OperationState},
-    plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
-    tokens::CreateToken,
 };
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::{

@@ -3,8 +3,10 @@
 use quorate_core::{Actor, Config, Console, Permit, act, backups::storage::NewVaultSecrets, clock::TestClock};
 use quorate_domain::{
     Problem, ProblemKind, Scope, Timestamp, VaultId,
-    console_backup::{ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, NewConsoleSchedule},
-    snapshots::{NewVault, SnapshotState, Vault, VaultLocation},
+    backups::{
+        console_backup::{ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, NewConsoleSchedule},
+        snapshots::{NewVault, SnapshotState, Vault, VaultLocation},
+    },
 };
 use quorate_store::{KEY_FILE, MasterKey, StagedBackup, Store};
 use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};

@@ -4,14 +4,15 @@ use crate::console_backups::ConsoleFixture;
 use quorate_core::{Config, Console, clock::TestClock};
 use quorate_domain::{
     ClusterId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId,
-    approval::{ApprovalRequest, ApprovalState},
-    cluster::ClusterRecord,
-    host::HostSummary,
-    host_task::HostTask,
+    backups::snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState},
+    clusters::ClusterRecord,
+    hosts::{HostSummary, task::HostTask},
     json_u64::JsonU64,
-    operation::{LogKind, OperationState},
-    plan::OperationClass,
-    snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState},
+    operations::{
+        LogKind, OperationState,
+        approval::{ApprovalRequest, ApprovalState},
+        plan::OperationClass,
+    },
 };
 use quorate_store::{ApprovalRow, BackupStamp, KEY_FILE, MasterKey, NewOperation, SessionRow, StagedBackup, Store};
 use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};

@@ -4,9 +4,9 @@ use crate::snapshots::SnapshotFixture;
 use quorate_core::{Actor, act};
 use quorate_domain::{
     Problem, Scope, SnapshotId,
-    findings::{Alert, AlertState, FindingCode},
-    fleet::NewMaintenance,
-    snapshots::{Snapshot, SnapshotState},
+    backups::snapshots::{Snapshot, SnapshotState},
+    clusters::fleet::NewMaintenance,
+    monitoring::findings::{Alert, AlertState, FindingCode},
 };
 use quorate_testkit::{
     etcd::SETTLE_TIMEOUT,

@@ -4,7 +4,7 @@ use crate::console_backups::ConsoleFixture;
 use quorate_core::{Actor, act};
 use quorate_domain::{
     Problem, Scope, fixtures,
-    host::{HostSummary, Trust},
+    hosts::{HostSummary, Trust},
 };
 use std::net::TcpListener;
 

@@ -4,9 +4,9 @@ use crate::edit_fixture::{EditFixture, history_query, problem, put};
 use quorate_core::{Actor, live::LiveSubscription};
 use quorate_domain::{
     Problem, ProblemKind, Scope,
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
     keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, Key, KeyWatchEvents, RestoreKey},
-    live::LiveMessage,
 };
 use quorate_testkit::{
     etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},

@@ -6,8 +6,10 @@ use quorate_core::{Actor, act};
 use quorate_domain::{
     OperationId, Problem, ProblemKind, Role, Scope,
     keys::{KeyFile, KeyRule, KeySettings},
-    operation::{OperationAction, OperationDetail, OperationState, StepState},
-    plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
+    operations::{
+        OperationAction, OperationDetail, OperationState, StepState,
+        plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
+    },
 };
 use quorate_etcd::Range;
 use quorate_keys::bulk::BATCH_KEYS;

@@ -9,11 +9,10 @@ use quorate_core::{
 };
 use quorate_domain::{
     ClusterId, HostId, MemberId, OperationId, Timestamp,
-    cluster::{
+    clusters::{
         ClusterEvent, ClusterEventKind as Kind, ClusterRecord, ClusterView, HealthLevel, HealthReason, MemberRole,
-        MemberView, Reachability, UnitState,
+        MemberView, Reachability, UnitState, live::LiveMessage,
     },
-    live::LiveMessage,
 };
 use quorate_etcd::{MemberEndpoint, RawCredentials};
 use quorate_testkit::{

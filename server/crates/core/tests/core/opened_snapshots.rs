@@ -8,12 +8,12 @@ use quorate_core::{
 };
 use quorate_domain::{
     ClusterId, DrillId, Problem, ProblemKind, Role, Scope, SnapshotId, Timestamp,
-    json_u64::JsonU64,
-    keys::{CompareQuery, DifferenceKind, ImportMode, Key, KeyQuery, KeySearch, PreviewQuery, ValueQuery},
-    snapshots::{
+    backups::snapshots::{
         ContentSummary, Drill, ExtractKeysRequest, NewDrill, OpenedSnapshot, OpeningPhase, Snapshot, SnapshotState,
         VaultLocation,
     },
+    json_u64::JsonU64,
+    keys::{CompareQuery, DifferenceKind, ImportMode, Key, KeyQuery, KeySearch, PreviewQuery, ValueQuery},
 };
 use quorate_etcd::content;
 use quorate_store::Store;

@@ -3,8 +3,8 @@
 use quorate_core::{Config, Console, clock::Clock};
 use quorate_domain::{
     ClusterId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    version::Version,
+    clusters::{ClusterMemberRecord, ClusterRecord},
+    etcd::version::Version,
 };
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::etcd::{EtcdCluster, VERSION, link_etcd_binaries};

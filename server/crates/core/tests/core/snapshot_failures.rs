@@ -6,7 +6,7 @@ use futures::stream;
 use quorate_core::{Actor, act, backups::snapshots::NewUpload};
 use quorate_domain::{
     Problem, Scope,
-    snapshots::{NewSchedule, NewVault, Retention, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
+    backups::snapshots::{NewSchedule, NewVault, Retention, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
 };
 use quorate_store::SnapshotFilter;
 use quorate_testkit::{
@@ -142,7 +142,7 @@ fn small_disk() -> Option<PathBuf> {
     Some(folder)
 }
 
-async fn vault_at(fixture: &SnapshotFixture, folder: &Path) -> quorate_domain::snapshots::Vault {
+async fn vault_at(fixture: &SnapshotFixture, folder: &Path) -> quorate_domain::backups::snapshots::Vault {
     let place = VaultLocation::Local { directory: folder.display().to_string() };
     let new_vault = NewVault { name: "small".into(), location: place, budget: None, recipient: None };
     let global = fixture.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");

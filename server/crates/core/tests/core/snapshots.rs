@@ -4,11 +4,10 @@ use crate::orders;
 use quorate_core::{Actor, Config, Console, Permit, SnapshotFilter, act, clock::TestClock};
 use quorate_domain::{
     OperationId, Problem, Scope, SnapshotId, VaultId,
+    backups::snapshots::{Manifest, NewVault, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation},
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
-    live::LiveMessage,
-    operation::{LogKind, OperationAction},
-    plan::OperationClass,
-    snapshots::{Manifest, NewVault, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation},
+    operations::{LogKind, OperationAction, plan::OperationClass},
 };
 use quorate_store::{NewOperation, Store, VaultRow};
 use quorate_testkit::{

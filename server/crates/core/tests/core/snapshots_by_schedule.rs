@@ -8,10 +8,10 @@ use futures::StreamExt;
 use quorate_core::{Actor, Permit, act, backups::snapshots::DownloadRange};
 use quorate_domain::{
     ClusterId, HostId, Problem, ScheduleId, Scope, Timestamp,
-    cluster::ClusterRecord,
-    host::NewHost,
-    operation::LogKind,
-    snapshots::{NewDrill, NewSchedule, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState},
+    backups::snapshots::{NewDrill, NewSchedule, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState},
+    clusters::ClusterRecord,
+    hosts::NewHost,
+    operations::LogKind,
 };
 use quorate_store::SnapshotFilter;
 use quorate_testkit::{

@@ -7,11 +7,11 @@ use futures::stream;
 use quorate_core::{Actor, Config, Console, act, backups::snapshots::NewUpload, backups::storage::NewVaultSecrets};
 use quorate_domain::{
     ClusterId, DrillId, Problem, ProblemKind, Scope, SnapshotId,
-    cluster::ClusterRecord,
-    json_u64::JsonU64,
-    snapshots::{
+    backups::snapshots::{
         Drill, NewDrill, NewSchedule, NewVault, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState, Vault,
     },
+    clusters::ClusterRecord,
+    json_u64::JsonU64,
 };
 use quorate_testkit::{
     etcd::{SETTLE_TIMEOUT, SecuredEtcd},

@@ -9,7 +9,7 @@ use quorate_core::{
 };
 use quorate_domain::{
     Problem, ProblemKind, Scope,
-    snapshots::{Snapshot, SnapshotOrigin, SnapshotState},
+    backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState},
 };
 use quorate_store::SnapshotFilter;
 use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};

@@ -13,7 +13,7 @@ use quorate_core::{
 };
 use quorate_domain::{
     Problem, ProblemKind, SecretId, VaultId,
-    snapshots::{Manifest, NewSchedule, NewVault, Retention, Snapshot, SnapshotState, Vault, VaultLocation},
+    backups::snapshots::{Manifest, NewSchedule, NewVault, Retention, Snapshot, SnapshotState, Vault, VaultLocation},
 };
 use quorate_store::{SnapshotFilter, VAULT_SECRET, VaultRow};
 use quorate_testkit::{

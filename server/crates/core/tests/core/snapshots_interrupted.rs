@@ -7,7 +7,7 @@ use nix::{fcntl::OFlag, sys::stat::Mode, unistd::mkfifo};
 use quorate_core::backups::snapshots::NewUpload;
 use quorate_domain::{
     Problem, ProblemKind,
-    snapshots::{Snapshot, SnapshotState},
+    backups::snapshots::{Snapshot, SnapshotState},
 };
 use quorate_testkit::{
     etcd::SETTLE_TIMEOUT,

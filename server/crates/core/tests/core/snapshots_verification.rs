@@ -9,7 +9,7 @@ use futures::stream;
 use quorate_core::backups::snapshots::NewUpload;
 use quorate_domain::{
     Problem, ProblemKind,
-    snapshots::{Snapshot, SnapshotState},
+    backups::snapshots::{Snapshot, SnapshotState},
 };
 use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};
 use std::{

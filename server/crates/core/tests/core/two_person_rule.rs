@@ -4,9 +4,11 @@ use crate::approvals::ApprovalFixture;
 use quorate_core::{Actor, act};
 use quorate_domain::{
     ApprovalId, Problem, ProblemKind, Role, Scope,
-    approval::{ApprovalOutcome, ApprovalState, TwoPersonRule},
-    cluster::ClusterEventKind,
-    plan::StartOutcome,
+    clusters::ClusterEventKind,
+    operations::{
+        approval::{ApprovalOutcome, ApprovalState, TwoPersonRule},
+        plan::StartOutcome,
+    },
 };
 use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until};
 

@@ -3,7 +3,7 @@
 use crate::snapshots::SnapshotFixture;
 use quorate_domain::{
     Problem, ProblemKind, VaultId,
-    snapshots::{NewVault, Vault, VaultLocation},
+    backups::snapshots::{NewVault, Vault, VaultLocation},
 };
 use std::{os::unix::fs::symlink, path::Path};
 

@@ -4,7 +4,7 @@
 
 use super::{Key, MAX_KEY_BYTES};
 use crate::{
-    access::{Action, Role, allows},
+    auth::access::{Action, Role, allows},
     ids::ClusterId,
 };
 use serde::{Deserialize, Serialize};
@@ -138,7 +138,7 @@ impl KeySettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{Rights, Scope};
+    use crate::auth::access::{Rights, Scope};
     use proptest::prelude::*;
 
     fn cluster(n: u8) -> ClusterId {

@@ -122,7 +122,7 @@ mod tests {
     use quorate_domain::{
         json_u64::JsonU64,
         keys::{Key, KeyMeta, ValueFormat, ValueView},
-        plan::DiffChange,
+        operations::plan::DiffChange,
     };
     use std::{fs, path::Path};
 

@@ -5,8 +5,8 @@ use crate::effect::Issuer;
 use quorate_domain::{
     Timestamp,
     names::is_loopback,
+    operations::plan::{Check, Verdict},
     pki::{CaSlot, CertificateInfo, ClusterPki, Validity},
-    plan::{Check, Verdict},
 };
 
 /// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a

@@ -10,8 +10,8 @@ use crate::{
 use futures::{StreamExt, stream};
 use quorate_domain::{
     HostId,
-    cluster::{Layout, is_local_url},
-    host::{HostSummary, Trust},
+    clusters::{Layout, is_local_url},
+    hosts::{HostSummary, Trust},
     names::{is_loopback, split_url},
 };
 use quorate_remote::Command;

@@ -3,9 +3,9 @@
 use super::{Action, Effect};
 use quorate_domain::{
     SecretId,
-    cluster::{ClusterMemberRecord, Scheme},
+    clusters::{ClusterMemberRecord, Scheme},
+    etcd::version::Version,
     json_u64::JsonU64,
-    version::Version,
 };
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Host cleanup that is pending after a member removal.
 
-use quorate_domain::{HostId, cluster::Layout, host_task::HostTask};
+use quorate_domain::{HostId, clusters::Layout, hosts::task::HostTask};
 use serde::{Deserialize, Serialize};
 
 /// The cleanup of a removed member's host: stop and disable etcd, and move its data aside.

@@ -4,7 +4,10 @@
 //! decides whether the change is safe.
 
 use crate::observe::Observation;
-use quorate_domain::{MemberId, cluster::MemberRole, quorum::MembershipChange};
+use quorate_domain::{
+    MemberId,
+    clusters::{MemberRole, quorum::MembershipChange},
+};
 use serde::{Deserialize, Serialize};
 
 /// Describes an etcd bug that affects peer URL updates.

@@ -2,7 +2,7 @@
 //! stored.
 
 use super::ClusterTarget;
-use quorate_domain::{HostId, SnapshotId, json_u64::JsonU64, snapshots::Snapshot};
+use quorate_domain::{HostId, SnapshotId, backups::snapshots::Snapshot, json_u64::JsonU64};
 use serde::{Deserialize, Serialize};
 
 /// A plan's reference to a snapshot.

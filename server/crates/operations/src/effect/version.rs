@@ -1,7 +1,7 @@
 //! Version conditions for upgrades and downgrades.
 
 use super::{ClusterTarget, Condition};
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use serde::{Deserialize, Serialize};
 
 /// A state that members report at `/version` or `/metrics`. Members are given by name.

@@ -11,7 +11,7 @@ use crate::{
     plan::Lane,
 };
 use futures::{FutureExt, future::join_all};
-use quorate_domain::{OperationId, operation::OperationState};
+use quorate_domain::{OperationId, operations::OperationState};
 use quorate_store::{NewOutput, OperationRow};
 use std::{fmt, sync::Arc};
 

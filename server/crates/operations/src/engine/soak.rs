@@ -12,7 +12,7 @@ use futures::{FutureExt, future::ready};
 use quorate_domain::{
     OperationId,
     audit::AuditOutcome,
-    operation::{OperationState, Progress},
+    operations::{OperationState, Progress},
 };
 use quorate_store::{NewAudit, OperationRow, Tx};
 use std::{sync::Arc, time::Duration};

@@ -14,8 +14,8 @@ use crate::{
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, OperationId,
-    host::{HostSummary, Trust},
-    operation::{LogEntry, LogKind, OperationAction, OperationState, OutputLine, Progress},
+    hosts::{HostSummary, Trust},
+    operations::{LogEntry, LogKind, OperationAction, OperationState, OutputLine, Progress},
 };
 use quorate_remote::{ConsoleKey, HostPool};
 use quorate_store::Store;
@@ -294,7 +294,7 @@ fn plans() -> Vec<Plan> {
         crate::kinds::upgrade_cluster::tests::downgrade_plan(),
     ];
     let sampled: BTreeSet<&str> = plans.iter().map(|plan| plan.kind.as_str()).collect();
-    let all = quorate_domain::operation::OperationKind::ALL;
+    let all = quorate_domain::operations::OperationKind::ALL;
     assert_eq!(sampled, all.iter().map(|kind| kind.name()).collect(), "every kind goes through the suite");
     plans
 }

@@ -6,7 +6,7 @@ use super::{Engine, runnable_plan, step_index};
 use crate::error::OperationError;
 use quorate_domain::{
     OperationId,
-    operation::{LogEntry, LogKind, OperationAction, Progress, available_actions},
+    operations::{LogEntry, LogKind, OperationAction, Progress, available_actions},
 };
 use quorate_store::{OperationRow, Tx};
 
@@ -40,7 +40,7 @@ impl Engine {
         let (step, kind) = match action {
             OperationAction::Retry => {
                 let undo_failed =
-                    progress.steps.iter().rposition(|s| *s == quorate_domain::operation::StepState::UndoFailed);
+                    progress.steps.iter().rposition(|s| *s == quorate_domain::operations::StepState::UndoFailed);
                 (undo_failed.unwrap_or(step), LogKind::Retried)
             }
             OperationAction::Proceed => (step, LogKind::Proceeded),

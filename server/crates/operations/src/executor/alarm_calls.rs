@@ -6,7 +6,7 @@ use crate::{
     error::OperationError,
     steps::restore::processing_seconds,
 };
-use quorate_domain::cluster::{CORRUPT, NOSPACE};
+use quorate_domain::clusters::{CORRUPT, NOSPACE};
 use quorate_etcd::{Alarm, EtcdError, MemberClient, StatusReply};
 use std::time::Duration;
 

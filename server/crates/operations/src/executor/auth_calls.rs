@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_domain::{
     SecretId,
-    etcd_auth::{EtcdUser, ROOT},
+    etcd::auth::{EtcdUser, ROOT},
 };
 use quorate_etcd::{EtcdError, MemberClient};
 use secrecy::SecretString;

@@ -19,7 +19,7 @@ use file::{KeyFileReader, KeyFileWriter};
 use quorate_domain::{
     KeyFileId,
     keys::{ImportMode, Key},
-    operation::format_thousands,
+    operations::format_thousands,
 };
 use quorate_etcd::{GuardedTxn, MemberClient, Write};
 use quorate_keys::{RangeReader, bulk, files::KeyRecord};

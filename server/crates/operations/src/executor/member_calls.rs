@@ -9,7 +9,10 @@ use crate::{
     error::OperationError,
     observe::{Observation, advertised_target},
 };
-use quorate_domain::{MemberId, cluster::MemberRole, quorum::MembershipChange};
+use quorate_domain::{
+    MemberId,
+    clusters::{MemberRole, quorum::MembershipChange},
+};
 use quorate_etcd::{EtcdError, ListedMember, MemberClient};
 use std::time::{Duration, Instant};
 
@@ -170,7 +173,7 @@ fn explain(call: &MemberCall, error: &EtcdError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, cluster::ConnectionMode};
+    use quorate_domain::{HostId, clusters::ConnectionMode};
 
     #[test]
     fn uses_the_planned_address_or_else_the_advertised_one() {

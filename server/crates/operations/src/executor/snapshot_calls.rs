@@ -9,7 +9,7 @@ use crate::{
     error::OperationError,
     steps::restore::transfer_seconds,
 };
-use quorate_domain::{json_u64::JsonU64, plural::pluralize, snapshots::ContentSummary};
+use quorate_domain::{backups::snapshots::ContentSummary, json_u64::JsonU64, plural::pluralize};
 use quorate_remote::{Command, FileDestination};
 use sha2::{Digest, Sha256};
 use std::{

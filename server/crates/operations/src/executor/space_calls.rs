@@ -9,10 +9,12 @@ use crate::{
     steps::restore::processing_seconds,
 };
 use quorate_domain::{
-    cluster::MemberStatus,
+    clusters::{
+        MemberStatus,
+        space::{ConsistencyVerdict, fragmentation, headroom_limit},
+    },
     json_u64::JsonU64,
     plural::format_bytes,
-    space::{ConsistencyVerdict, fragmentation, headroom_limit},
 };
 use quorate_etcd::{EtcdError, MemberClient};
 use std::time::{Duration, Instant};

@@ -6,7 +6,7 @@ use crate::{
     error::OperationError,
 };
 use futures::future::join_all;
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 use quorate_etcd::{EtcdError, MemberClient, Versions};
 use std::time::Duration;
 

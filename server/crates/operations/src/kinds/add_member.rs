@@ -11,9 +11,8 @@ use crate::{
     provision::login,
 };
 use quorate_domain::{
-    membership::AddMemberParams,
-    operation::OperationKind,
-    quorum::{MembershipChange, Tolerance},
+    clusters::quorum::{MembershipChange, Tolerance},
+    operations::{OperationKind, membership::AddMemberParams},
 };
 
 const KIND: OperationKind = OperationKind::AddMember;

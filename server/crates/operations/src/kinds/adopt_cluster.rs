@@ -15,14 +15,16 @@ use crate::{
 use inspect::{ClusterInspection, InspectedMember};
 use quorate_domain::{
     ClusterId, Timestamp,
-    adopt::AdoptParams,
-    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Scheme, capabilities, capability_checks},
+    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Scheme, capabilities, capability_checks},
+    etcd::version::Version,
     json_u64::JsonU64,
-    operation::OperationKind,
+    operations::{
+        OperationKind,
+        adopt::AdoptParams,
+        plan::{Check, Verdict},
+    },
     pki::ClusterPki,
-    plan::{Check, Verdict},
     plural::pluralize,
-    version::Version,
 };
 use std::collections::BTreeSet;
 

@@ -5,10 +5,12 @@ use crate::{
     plan::Plan, space,
 };
 use quorate_domain::{
-    cluster::NOSPACE,
+    clusters::{
+        NOSPACE,
+        space::{CompactParams, DEFAULT_KEEP_REVISIONS},
+    },
     json_u64::JsonU64,
-    operation::OperationKind,
-    space::{CompactParams, DEFAULT_KEEP_REVISIONS},
+    operations::OperationKind,
 };
 
 const KIND: OperationKind = OperationKind::Compact;

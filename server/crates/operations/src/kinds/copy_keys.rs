@@ -11,11 +11,13 @@ use crate::{
     plan::Plan,
 };
 use quorate_domain::{
-    cluster::ClusterRecord,
+    clusters::ClusterRecord,
     json_u64::JsonU64,
     keys::{CopyKeysParams, ImportMode},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 
 const KIND: OperationKind = OperationKind::CopyKeys;

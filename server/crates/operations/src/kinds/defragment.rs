@@ -7,7 +7,10 @@ use crate::{
     plan::Plan,
     space::{self, FreeDiskSpace},
 };
-use quorate_domain::{cluster::NOSPACE, operation::OperationKind, plan::Verdict, space::DefragmentParams};
+use quorate_domain::{
+    clusters::{NOSPACE, space::DefragmentParams},
+    operations::{OperationKind, plan::Verdict},
+};
 
 const KIND: OperationKind = OperationKind::Defragment;
 

@@ -8,7 +8,7 @@ use crate::{
     membership::load_record,
     plan::Plan,
 };
-use quorate_domain::{cluster::ClusterRecord, json_u64::JsonU64, keys::DeleteKeysParams, operation::OperationKind};
+use quorate_domain::{clusters::ClusterRecord, json_u64::JsonU64, keys::DeleteKeysParams, operations::OperationKind};
 
 const KIND: OperationKind = OperationKind::DeleteKeys;
 
@@ -79,7 +79,7 @@ fn build_plan(
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{keys::Key, plan::Verdict};
+    use quorate_domain::{keys::Key, operations::plan::Verdict};
 
     fn plan_with(prefix: &str, scan: Result<PrefixScan, String>) -> Plan {
         let record = sample::context(3, &[]).record;

@@ -11,11 +11,13 @@ use crate::{
     steps::ReversibleActions,
 };
 use quorate_domain::{
-    etcd_settings,
+    etcd::settings,
     json_u64::JsonU64,
-    membership::{ClusterSettings, SettingsParams},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    operations::{
+        OperationKind,
+        membership::{ClusterSettings, SettingsParams},
+        plan::{Check, Verdict},
+    },
 };
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
@@ -134,7 +136,7 @@ fn changes_for<'s>(
     let (mut changes, file) = (settings.changes(), config.main_file());
     let mut after = config.settings().clone();
     for (name, value) in &mut changes {
-        if let (Some(value), Some(setting), FileRole::Yaml) = (value.as_mut(), etcd_settings::find(name), file.role) {
+        if let (Some(value), Some(setting), FileRole::Yaml) = (value.as_mut(), settings::find(name), file.role) {
             if !setting.in_yaml {
                 let message = format!("Cannot set {name} on {member}: etcd does not read it from {}", file.path);
                 return Err(PlanError::field("flags", message));
@@ -144,8 +146,7 @@ fn changes_for<'s>(
         after.remove(*name);
         after.extend(value.clone().map(|value| ((*name).to_owned(), value)));
     }
-    etcd_settings::check_combination(&after)
-        .map_err(|reason| PlanError::field("flags", format!("{member}: {reason}")))?;
+    settings::check_combination(&after).map_err(|reason| PlanError::field("flags", format!("{member}: {reason}")))?;
     Ok(changes)
 }
 

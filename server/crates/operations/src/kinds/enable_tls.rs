@@ -16,12 +16,14 @@ use crate::{
     steps::ReversibleActions,
 };
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, Scheme},
+    clusters::{ClusterMemberRecord, Scheme},
     names::split_url,
-    operation::OperationKind,
+    operations::{
+        OperationKind,
+        plan::{Check, Confirmation, Verdict},
+        tls::TlsParams,
+    },
     pki::CaSlot,
-    plan::{Check, Confirmation, Verdict},
-    tls::TlsParams,
 };
 use stages::{Stages, https, is_plain, urls, uses_tls};
 use std::{collections::BTreeSet, net::IpAddr};

@@ -18,10 +18,14 @@ use crate::{
     },
 };
 use quorate_domain::{
-    host::HostSummary,
-    host_task::{FinishRemovalParams, HostTask},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    hosts::{
+        HostSummary,
+        task::{FinishRemovalParams, HostTask},
+    },
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 use quorate_remote::{Command, Host};
 use sha2::{Digest, Sha256};

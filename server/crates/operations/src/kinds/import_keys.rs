@@ -9,11 +9,13 @@ use crate::{
     plan::{Plan, Step},
 };
 use quorate_domain::{
-    cluster::ClusterRecord,
+    clusters::ClusterRecord,
     json_u64::JsonU64,
     keys::{ImportKeysParams, ImportMode},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 
 const KIND: OperationKind = OperationKind::ImportKeys;

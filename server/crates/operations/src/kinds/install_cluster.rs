@@ -12,14 +12,15 @@ use crate::{
     provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks},
 };
 use quorate_domain::{
-    cluster::Scheme,
-    host::HostSummary,
-    install::{BinarySource, InstallParams},
+    clusters::{Scheme, quorum::Tolerance},
+    etcd::version::IssueSeverity,
+    hosts::HostSummary,
     names::url_host,
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    quorum::Tolerance,
-    version::IssueSeverity,
+    operations::{
+        OperationKind,
+        install::{BinarySource, InstallParams},
+        plan::{Check, Verdict},
+    },
 };
 
 mod steps;
@@ -187,10 +188,12 @@ pub(crate) mod tests {
     use crate::{config::MemberConfig, effect::Effect};
     use quorate_domain::{
         HostId,
-        host::{Elevation, HostFacts},
-        install::InstallMember,
-        packages::{Package, PackageManager, Packages},
-        version::Arch,
+        etcd::version::Arch,
+        hosts::{
+            Elevation, HostFacts,
+            packages::{Package, PackageManager, Packages},
+        },
+        operations::install::InstallMember,
     };
 
     pub(crate) fn host(n: u8) -> HostSummary {

@@ -7,7 +7,10 @@ use crate::{
     membership::{self, PlanningContext},
     plan::Plan,
 };
-use quorate_domain::{membership::MemberParams, operation::OperationKind, quorum::MembershipChange};
+use quorate_domain::{
+    clusters::quorum::MembershipChange,
+    operations::{OperationKind, membership::MemberParams},
+};
 
 const KIND: OperationKind = OperationKind::MoveLeader;
 
@@ -55,7 +58,7 @@ fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Pla
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{MemberId, plan::Verdict};
+    use quorate_domain::{MemberId, operations::plan::Verdict};
 
     /// A leadership transfer among three members.
     pub(crate) fn sample_plan() -> Plan {

@@ -8,9 +8,8 @@ use crate::{
     plan::Plan,
 };
 use quorate_domain::{
-    membership::MemberParams,
-    operation::OperationKind,
-    quorum::{MembershipChange, Tolerance},
+    clusters::quorum::{MembershipChange, Tolerance},
+    operations::{OperationKind, membership::MemberParams},
 };
 
 const KIND: OperationKind = OperationKind::PromoteMember;
@@ -58,7 +57,7 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{MemberId, cluster::MemberRole, plan::Verdict};
+    use quorate_domain::{MemberId, clusters::MemberRole, operations::plan::Verdict};
 
     /// The third of three members is a learner.
     pub(crate) fn sample_plan() -> Plan {

@@ -30,9 +30,9 @@ use crate::{
 };
 use quorate_domain::{
     HostId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    operation::OperationKind,
-    snapshots::{RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState},
+    backups::snapshots::{RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState},
+    clusters::{ClusterMemberRecord, ClusterRecord},
+    operations::OperationKind,
 };
 
 mod checks;

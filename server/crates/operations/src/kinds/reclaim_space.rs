@@ -10,7 +10,10 @@ use crate::{
     restoring::smallest_quota,
     space::{self, FreeDiskSpace},
 };
-use quorate_domain::{cluster::NOSPACE, operation::OperationKind, plan::Verdict, space::ReclaimSpaceParams};
+use quorate_domain::{
+    clusters::{NOSPACE, space::ReclaimSpaceParams},
+    operations::{OperationKind, plan::Verdict},
+};
 
 const KIND: OperationKind = OperationKind::ReclaimSpace;
 

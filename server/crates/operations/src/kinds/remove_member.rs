@@ -13,13 +13,17 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
-    cluster::ClusterMemberRecord,
-    membership::RemoveMemberParams,
+    clusters::{
+        ClusterMemberRecord,
+        quorum::{MembershipChange, Roster, Tolerance},
+    },
     names::split_url,
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    operations::{
+        OperationKind,
+        membership::RemoveMemberParams,
+        plan::{Check, Verdict},
+    },
     plural::pluralize,
-    quorum::{MembershipChange, Roster, Tolerance},
 };
 use quorate_remote::Command;
 use std::{collections::BTreeMap, time::Duration};

@@ -13,10 +13,12 @@ use crate::{
 };
 use quorate_domain::{
     names::split_url,
-    operation::OperationKind,
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+        tls::{RenewParams, is_renewal_due},
+    },
     pki::{CaSlot, CertificateInfo},
-    plan::{Check, Verdict},
-    tls::{RenewParams, is_renewal_due},
 };
 
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {

@@ -15,11 +15,14 @@ use crate::{
 };
 use quorate_domain::{
     MemberId,
-    cluster::{CORRUPT, NOSPACE},
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    quorum,
-    space::{ConsistencyReport, ConsistencyVerdict, RepairCorruptionParams},
+    clusters::{
+        CORRUPT, NOSPACE, quorum,
+        space::{ConsistencyReport, ConsistencyVerdict, RepairCorruptionParams},
+    },
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 
 const KIND: OperationKind = OperationKind::RepairCorruption;
@@ -207,7 +210,7 @@ fn rebuild(
 pub(crate) mod tests {
     use super::*;
     use crate::space::sample;
-    use quorate_domain::{json_u64::JsonU64, space::MemberHash};
+    use quorate_domain::{clusters::space::MemberHash, json_u64::JsonU64};
 
     /// A member whose hash is 0 is down.
     fn plan_for(hashes: &[u32], errors: &[&str]) -> Plan {

@@ -10,9 +10,9 @@ use crate::{
     plan::{Lane, Plan, Step},
     steps::{ReversibleActions, files, files::Ownership, service, start_marker},
 };
-use quorate_domain::{
+use quorate_domain::operations::{
+    OperationKind,
     membership::RepairParams,
-    operation::OperationKind,
     plan::{Check, Verdict},
 };
 
@@ -99,7 +99,7 @@ fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &
 pub(crate) mod tests {
     use super::*;
     use crate::{config::MemberConfig, drift::ServiceState, membership::sample};
-    use quorate_domain::config::ObservedFile;
+    use quorate_domain::clusters::config::ObservedFile;
 
     /// Three members; `edit` changes the configuration of the third.
     fn inspection(edit: impl Fn(&str) -> String) -> DriftInspection {

@@ -16,11 +16,12 @@ use crate::{
 };
 use quorate_domain::{
     MemberId,
-    cluster::MemberRole,
-    membership::{ReplaceMemberParams, check_new_members},
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    quorum::MembershipChange,
+    clusters::{MemberRole, quorum::MembershipChange},
+    operations::{
+        OperationKind,
+        membership::{ReplaceMemberParams, check_new_members},
+        plan::{Check, Verdict},
+    },
 };
 
 const KIND: OperationKind = OperationKind::ReplaceMember;
@@ -163,7 +164,7 @@ pub(crate) mod tests {
         effect::Effect,
         membership::{join::tests::join_plan, sample},
     };
-    use quorate_domain::install::{BinarySource, InstallMember};
+    use quorate_domain::operations::install::{BinarySource, InstallMember};
 
     fn plan_for(context: &PlanningContext, dead: usize, replacement: u8) -> Plan {
         let member = &context.members[dead];

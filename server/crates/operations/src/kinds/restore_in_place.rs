@@ -14,12 +14,13 @@ use crate::{
     steps::restore::{RestoreSpec, STOP_SECONDS},
 };
 use quorate_domain::{
-    cluster::ClusterRecord,
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot},
+    clusters::{ClusterRecord, quorum::Tolerance},
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
     plural::all_members_stop,
-    quorum::Tolerance,
-    snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot},
 };
 
 pub(super) mod inspect;

@@ -15,13 +15,15 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     SecretId,
-    cluster::ClusterRecord,
-    etcd_conf::InitialState,
-    host::HostSummary,
-    install::{BinarySource, InstallParams},
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    snapshots::{RestoreNewParams, Snapshot},
+    backups::snapshots::{RestoreNewParams, Snapshot},
+    clusters::ClusterRecord,
+    etcd::conf::InitialState,
+    hosts::HostSummary,
+    operations::{
+        OperationKind,
+        install::{BinarySource, InstallParams},
+        plan::{Check, Verdict},
+    },
 };
 
 const KIND: OperationKind = OperationKind::RestoreNew;
@@ -249,7 +251,7 @@ fn steps(
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use quorate_domain::{install::InstallMember, snapshots::RevisionBump, version::Arch};
+    use quorate_domain::{backups::snapshots::RevisionBump, etcd::version::Arch, operations::install::InstallMember};
 
     fn plan_with(others: &[ClusterRecord]) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();

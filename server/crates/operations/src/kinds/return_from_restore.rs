@@ -19,11 +19,13 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::ClusterRecord,
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    backups::snapshots::RevertRestoreParams,
+    clusters::ClusterRecord,
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
     plural::{all_members_stop, pluralize},
-    snapshots::RevertRestoreParams,
 };
 
 const KIND: OperationKind = OperationKind::ReturnFromRestore;

@@ -7,9 +7,9 @@ use crate::{
     membership::{self, PlanningContext},
     plan::Plan,
 };
-use quorate_domain::{
+use quorate_domain::operations::{
+    OperationKind,
     membership::RestartParams,
-    operation::OperationKind,
     plan::{Check, Verdict},
 };
 

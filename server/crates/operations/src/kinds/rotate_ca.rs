@@ -13,10 +13,12 @@ use crate::{
     steps::{ReversibleActions, files},
 };
 use quorate_domain::{
-    operation::OperationKind,
+    operations::{
+        OperationKind,
+        plan::{Check, Confirmation, Verdict},
+        tls::TlsParams,
+    },
     pki::CaSlot,
-    plan::{Check, Confirmation, Verdict},
-    tls::TlsParams,
 };
 use std::collections::BTreeSet;
 

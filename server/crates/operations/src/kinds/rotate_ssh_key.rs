@@ -15,11 +15,12 @@ use crate::{
 use futures::{StreamExt, stream};
 use quorate_domain::{
     SshKeyId,
-    host::{HostSummary, Trust},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    hosts::{HostSummary, Trust, ssh_key::RotateSshKeyParams},
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
     plural::pluralize,
-    ssh_key::RotateSshKeyParams,
 };
 use quorate_remote::{Command, strip_host_prefix};
 use std::time::Duration;

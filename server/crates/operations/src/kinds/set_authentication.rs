@@ -15,9 +15,11 @@ use crate::{
 };
 use clients::Clients;
 use quorate_domain::{
-    etcd_auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT},
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 use quorate_etcd::MemberClient;
 

@@ -8,7 +8,10 @@ use crate::{
     membership::{ClusterMember, PlanningContext},
     plan::Plan,
 };
-use quorate_domain::{membership::ShrinkParams, operation::OperationKind, plural::pluralize};
+use quorate_domain::{
+    operations::{OperationKind, membership::ShrinkParams},
+    plural::pluralize,
+};
 
 const KIND: OperationKind = OperationKind::ShrinkCluster;
 

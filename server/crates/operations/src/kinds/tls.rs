@@ -20,11 +20,13 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, Timestamp,
-    cluster::ClusterMemberRecord,
-    host::HostSummary,
-    operation::OperationKind,
+    clusters::ClusterMemberRecord,
+    hosts::HostSummary,
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
     pki::{CaSlot, CertificateInfo, ClusterPki},
-    plan::{Check, Verdict},
 };
 use serde::Serialize;
 

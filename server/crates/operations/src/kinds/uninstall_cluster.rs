@@ -18,12 +18,14 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    host::HostSummary,
-    membership::UninstallParams,
+    clusters::{ClusterMemberRecord, ClusterRecord},
+    hosts::HostSummary,
     names::split_url,
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    operations::{
+        OperationKind,
+        membership::UninstallParams,
+        plan::{Check, Verdict},
+    },
     plural::all_members_stop,
 };
 use quorate_etcd::{Consistency, MemberList};

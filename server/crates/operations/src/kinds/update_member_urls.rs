@@ -20,10 +20,12 @@ use crate::{
 };
 use preflight_checks::UrlPreflight;
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, client_url},
-    membership::{UpdateUrlsParams, listen_urls},
-    operation::OperationKind,
-    plan::{Check, Verdict},
+    clusters::{ClusterMemberRecord, client_url},
+    operations::{
+        OperationKind,
+        membership::{UpdateUrlsParams, listen_urls},
+        plan::{Check, Verdict},
+    },
 };
 
 const KIND: OperationKind = OperationKind::UpdateMemberUrls;

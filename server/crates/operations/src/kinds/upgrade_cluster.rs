@@ -16,11 +16,13 @@ use crate::{
 };
 use nodes::Node;
 use quorate_domain::{
-    install::{BinarySource, check_download_url},
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    upgrade::{self, UpgradeParams},
-    version::Version,
+    etcd::version::Version,
+    operations::{
+        OperationKind,
+        install::{BinarySource, check_download_url},
+        plan::{Check, Verdict},
+        upgrade::{self, UpgradeParams},
+    },
 };
 use releases::Releases;
 

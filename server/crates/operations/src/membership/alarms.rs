@@ -11,8 +11,8 @@ use crate::{
     steps::ReversibleActions,
 };
 use quorate_domain::{
-    cluster::CORRUPT,
-    plan::{Check, Verdict},
+    clusters::CORRUPT,
+    operations::plan::{Check, Verdict},
 };
 use quorate_etcd::Alarm;
 

@@ -12,7 +12,7 @@ use crate::{
 };
 use quorate_domain::{
     HostId, MemberId,
-    plan::{Check, Verdict},
+    operations::plan::{Check, Verdict},
 };
 
 /// The `initial-cluster` value for the remaining and new members, in inventory order.

@@ -2,8 +2,8 @@
 
 use super::PlanningContext;
 use quorate_domain::{
-    cluster::is_local_url,
-    host::HostSummary,
+    clusters::is_local_url,
+    hosts::HostSummary,
     names::{is_loopback, split_url},
 };
 

@@ -23,10 +23,12 @@ use copy::{NewFile, UnitSource};
 use identity::Translation;
 use quorate_domain::{
     MemberId,
-    cluster::{ClusterMemberRecord, client_url},
-    host::{EtcdFacts, HostSummary},
-    install::{BinarySource, InstallMember, InstallParams},
-    plan::Check,
+    clusters::{ClusterMemberRecord, client_url},
+    hosts::{EtcdFacts, HostSummary},
+    operations::{
+        install::{BinarySource, InstallMember, InstallParams},
+        plan::Check,
+    },
 };
 use template::Template;
 use tls::Certificates;

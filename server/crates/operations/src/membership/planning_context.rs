@@ -14,13 +14,17 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId, MemberId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url},
-    host::HostSummary,
+    clusters::{
+        ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url,
+        quorum::{MemberState, MembershipChange, Roster},
+    },
+    etcd::version::Version,
+    hosts::HostSummary,
     names::split_url,
-    operation::OperationKind,
-    plan::{Check, Verdict},
-    quorum::{MemberState, MembershipChange, Roster},
-    version::Version,
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
 };
 use quorate_etcd::{ListedMember, MemberList};
 use quorate_remote::Host;

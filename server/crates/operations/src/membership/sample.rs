@@ -9,9 +9,11 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, MemberId,
-    cluster::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus},
+    clusters::{
+        ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus,
+        quorum::{MemberState, Roster},
+    },
     json_u64::JsonU64,
-    quorum::{MemberState, Roster},
 };
 use quorate_etcd::{ListedMember, MemberList, StatusReply};
 use std::collections::BTreeMap;

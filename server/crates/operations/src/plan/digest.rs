@@ -6,7 +6,7 @@ use crate::{
     effect::Effect,
     steps::{HOST_DIR, LEGACY_HOST_DIR},
 };
-use quorate_domain::plan::{Confirmation, EffectView, PlanStep, Verdict};
+use quorate_domain::operations::plan::{Confirmation, EffectView, PlanStep, Verdict};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

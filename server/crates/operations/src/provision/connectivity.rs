@@ -6,11 +6,12 @@
 use crate::{context::Planner, route};
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::ConnectionMode,
-    host::{HostSummary, PortReachability},
-    install::InstallParams,
-    plan::{Check, Verdict},
-    preflight,
+    clusters::ConnectionMode,
+    hosts::{HostSummary, PortReachability, preflight},
+    operations::{
+        install::InstallParams,
+        plan::{Check, Verdict},
+    },
 };
 use quorate_remote::{Host, firewall, ports};
 use std::{io, path::Path, sync::Arc, time::Duration};

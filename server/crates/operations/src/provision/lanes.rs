@@ -15,10 +15,9 @@ use crate::{
     },
 };
 use quorate_domain::{
-    etcd_conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
-    host::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary},
-    install::{BIN_DIR, BinarySource, Footprint, InstallParams},
-    packages::PackageManager,
+    etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
+    hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary, packages::PackageManager},
+    operations::install::{BIN_DIR, BinarySource, Footprint, InstallParams},
 };
 
 /// A leader election takes seconds, but slow disks need longer.

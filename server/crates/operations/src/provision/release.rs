@@ -7,10 +7,12 @@ use super::survey::Survey;
 use crate::steps::binaries::Release;
 use futures::future::join_all;
 use quorate_domain::{
-    install::{BinarySource, InstallParams},
-    packages::PackageManager,
-    plan::{Check, Verdict},
-    version::Arch,
+    etcd::version::Arch,
+    hosts::packages::PackageManager,
+    operations::{
+        install::{BinarySource, InstallParams},
+        plan::{Check, Verdict},
+    },
 };
 use quorate_remote::{Command, Host, proxy, releases, releases::DigestTrust};
 use std::time::Duration;

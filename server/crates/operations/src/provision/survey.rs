@@ -8,11 +8,12 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    etcd_conf,
-    host::{DEFAULT_DATA_DIR, HostFacts, HostSummary},
-    install::{BinarySource, Footprint, InstallParams},
-    plan::{Check, Verdict},
-    preflight,
+    etcd::conf,
+    hosts::{DEFAULT_DATA_DIR, HostFacts, HostSummary, preflight},
+    operations::{
+        install::{BinarySource, Footprint, InstallParams},
+        plan::{Check, Verdict},
+    },
 };
 use quorate_remote::{Command, Host, facts, packages};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -118,7 +119,7 @@ async fn try_survey_host(
     blueprint: &Blueprint,
 ) -> Result<HostDetails, String> {
     let (connection, facts) = gather(planner, params, host, &blueprint.footprint).await?;
-    let drop_in_dir = etcd_conf::DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
+    let drop_in_dir = conf::DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
     let mut paths = vec![drop_in_dir.to_owned(), DEFAULT_DATA_DIR.to_owned()];
     paths.extend(blueprint.directories.iter().map(|directory| directory.path.clone()));
     paths.extend(blueprint.files.iter().cloned());

@@ -7,10 +7,10 @@ use crate::{
     steps::ReversibleActions,
 };
 use quorate_domain::{
-    cluster::{CORRUPT, NOSPACE},
+    backups::snapshots::Snapshot,
+    clusters::{CORRUPT, NOSPACE},
     json_u64::JsonU64,
-    plan::{Check, Verdict},
-    snapshots::Snapshot,
+    operations::plan::{Check, Verdict},
 };
 
 /// etcd's quota when `quota-backend-bytes` is 0 or not set.

@@ -9,7 +9,7 @@ use crate::{
     plan::Login,
     shell::quote,
 };
-use quorate_domain::{json_u64::JsonU64, names::split_url, snapshots::ContentSummary};
+use quorate_domain::{backups::snapshots::ContentSummary, json_u64::JsonU64, names::split_url};
 
 /// Returns the endpoints for etcdctl. Members that are closed to clients listen only on loopback, so the local member
 /// is queried. It responds only if it has quorum.
@@ -152,7 +152,7 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, MemberId, cluster::ConnectionMode};
+    use quorate_domain::{HostId, MemberId, clusters::ConnectionMode};
 
     #[test]
     fn member_changes_are_valid_shell_and_check_the_state_first() {

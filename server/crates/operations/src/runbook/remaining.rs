@@ -2,7 +2,7 @@
 
 use super::render_remaining;
 use crate::{engine::runnable_plan, shell::quote};
-use quorate_domain::operation::Progress;
+use quorate_domain::operations::Progress;
 use quorate_store::OperationRow;
 
 /// Returns the runbook for the remaining steps. `full_runbook` is the reviewed script for the complete plan.
@@ -31,7 +31,7 @@ fn blocked_runbook(progress: &Progress, full_runbook: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::operation::StepState;
+    use quorate_domain::operations::StepState;
 
     #[test]
     fn runbook_of_an_unreadable_plan_exits_if_a_step_is_done() {

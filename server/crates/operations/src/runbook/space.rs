@@ -6,7 +6,7 @@ use crate::{
     plan::Login,
     shell::quote,
 };
-use quorate_domain::space::headroom_limit;
+use quorate_domain::clusters::space::headroom_limit;
 
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String {
     let etcdctl = |endpoints: &str, args: &[&str]| {

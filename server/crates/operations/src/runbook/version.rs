@@ -7,7 +7,7 @@ use crate::{
     plan::{Lane, Login, Plan},
     shell::quote,
 };
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 
 /// Exits 0 if `state` holds.
 pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> String {

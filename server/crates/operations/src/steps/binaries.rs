@@ -5,9 +5,9 @@
 
 use super::{HOST_DIR, ReversibleActions, files};
 use crate::effect::{Action, Condition, Effect, Run};
-use quorate_domain::version::{Arch, Version};
+use quorate_domain::etcd::version::{Arch, Version};
 
-pub use quorate_domain::install::BIN_DIR;
+pub use quorate_domain::operations::install::BIN_DIR;
 
 /// The binaries of a release, `etcd` last.
 pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];

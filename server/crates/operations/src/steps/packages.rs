@@ -7,10 +7,14 @@
 use super::{ReversibleActions, binaries::BIN_DIR, files, service};
 use crate::effect::{Action, Condition, Run};
 use quorate_domain::{
-    etcd_conf::{LOCAL_UNIT_PATH, UNIT_PATH},
-    host::EtcdFacts,
-    packages::{PackageManager, Packages, PinnedPackage},
-    version::Version,
+    etcd::{
+        conf::{LOCAL_UNIT_PATH, UNIT_PATH},
+        version::Version,
+    },
+    hosts::{
+        EtcdFacts,
+        packages::{PackageManager, Packages, PinnedPackage},
+    },
 };
 
 /// Runs non-interactively, waits for the dpkg lock and restarts no other services.
@@ -173,7 +177,7 @@ fn hold_packages(manager: PackageManager, names: &[String]) -> ReversibleActions
 mod tests {
     use super::*;
     use crate::{effect::Effect, shell};
-    use quorate_domain::packages::Package;
+    use quorate_domain::hosts::packages::Package;
 
     const VERSION: Version = Version::new(3, 5, 16);
 

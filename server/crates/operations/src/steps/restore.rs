@@ -5,7 +5,7 @@
 
 use super::{ReversibleActions, files};
 use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
-use quorate_domain::cluster::ClusterMemberRecord;
+use quorate_domain::clusters::ClusterMemberRecord;
 
 /// The parameters for restoring one member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 
 use super::{ReversibleActions, retire::no_unit};
 use crate::effect::{Action, Condition, Effect, Run};
-use quorate_domain::cluster::DEFAULT_UNIT;
+use quorate_domain::clusters::DEFAULT_UNIT;
 
 /// The default unit name.
 pub const UNIT: &str = DEFAULT_UNIT;

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::effect::{Action, Condition, Effect, Run};
 use quorate_domain::{
-    packages::{PackageManager, PinnedPackage},
-    version::Version,
+    etcd::version::Version,
+    hosts::packages::{PackageManager, PinnedPackage},
 };
 
 /// Links etcd `$1` and the tools next to it into the directory `$2`.

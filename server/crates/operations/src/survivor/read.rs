@@ -5,8 +5,8 @@ use super::wal;
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::{
+    backups::snapshots::{LogPosition, SurvivingData, WalState},
     json_u64::JsonU64,
-    snapshots::{LogPosition, SurvivingData, WalState},
 };
 use quorate_remote::{Command, Host};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{read, wal};
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
-use quorate_domain::snapshots::{SurvivingData, WalState};
+use quorate_domain::backups::snapshots::{SurvivingData, WalState};
 use quorate_etcd::etcd_client;
 use quorate_testkit::{
     etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},

@@ -6,8 +6,8 @@
 
 use prost::Message;
 use quorate_domain::{
+    backups::snapshots::{LogPosition, WalState},
     json_u64::JsonU64,
-    snapshots::{LogPosition, WalState},
 };
 
 /// Preallocated space reads as zeros, and a frame is never empty.

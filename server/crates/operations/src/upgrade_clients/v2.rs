@@ -10,9 +10,8 @@ use crate::{
     steps::{service, undo_dir},
 };
 use quorate_domain::{
-    etcd_settings,
-    plan::{Check, Verdict},
-    version::Version,
+    etcd::{settings, version::Version},
+    operations::plan::{Check, Verdict},
 };
 use quorate_etcd::V2Store;
 use std::collections::BTreeSet;
@@ -125,7 +124,7 @@ impl V2Data {
         config: &mut MemberConfig,
         token: &str,
     ) -> Result<Option<Step>, String> {
-        if config.get("enable-v2").is_none_or(|enabled| !etcd_settings::is_true(enabled)) {
+        if config.get("enable-v2").is_none_or(|enabled| !settings::is_true(enabled)) {
             return Ok(None);
         }
         // Each temporary state has its own copies of the files, so that rollback restores them in order.

@@ -4,13 +4,12 @@
 use super::inventory::{FakeInventory, locked};
 use quorate_domain::{
     ClusterId, HostId, OperationId, SnapshotId, VaultId,
-    cluster::ClusterRecord,
-    host::{Elevation, HostSummary},
-    host_task::HostTask,
+    backups::snapshots::{ContentSummary, Snapshot},
+    clusters::ClusterRecord,
+    etcd::version::Version,
+    hosts::{Elevation, HostSummary, task::HostTask},
     json_u64::JsonU64,
-    operation::{LogEntry, OperationAction, OperationState, OutputLine, Progress, StepState},
-    snapshots::{ContentSummary, Snapshot},
-    version::Version,
+    operations::{LogEntry, OperationAction, OperationState, OutputLine, Progress, StepState},
 };
 use quorate_operations::{Engine, EngineEvents, Inventory, Planner, effect::ClusterTarget};
 use quorate_remote::{ConsoleKey, HostPool, Login, Target};
@@ -162,7 +161,7 @@ impl LabFixture {
     pub async fn start(&self, kind: &'static str, params: Value) -> OperationId {
         let cluster = ClusterId::from_random([9; 10]);
         self.on_console(async move |engine, store| {
-            let kind = quorate_domain::operation::OperationKind::parse(kind).expect("a kind");
+            let kind = quorate_domain::operations::OperationKind::parse(kind).expect("a kind");
             let plan = engine
                 .plan(kind.params(&params).expect("valid parameters"))
                 .await

@@ -3,12 +3,11 @@
 use async_trait::async_trait;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    cluster::ClusterRecord,
-    host::HostSummary,
-    host_task::HostTask,
+    backups::snapshots::{ContentSummary, Snapshot},
+    clusters::ClusterRecord,
+    hosts::{HostSummary, task::HostTask},
     json_u64::JsonU64,
     keys::Key,
-    snapshots::{ContentSummary, Snapshot},
 };
 use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
 use quorate_operations::{

@@ -4,8 +4,8 @@
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::{
     HostId,
-    operation::{OperationAction, OperationState},
-    snapshots::ContentSummary,
+    backups::snapshots::ContentSummary,
+    operations::{OperationAction, OperationState},
 };
 use quorate_testkit::until::until;
 use serde_json::{Value, json};

@@ -3,9 +3,9 @@
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::{
+    backups::snapshots::ContentSummary,
     json_u64::JsonU64,
-    operation::{OperationAction, OperationState, StepState},
-    snapshots::ContentSummary,
+    operations::{OperationAction, OperationState, StepState},
 };
 use quorate_testkit::until::until;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Runs a runbook's guard with bash against a real cluster. The binary's own lab tests cover complete runbooks.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
-use quorate_domain::{HostId, plan::OperationClass};
+use quorate_domain::{HostId, operations::plan::OperationClass};
 use quorate_operations::{
     Plan,
     effect::{ClusterTarget, Condition, Effect, LaneLocation},

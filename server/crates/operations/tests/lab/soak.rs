@@ -5,7 +5,7 @@ use super::{
     fixture::OPERATION_TIMEOUT,
     restore::{assert_restored, cluster_with_lost_keys, params},
 };
-use quorate_domain::operation::{OperationAction, OperationState, StepState};
+use quorate_domain::operations::{OperationAction, OperationState, StepState};
 use quorate_testkit::until::until;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,9 +3,9 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use quorate_domain::{
     Timestamp,
-    host::{EtcdFacts, HostFacts, PortInUse},
+    etcd::version::{Arch, Version},
+    hosts::{EtcdFacts, HostFacts, PortInUse},
     json_u64::JsonU64,
-    version::{Arch, Version},
 };
 use std::{
     net::{IpAddr, Ipv6Addr},

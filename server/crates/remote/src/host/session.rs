@@ -9,7 +9,7 @@ use crate::{
     error::RemoteError,
 };
 use openssh::{Child, ChildStdin, Session, Stdio};
-use quorate_domain::host::Elevation;
+use quorate_domain::hosts::Elevation;
 use std::{io, sync::atomic::Ordering};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 

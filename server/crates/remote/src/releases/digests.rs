@@ -5,7 +5,7 @@
 //! commit of 2026-08-21, which takes them from etcd's own SHA256SUMS. Those of 3.5.33 and 3.6.14 (amd64) were confirmed
 //! in independent repositories.
 
-use quorate_domain::version::Version;
+use quorate_domain::etcd::version::Version;
 
 /// Version, digest for amd64, digest for arm64; newest first.
 #[rustfmt::skip]

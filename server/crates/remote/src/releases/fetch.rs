@@ -6,7 +6,7 @@
 use super::{DigestTrust, DownloadProgress, archive_url, expected_digest, parse_sums, sums_url};
 use crate::{error::RemoteError, proxy};
 use futures::future::join_all;
-use quorate_domain::version::{Arch, Version};
+use quorate_domain::etcd::version::{Arch, Version};
 use sha2::{Digest, Sha256};
 use std::{
     path::{Path, PathBuf},

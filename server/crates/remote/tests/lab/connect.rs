@@ -1,7 +1,7 @@
 //! Logging in, becoming root, and their failure modes.
 
 use super::support::*;
-use quorate_domain::host::Elevation;
+use quorate_domain::hosts::Elevation;
 use quorate_remote::{Command, ConsoleKey, RemoteError, Target, scan_keys};
 use secrecy::SecretString;
 use std::{os::unix::fs::PermissionsExt, time::Duration};

@@ -1,7 +1,7 @@
 //! Installing the console's key with a password: one attempt, idempotent, and only with a trusted host key.
 
 use super::support::*;
-use quorate_domain::host::KeyInstallResult;
+use quorate_domain::hosts::KeyInstallResult;
 use quorate_remote::{Command, ConsoleKey, RemoteError, Target};
 use secrecy::SecretString;
 

@@ -3,8 +3,8 @@
 use super::support::*;
 use quorate_domain::{
     Timestamp,
-    host::{EtcdFacts, PortReachability},
-    version::Arch,
+    etcd::version::Arch,
+    hosts::{EtcdFacts, PortReachability},
 };
 use quorate_remote::{Command, disk, facts, ports};
 use std::time::{Duration, UNIX_EPOCH};

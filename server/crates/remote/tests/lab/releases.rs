@@ -1,7 +1,7 @@
 //! Downloads from the lab's mirror and from faulty servers.
 
 use super::support::archive;
-use quorate_domain::version::{Arch, Version};
+use quorate_domain::etcd::version::{Arch, Version};
 use quorate_remote::{
     RemoteError,
     releases::{DigestTrust, DownloadProgress, Release, fetch_release},

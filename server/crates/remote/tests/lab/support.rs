@@ -1,6 +1,6 @@
 //! Test support: leased lab hosts as targets, and a pool that can log in to them.
 
-use quorate_domain::{HostId, host::Elevation};
+use quorate_domain::{HostId, hosts::Elevation};
 use quorate_remote::{Command, ConsoleKey, Host, HostPool, Login, Target};
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use secrecy::SecretString;

@@ -1,7 +1,13 @@
 //! Searches the audit log. Filters apply after redaction, so that a search cannot reveal hidden content.
 
 use super::event_from_row;
-use crate::{Result, Store, cells, tx::Db, tx::Query};
+use crate::{
+    Result, Store,
+    database::{
+        cells,
+        tx::{Db, Query},
+    },
+};
 use quorate_domain::audit::{AuditEvent, AuditFilter};
 
 /// The parts of the audit log that a reader may not see: other users' entries, and the object and detail of some

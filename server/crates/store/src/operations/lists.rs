@@ -4,12 +4,14 @@
 use super::{OperationRow, READING, operation_from_row, select, state_from_row};
 use crate::{
     Result, Store,
-    cells::{self, Cells},
-    tx::{Db, Query},
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
 };
 use quorate_domain::{
     ClusterId, ClusterVisibility, HostId, OperationId, Timestamp,
-    operation::{LogEntry, OperationSummary},
+    operations::{LogEntry, OperationSummary},
 };
 use sqlx::sqlite::SqliteRow;
 

@@ -3,10 +3,13 @@
 //! entries.
 
 use super::READING;
-use crate::{Result, Store, StoreError, Tx, cells::Cells, tx::Db};
+use crate::{
+    Result, Store, StoreError, Tx,
+    database::{cells::Cells, tx::Db},
+};
 use quorate_domain::{
     OperationId, Timestamp,
-    operation::{LogEntry, LogKind, OperationState, Progress, StepState},
+    operations::{LogEntry, LogKind, OperationState, Progress, StepState},
 };
 use sqlx::sqlite::SqliteRow;
 

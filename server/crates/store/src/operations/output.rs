@@ -3,12 +3,14 @@
 
 use crate::{
     Result, Store, StoreError, Tx,
-    cells::{self, Cells},
-    tx::Db,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
 };
 use quorate_domain::{
     OperationId, Timestamp,
-    operation::{OutputLine, StepProgress},
+    operations::{OutputLine, StepProgress},
 };
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::support::{Fixture, cluster, cluster_id, open, operation_id, user};
 use quorate_domain::{
     ApprovalId, ClusterVisibility, Timestamp,
-    approval::{ApprovalRequest, ApprovalState},
+    operations::approval::{ApprovalRequest, ApprovalState},
 };
 use quorate_store::{ApprovalDecision, ApprovalRow};
 

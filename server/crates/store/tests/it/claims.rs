@@ -3,7 +3,7 @@
 use crate::support::{Fixture, cluster_id, operation, operation_id};
 use quorate_domain::{
     Timestamp,
-    operation::{LogKind, OperationState},
+    operations::{LogKind, OperationState},
 };
 use quorate_store::{NewOperation, StoreError};
 

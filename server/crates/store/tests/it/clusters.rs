@@ -3,8 +3,8 @@
 use crate::support::{Fixture, cluster, cluster_id, host, operation, ssh_key};
 use quorate_domain::{
     SecretId, Timestamp,
-    cluster::ClusterEventKind,
-    host::{Contact, Elevation, HostKey, HostSummary, Trust},
+    clusters::ClusterEventKind,
+    hosts::{Contact, Elevation, HostKey, HostSummary, Trust},
 };
 use quorate_store::{HostAddress, NewClusterEvent, SshKeyKind, SshKeyRow, StoreError};
 use secrecy::{ExposeSecret, SecretString};

@@ -4,7 +4,7 @@ use crate::{
     support::{Fixture, open, operation, operation_id, user},
     users::audit,
 };
-use quorate_domain::{Timestamp, operation::LogKind};
+use quorate_domain::{Timestamp, operations::LogKind};
 use quorate_store::DataDirLock;
 use std::{path::Path, process::Command};
 

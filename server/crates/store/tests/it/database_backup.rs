@@ -3,9 +3,11 @@
 use crate::support::{self, Fixture, raw, user};
 use quorate_domain::{
     ConsoleBackupId, SecretId, Timestamp, VaultId,
-    console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule},
+    backups::{
+        console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule},
+        snapshots::SnapshotState,
+    },
     json_u64::JsonU64,
-    snapshots::SnapshotState,
 };
 use quorate_store::{
     BackupStamp, CodePurpose, CodeRow, DATABASE_FILE, KEY_FILE, MasterKey, SessionRow, StagedBackup, Store, StoreError,

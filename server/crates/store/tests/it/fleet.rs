@@ -6,8 +6,8 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    fleet::{ClusterNotes, Maintenance, SavedFilter},
-    snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState},
+    backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState},
+    clusters::fleet::{ClusterNotes, Maintenance, SavedFilter},
 };
 use quorate_store::StoreError;
 

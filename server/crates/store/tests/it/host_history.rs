@@ -1,11 +1,7 @@
 //! Host history: events and operations in one ordered, paged list.
 
 use crate::support::{Fixture, cluster, cluster_id, operation, operation_id};
-use quorate_domain::{
-    HostId, Seen, Timestamp,
-    host_history::{HistoryCursor, HostEvent, HostEventKind},
-    operation::{LogKind, OperationState},
-};
+use quorate_domain::{HostId, Seen, Timestamp, hosts::history::{HistoryCursor, HostEvent, HostEventKind}, operations::{LogKind, OperationState}};
 use quorate_store::{EVENT_DAYS, NewHostEvent, NewOperation, PruneCounts};
 
 async fn add_event(f: &Fixture, host: &HostId, at: i64, kind: HostEventKind, text: &str) {

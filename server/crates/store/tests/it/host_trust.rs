@@ -3,8 +3,7 @@
 use crate::support::{Fixture, host_id};
 use quorate_domain::{
     HostCaId, Timestamp,
-    host::{HostKey, Trust},
-    ssh_key::SshPublicKey,
+    hosts::{HostKey, Trust, ssh_key::SshPublicKey},
 };
 use quorate_store::{HostCaRow, PastedKeys, StoreError};
 

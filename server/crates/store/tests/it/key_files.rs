@@ -6,7 +6,7 @@ use quorate_domain::{
     ids::KeyFileId,
     json_u64::JsonU64,
     keys::{Key, KeyFile},
-    operation::LogKind,
+    operations::LogKind,
 };
 use quorate_store::{NewOperation, StoreError};
 use secrecy::{ExposeSecret, SecretString};

@@ -3,7 +3,7 @@
 use crate::support::{Fixture, operation, operation_id};
 use quorate_domain::{
     ClusterVisibility, Timestamp,
-    operation::{LogKind, OperationState, Progress},
+    operations::{LogKind, OperationState, Progress},
 };
 use quorate_store::StoreError;
 

@@ -2,8 +2,12 @@
 
 use crate::support::{database_at_schema, open, raw};
 use quorate_domain::{
-    ClusterVisibility, Role, Timestamp, host::Contact, host_history::HistoryCursor, json_u64::JsonU64,
-    operation::OperationState, snapshots::Drill, users::UserKind,
+    ClusterVisibility, Role, Timestamp,
+    auth::users::UserKind,
+    backups::snapshots::Drill,
+    hosts::{Contact, history::HistoryCursor},
+    json_u64::JsonU64,
+    operations::OperationState,
 };
 use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError};
 use sqlx::Connection;

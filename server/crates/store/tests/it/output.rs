@@ -28,7 +28,7 @@ async fn step_output_is_truncated_at_one_mebibyte_with_one_notice() {
     loop {
         let page = f
             .store
-            .output(&id, read.last().map_or(0, |last: &quorate_domain::operation::OutputLine| last.seq), 50)
+            .output(&id, read.last().map_or(0, |last: &quorate_domain::operations::OutputLine| last.seq), 50)
             .await;
         let page = page.unwrap();
         if page.is_empty() {

@@ -1,7 +1,7 @@
 //! Pruning keeps the database file from growing without limit.
 
 use crate::support::{self, Fixture, cluster, cluster_id, operation, operation_id, user};
-use quorate_domain::{Timestamp, cluster::ClusterEventKind, operation::LogKind};
+use quorate_domain::{Timestamp, clusters::ClusterEventKind, operations::LogKind};
 use quorate_store::{
     CodePurpose, CodeRow, DATABASE_FILE, EVENT_DAYS, NewClusterEvent, NewOutput, OUTPUT_DAYS, PruneCounts, SessionRow,
 };

@@ -3,12 +3,12 @@
 use crate::support::{Fixture, cluster, cluster_id, operation_id};
 use quorate_domain::{
     ClusterVisibility, DrillId, ScheduleId, SecretId, SnapshotId, Timestamp, VaultId,
-    json_u64::JsonU64,
-    snapshots::{
+    backups::snapshots::{
         ContentSummary, Drill, NewSchedule, Retention, Schedule, Snapshot, SnapshotCursor, SnapshotOrigin,
         SnapshotState, Vault, VaultLocation,
     },
-    version::Version,
+    etcd::version::Version,
+    json_u64::JsonU64,
 };
 use quorate_store::{SnapshotFilter, StoreError, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 use secrecy::SecretString;

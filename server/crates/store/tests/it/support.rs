@@ -2,12 +2,11 @@
 
 use quorate_domain::{
     ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId,
-    cluster::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
-    host::{Elevation, HostSummary, Trust},
+    auth::users::{UserKind, UserState},
+    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
+    hosts::{Elevation, HostSummary, Trust, ssh_key::SshPublicKey},
     json_u64::JsonU64,
-    plan::OperationClass,
-    ssh_key::SshPublicKey,
-    users::{UserKind, UserState},
+    operations::plan::OperationClass,
 };
 use quorate_store::{
     DATABASE_FILE, MIGRATOR, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow,

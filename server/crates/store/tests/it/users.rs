@@ -4,7 +4,7 @@ use crate::support::{self, Fixture, cluster_id, open, user};
 use quorate_domain::{
     Role, Timestamp, TokenId,
     audit::{AuditFilter, AuditOutcome},
-    users::UserState,
+    auth::users::UserState,
 };
 use quorate_store::{AuditRedaction, CodePurpose, CodeRow, NewAudit, SessionRow, StoreError, TokenRow};
 

@@ -14,7 +14,7 @@ use crate::{
     },
     error::CoreError,
 };
-use quorate_domain::{Problem, ProblemKind, Timestamp, UserId, audit::AuditOutcome, oidc::OidcSettings};
+use quorate_domain::{Problem, ProblemKind, Timestamp, UserId, audit::AuditOutcome, auth::oidc::OidcSettings};
 use quorate_store::IdentityRow;
 use serde::{Deserialize, Serialize};
 use std::{

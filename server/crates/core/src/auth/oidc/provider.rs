@@ -22,7 +22,7 @@ use openidconnect::{
 };
 use quorate_domain::{
     Timestamp,
-    oidc::{OidcSettings, OidcTestResult},
+    auth::oidc::{OidcSettings, OidcTestResult},
     plural::pluralize,
 };
 use secrecy::{ExposeSecret, SecretString};

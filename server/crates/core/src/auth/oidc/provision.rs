@@ -6,8 +6,10 @@ use crate::{audit::AuditDraft, auth::Auth, error::CoreError};
 use quorate_domain::{
     Problem, ProblemKind, Role,
     audit::AuditOutcome,
-    oidc::OidcSettings,
-    users::{UserState, check_user_name},
+    auth::{
+        oidc::OidcSettings,
+        users::{UserState, check_user_name},
+    },
 };
 use quorate_store::{IdentityRow, Tx, UserRow};
 

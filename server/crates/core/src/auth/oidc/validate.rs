@@ -2,7 +2,7 @@
 
 use quorate_domain::{
     Problem, Role,
-    oidc::{OidcSettings, PasswordLoginPolicy},
+    auth::oidc::{OidcSettings, PasswordLoginPolicy},
     problem::FieldError,
 };
 use url::{Host, Url};
@@ -102,7 +102,7 @@ pub(super) fn describe_changes(before: &OidcSettings, after: &OidcSettings, secr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::oidc::GroupRole;
+    use quorate_domain::auth::oidc::GroupRole;
 
     fn valid_settings() -> OidcSettings {
         OidcSettings {

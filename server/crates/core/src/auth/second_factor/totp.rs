@@ -3,7 +3,7 @@
 
 use crate::{error::CoreError, random};
 use qrcode::{Color, EcLevel, QrCode};
-use quorate_domain::{Timestamp, users::TotpEnrolment};
+use quorate_domain::{Timestamp, auth::users::TotpEnrolment};
 use secrecy::{ExposeSecret, SecretString};
 use std::fmt::Write as _;
 use totp_rs::{Algorithm, Secret, TOTP};

@@ -8,7 +8,7 @@ use crate::{
     error::CoreError,
     permit::{Permit, act},
 };
-use quorate_domain::{SessionId, UserId, users::SessionSummary};
+use quorate_domain::{SessionId, UserId, auth::users::SessionSummary};
 
 /// An unrecognized user agent is truncated to this many characters.
 const MAX_USER_AGENT_CHARS: usize = 60;

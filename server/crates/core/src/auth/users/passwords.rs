@@ -7,7 +7,7 @@ use argon2::{
     Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version,
     password_hash::{SaltString, rand_core::OsRng},
 };
-use quorate_domain::{Problem, users::check_password_length};
+use quorate_domain::{Problem, auth::users::check_password_length};
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::Arc;
 use tokio::sync::{OnceCell, Semaphore};

@@ -8,7 +8,7 @@ use crate::{
 };
 use quorate_domain::{
     Problem, Role,
-    users::{UserKind, UserState, UserSummary, check_user_name},
+    auth::users::{UserKind, UserState, UserSummary, check_user_name},
 };
 use quorate_store::UserRow;
 

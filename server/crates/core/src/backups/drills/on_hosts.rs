@@ -11,8 +11,8 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, DrillId, HostId, Problem, ProblemKind, Scope,
-    snapshots::{Drill, Snapshot},
-    version::Arch,
+    backups::snapshots::{Drill, Snapshot},
+    etcd::version::Arch,
 };
 use quorate_etcd::content;
 use quorate_remote::releases;

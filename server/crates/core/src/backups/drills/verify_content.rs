@@ -8,9 +8,9 @@ use crate::{
 use quorate_backup_storage::names;
 use quorate_domain::{
     SecretId,
+    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin},
     ids::SnapshotId,
-    operation::OperationState,
-    snapshots::{Manifest, Snapshot, SnapshotOrigin},
+    operations::OperationState,
 };
 use quorate_etcd::ContentAt;
 use std::{collections::BTreeMap, time::Duration};

@@ -5,8 +5,8 @@ use crate::{backups::Backups, error::CoreError};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId, Timestamp,
+    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
     json_u64::JsonU64,
-    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
 };
 
 /// The number of consecutive seconds that are tried to find an unused snapshot name.

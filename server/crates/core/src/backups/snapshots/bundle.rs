@@ -4,8 +4,8 @@
 use crate::backups::Backups;
 use futures::future::join_all;
 use quorate_domain::{
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    snapshots::MemberFiles,
+    backups::snapshots::MemberFiles,
+    clusters::{ClusterMemberRecord, ClusterRecord},
 };
 use quorate_operations::config::MemberConfig;
 use std::time::Duration;

@@ -9,8 +9,8 @@ use croner::{
 };
 use quorate_domain::{
     ScheduleId, Timestamp,
+    backups::snapshots::{NewSchedule, NextRun, Schedule},
     problem::FieldError,
-    snapshots::{NewSchedule, NextRun, Schedule},
 };
 use sha2::{Digest, Sha256};
 
@@ -119,7 +119,7 @@ fn occurrence_after(expression: &Cron, zone: Tz, now: Timestamp) -> Option<Times
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use quorate_domain::{VaultId, snapshots::Retention};
+    use quorate_domain::{VaultId, backups::snapshots::Retention};
 
     fn at(text: &str) -> Timestamp {
         Timestamp(DateTime::parse_from_rfc3339(text).expect("a moment").timestamp_millis())

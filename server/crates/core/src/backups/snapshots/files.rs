@@ -13,7 +13,7 @@ use futures::{StreamExt, stream::BoxStream};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId,
-    snapshots::{Manifest, Snapshot, SnapshotBundle},
+    backups::snapshots::{Manifest, Snapshot, SnapshotBundle},
 };
 use std::{ops::Range, path::Path, sync::Arc};
 
@@ -184,7 +184,7 @@ mod tests {
     use crate::testing::test_console;
     use futures::stream;
     use quorate_backup_storage::ContentKind;
-    use quorate_domain::{Timestamp, json_u64::JsonU64, snapshots::SnapshotOrigin};
+    use quorate_domain::{Timestamp, backups::snapshots::SnapshotOrigin, json_u64::JsonU64};
     use std::convert::Infallible;
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use crate::{backups::Backups, error::CoreError};
 use quorate_domain::{
     ClusterId,
-    snapshots::{BackupHealth, Drill, Schedule, Snapshot},
+    backups::snapshots::{BackupHealth, Drill, Schedule, Snapshot},
 };
 use quorate_store::BackupRows;
 use std::collections::HashMap;

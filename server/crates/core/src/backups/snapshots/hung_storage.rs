@@ -7,7 +7,7 @@ use crate::{
 };
 use quorate_domain::{
     Problem, SnapshotId,
-    snapshots::{Snapshot, Vault, VaultLocation},
+    backups::snapshots::{Snapshot, Vault, VaultLocation},
 };
 use std::time::Duration;
 use tokio::{task::JoinHandle, time::timeout};
@@ -85,7 +85,7 @@ impl Backups {
 mod tests {
     use super::*;
     use crate::{backups::snapshots::locked, testing::test_console};
-    use quorate_domain::{Timestamp, snapshots::SnapshotOrigin};
+    use quorate_domain::{Timestamp, backups::snapshots::SnapshotOrigin};
     use tokio::{sync::oneshot, task::yield_now};
 
     #[tokio::test]

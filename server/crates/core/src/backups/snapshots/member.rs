@@ -1,7 +1,7 @@
 //! Chooses the member to take a snapshot from: an up-to-date voter without a CORRUPT alarm, preferring a follower to
 //! the leader.
 
-use quorate_domain::cluster::{CORRUPT, ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
+use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
 
 /// A follower may lag by this many entries and still count as caught up. About as many can arrive while a snapshot
 /// starts.

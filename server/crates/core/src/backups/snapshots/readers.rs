@@ -2,7 +2,7 @@
 
 use super::locked;
 use crate::{backups::Backups, error::CoreError};
-use quorate_domain::{Problem, ProblemKind, SnapshotId, snapshots::Snapshot};
+use quorate_domain::{Problem, ProblemKind, SnapshotId, backups::snapshots::Snapshot};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},

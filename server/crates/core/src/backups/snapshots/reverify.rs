@@ -11,9 +11,9 @@ use crate::{
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::{
     Problem, ProblemKind, SnapshotId,
+    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
-    live::LiveMessage,
-    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
 };
 
 /// The status message of a snapshot while it is being verified.

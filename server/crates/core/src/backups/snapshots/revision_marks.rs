@@ -3,7 +3,7 @@
 
 use crate::{backups::Backups, error::CoreError, jobs::Jobs};
 use quorate_domain::{
-    cluster::{ClusterView, Reachability},
+    clusters::{ClusterView, Reachability},
     json_u64::JsonU64,
 };
 use std::time::Duration;

@@ -14,10 +14,10 @@ use crate::{
 };
 use quorate_domain::{
     Problem, ScheduleId, SnapshotId, Timestamp,
-    cluster::ClusterRecord,
-    snapshots::{
+    backups::snapshots::{
         NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
     },
+    clusters::ClusterRecord,
 };
 use std::time::Duration;
 

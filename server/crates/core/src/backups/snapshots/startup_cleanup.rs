@@ -12,7 +12,7 @@ use futures::future::join_all;
 use quorate_backup_storage::{Vault as Storage, VaultError};
 use quorate_domain::{
     VaultId,
-    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
+    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
 };
 use quorate_store::VaultRow;
 use std::{io, os::unix::fs::DirBuilderExt, time::Duration};

@@ -12,7 +12,7 @@ use crate::{
 use quorate_backup_storage::{Vault as Storage, VaultError};
 use quorate_domain::{
     Problem, ProblemKind, VaultId,
-    snapshots::{Snapshot, SnapshotState, Vault, VaultLocation},
+    backups::snapshots::{Snapshot, SnapshotState, Vault, VaultLocation},
 };
 use quorate_store::{SnapshotFilter, Tx};
 

@@ -7,10 +7,10 @@ use crate::{
 };
 use quorate_backup_storage::{ContentKind, FileSummary, Vault as Storage, Writer};
 use quorate_domain::{
-    cluster::{ClusterRecord, MemberView},
+    backups::snapshots::Snapshot,
+    clusters::{ClusterRecord, MemberView},
+    etcd::version::Version,
     json_u64::JsonU64,
-    snapshots::Snapshot,
-    version::Version,
 };
 use quorate_etcd::{MemberClient, SnapshotChunk, SnapshotStream};
 use std::time::Duration;

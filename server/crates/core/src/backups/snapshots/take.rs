@@ -17,11 +17,10 @@ use crate::{
 use quorate_backup_storage::{Vault as Storage, names};
 use quorate_domain::{
     ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId,
-    cluster::{ClusterRecord, ClusterView, MemberView},
+    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
+    clusters::{ClusterRecord, ClusterView, MemberView, live::LiveMessage},
     json_u64::JsonU64,
-    live::LiveMessage,
-    operation::OperationKind,
-    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
+    operations::OperationKind,
 };
 use quorate_store::{StoreError, VaultRow};
 use std::time::Duration;

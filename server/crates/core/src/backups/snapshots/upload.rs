@@ -16,9 +16,9 @@ use futures::{
 use quorate_backup_storage::{ContentKind, FileSummary, Unpacked, Vault as Storage, VaultError, Writer, names, unpack};
 use quorate_domain::{
     ClusterId, Problem, ProblemKind, SnapshotId, VaultId,
+    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
+    clusters::live::LiveMessage,
     json_u64::JsonU64,
-    live::LiveMessage,
-    snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
 };
 use std::{io, time::Duration};
 use tokio::time::{Instant, timeout};

@@ -2,7 +2,7 @@
 //! replaced together and stored as one secret, separated by a line break.
 
 use super::NewVaultSecrets;
-use quorate_domain::{Problem, snapshots::VaultLocation};
+use quorate_domain::{Problem, backups::snapshots::VaultLocation};
 use secrecy::{ExposeSecret, SecretString};
 
 impl NewVaultSecrets {

@@ -5,7 +5,7 @@ use crate::{backups::Backups, error::CoreError};
 use futures::future::join_all;
 use quorate_domain::{
     Problem, VaultId,
-    snapshots::{Vault, VaultLocation},
+    backups::snapshots::{Vault, VaultLocation},
 };
 use quorate_store::Tx;
 use std::{

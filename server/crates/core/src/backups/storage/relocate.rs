@@ -3,7 +3,7 @@
 use super::{DEFAULT_DIRECTORY, describe_location};
 use crate::{audit::AuditDraft, backups::Backups, error::CoreError};
 use quorate_backup_storage::{Vault as Storage, VaultSecrets};
-use quorate_domain::snapshots::{SnapshotState, Vault, VaultLocation};
+use quorate_domain::backups::snapshots::{SnapshotState, Vault, VaultLocation};
 use quorate_store::{SnapshotFilter, VaultRow};
 use std::{
     path::{Path, PathBuf},
@@ -115,7 +115,7 @@ fn relative_to<'a>(vault: &'a Vault, directories: &[PathBuf]) -> Option<&'a Path
 mod tests {
     use super::*;
     use crate::{Actor, Console, backups::storage::NewVaultSecrets, testing::console_in};
-    use quorate_domain::{Scope, snapshots::NewVault};
+    use quorate_domain::{Scope, backups::snapshots::NewVault};
     use std::process::Command;
 
     /// Runs the storage-related part of startup.

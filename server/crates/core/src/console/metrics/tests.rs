@@ -3,7 +3,7 @@
 use super::*;
 use crate::live::fixtures;
 use quorate_domain::{
-    fleet::{ClusterNotes, Maintenance},
+    clusters::fleet::{ClusterNotes, Maintenance},
     ids::UserId,
     json_u64::JsonU64,
 };
@@ -85,7 +85,7 @@ fn exports_maintenance_and_health_level_for_alert_rules() {
         user,
     };
     view.notes = ClusterNotes { labels: Vec::new(), maintenance: Some(maintenance), ..ClusterNotes::default() };
-    view.tolerance = quorate_domain::quorum::Tolerance::new(3, 2);
+    view.tolerance = quorate_domain::clusters::quorum::Tolerance::new(3, 2);
     let text = render(&[metrics_input(&view, None)], 0, NOW);
     assert_line(&text, "quorate_cluster_maintenance{cluster=\"demo\"} 1");
     assert_line(&text, "quorate_cluster_health{cluster=\"demo\",level=\"at_risk\"} 1");

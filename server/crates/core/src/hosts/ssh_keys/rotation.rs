@@ -9,8 +9,11 @@ use crate::{
     hosts::Hosts,
 };
 use quorate_domain::{
-    HostId, OperationId, SecretId, SshKeyId, Timestamp, console_backup::ConsoleSchedule, host::HostSummary,
-    host_history::HostEventKind, live::LiveMessage, operation::OperationKind,
+    HostId, OperationId, SecretId, SshKeyId, Timestamp,
+    backups::console_backup::ConsoleSchedule,
+    clusters::live::LiveMessage,
+    hosts::{HostSummary, history::HostEventKind},
+    operations::OperationKind,
 };
 use quorate_operations::effect::{SshKeySlot, SshKeyWork};
 use quorate_remote::{ConsoleKey, RemoteError};

@@ -3,7 +3,7 @@
 use super::*;
 use crate::live::events::events_between;
 use proptest::prelude::*;
-use quorate_domain::cluster::{ClusterEventKind, HealthLevel};
+use quorate_domain::clusters::{ClusterEventKind, HealthLevel};
 
 pub(in crate::live) const CLUSTER: u64 = 0xc0ffee;
 

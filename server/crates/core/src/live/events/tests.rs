@@ -3,7 +3,7 @@
 use super::*;
 use crate::live::assemble::tests::{LATE, REFUSED, ViewFixture, follows, no_leader};
 use ClusterEventKind as K;
-use quorate_domain::cluster::MemberRole;
+use quorate_domain::clusters::MemberRole;
 
 fn events_after(fixture: &mut ViewFixture, step: impl FnOnce(&mut ViewFixture)) -> Vec<(K, String)> {
     let before = fixture.view.clone().expect("a view before");

@@ -5,7 +5,7 @@ use crate::live::assemble::tests::{LATE, ViewFixture};
 use quorate_domain::{
     Timestamp,
     json_u64::JsonU64,
-    operation::{OperationState, OperationSummary},
+    operations::{OperationState, OperationSummary},
 };
 
 struct HubFixture {

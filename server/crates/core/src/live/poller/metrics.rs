@@ -6,7 +6,7 @@ use crate::live::{
     poll_schedule::{SCRAPE_INTERVAL, first_scrape_delay},
     scrape::MetricsReading,
 };
-use quorate_domain::cluster::{ClusterView, MemberView, Reachability};
+use quorate_domain::clusters::{ClusterView, MemberView, Reachability};
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -10,8 +10,10 @@ use crate::{
 };
 use quorate_domain::{
     ApprovalId, ClusterId, Problem, ProblemKind,
-    approval::{ApprovalRequest, ApprovalState, MAX_OPEN_REQUESTS, REQUEST_TTL_MILLIS, normalize_reason},
-    plan::OperationClass,
+    operations::{
+        approval::{ApprovalRequest, ApprovalState, MAX_OPEN_REQUESTS, REQUEST_TTL_MILLIS, normalize_reason},
+        plan::OperationClass,
+    },
 };
 use quorate_operations::Plan;
 use quorate_store::ApprovalRow;

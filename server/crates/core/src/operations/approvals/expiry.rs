@@ -10,7 +10,7 @@ use crate::{
 };
 use quorate_domain::{
     ClusterId, Timestamp,
-    approval::{ApprovalRequest, ApprovalState},
+    operations::approval::{ApprovalRequest, ApprovalState},
 };
 use quorate_store::{ApprovalDecision, Tx};
 use std::time::Duration;

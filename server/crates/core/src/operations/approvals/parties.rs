@@ -11,8 +11,8 @@ use crate::{
 };
 use quorate_domain::{
     Problem, ProblemKind, Rights, Scope, TokenId, UserId,
-    approval::{ApprovalRequest, ApprovalState},
-    users::UserState,
+    auth::users::UserState,
+    operations::approval::{ApprovalRequest, ApprovalState},
 };
 use quorate_store::ApprovalRow;
 
@@ -158,7 +158,10 @@ fn access_changed_error(access: &UserAccess) -> CoreError {
 mod tests {
     use super::*;
     use crate::{permit::act, testing::test_console};
-    use quorate_domain::{ClusterId, Role, Timestamp, tokens::CreateToken, users::UserSummary};
+    use quorate_domain::{
+        ClusterId, Role, Timestamp,
+        auth::{tokens::CreateToken, users::UserSummary},
+    };
     use secrecy::{ExposeSecret, SecretString};
 
     fn request(requester: &UserId) -> ApprovalRequest {

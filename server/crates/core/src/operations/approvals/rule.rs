@@ -11,10 +11,11 @@ use crate::{
 };
 use quorate_domain::{
     Action, ApprovalId, ClusterId, Problem, ProblemKind, Scope,
-    approval::{RULE_OFF_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason},
-    cluster::{ClusterEventKind, ClusterRecord},
-    live::LiveMessage,
-    plan::OperationClass,
+    clusters::{ClusterEventKind, ClusterRecord, live::LiveMessage},
+    operations::{
+        approval::{RULE_OFF_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason},
+        plan::OperationClass,
+    },
 };
 use quorate_store::{NewClusterEvent, Tx};
 

@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::testing::test_console;
-use quorate_domain::{ClusterId, OperationId, Timestamp, operation::LogKind, plan::OperationClass};
+use quorate_domain::{
+    ClusterId, OperationId, Timestamp,
+    operations::{LogKind, plan::OperationClass},
+};
 use quorate_operations::plan::{Lane, Step};
 use quorate_testkit::until::until;
 

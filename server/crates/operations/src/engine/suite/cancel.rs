@@ -9,8 +9,8 @@ use crate::{
 };
 use futures::{FutureExt, future::ready};
 use quorate_domain::{
-    cluster::ConnectionMode,
-    operation::{LogKind, OperationAction, OperationState, Progress, StepState},
+    clusters::ConnectionMode,
+    operations::{LogKind, OperationAction, OperationState, Progress, StepState},
 };
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,7 +1,7 @@
 //! A shutdown during a step logs no result, so the next start repeats the step.
 
 use super::{Fault, Fixture, fault_plans};
-use quorate_domain::operation::OperationState;
+use quorate_domain::operations::OperationState;
 
 #[tokio::test]
 async fn shutdown_during_a_step_resumes_after_restart() {

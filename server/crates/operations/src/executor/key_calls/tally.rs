@@ -4,7 +4,7 @@ use super::{BulkError, BulkRun};
 use crate::executor::REPORT_INTERVAL;
 use quorate_domain::{
     json_u64::JsonU64,
-    operation::{StepProgress, format_thousands},
+    operations::{StepProgress, format_thousands},
 };
 use std::time::Instant;
 

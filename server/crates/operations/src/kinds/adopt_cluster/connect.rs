@@ -10,10 +10,10 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     HostId,
-    adopt::{AdoptParams, client_urls},
-    cluster::{ConnectionMode, Scheme, client_url, is_local_url},
-    host::HostSummary,
+    clusters::{ConnectionMode, Scheme, client_url, is_local_url},
+    hosts::HostSummary,
     names::split_url,
+    operations::adopt::{AdoptParams, client_urls},
 };
 use quorate_etcd::{MemberClient, StatusReply};
 use std::time::Duration;

@@ -11,9 +11,9 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    adopt::AdoptParams,
-    cluster::{ClusterRecord, ConnectionMode, Layout, client_url},
-    host::HostSummary,
+    clusters::{ClusterRecord, ConnectionMode, Layout, client_url},
+    hosts::HostSummary,
+    operations::adopt::AdoptParams,
 };
 use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList, StatusReply};
 use std::time::Duration;

@@ -2,7 +2,7 @@ use super::*;
 use crate::{config::MemberConfig, discover::EtcdServer, kinds::install_cluster::tests::host};
 use quorate_domain::{
     MemberId, SecretId,
-    cluster::{Layout, MemberStatus},
+    clusters::{Layout, MemberStatus},
 };
 use quorate_etcd::{ListedMember, StatusReply};
 use std::collections::BTreeSet;

@@ -9,9 +9,9 @@ use crate::{
     steps::{ReversibleActions, accounts, service},
 };
 use quorate_domain::{
-    cluster::Scheme,
-    etcd_conf::{CONF_PATH, EtcdConf, InitialState, Setting},
-    install::InstallParams,
+    clusters::Scheme,
+    etcd::conf::{CONF_PATH, EtcdConf, InitialState, Setting},
+    operations::install::InstallParams,
     pki::CaSlot,
 };
 

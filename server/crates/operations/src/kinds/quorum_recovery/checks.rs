@@ -13,10 +13,10 @@ use crate::{
 };
 use quorate_domain::{
     HostId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    plan::{Check, Verdict},
-    snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice},
-    version::Version,
+    backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice},
+    clusters::{ClusterMemberRecord, ClusterRecord},
+    etcd::version::Version,
+    operations::plan::{Check, Verdict},
 };
 
 /// Reports a member's disposition, and fails if the user's confirmations do not match it.

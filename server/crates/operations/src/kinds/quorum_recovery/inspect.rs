@@ -16,13 +16,13 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     ClusterId, HostId, SnapshotId, Timestamp,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    json_u64::JsonU64,
-    snapshots::{
+    backups::snapshots::{
         MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary,
         rank_survivors, recovery_options, restart_advice,
     },
-    version::{Arch, Version},
+    clusters::{ClusterMemberRecord, ClusterRecord},
+    etcd::version::{Arch, Version},
+    json_u64::JsonU64,
 };
 use quorate_remote::{Command, releases, strip_host_prefix};
 use std::{

@@ -24,7 +24,8 @@ use crate::{
     },
 };
 use quorate_domain::{
-    HostId, cluster::ClusterMemberRecord, host::HostSummary, plan::Confirmation, snapshots::SurvivingData,
+    HostId, backups::snapshots::SurvivingData, clusters::ClusterMemberRecord, hosts::HostSummary,
+    operations::plan::Confirmation,
 };
 
 /// Where the new cluster's data comes from.

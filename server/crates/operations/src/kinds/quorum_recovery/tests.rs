@@ -9,10 +9,10 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
+    backups::snapshots::{LogPosition, RevisionBump, WalState},
+    etcd::version::{Arch, Version},
     json_u64::JsonU64,
-    plan::{Check, Verdict},
-    snapshots::{LogPosition, RevisionBump, WalState},
-    version::{Arch, Version},
+    operations::plan::{Check, Verdict},
 };
 
 fn member_data(term: u64, index: u64) -> SurvivingData {
@@ -52,7 +52,7 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
     };
     let member_hosts = (1..=size).zip(&record.members).map(member_host).collect();
     let mut survivors: Vec<Survivor> = (1..=size).zip(&record.members).map(survivor).collect();
-    quorate_domain::snapshots::rank_survivors(&mut survivors);
+    quorate_domain::backups::snapshots::rank_survivors(&mut survivors);
     let archs = (1..=up).map(|n| (host(n).id, Arch::Amd64)).collect();
     let snapshots = vec![Snapshot { cluster: Some(record.id.clone()), ..restoring::tests::sample() }];
     let (held, marks, now) = (Default::default(), Vec::new(), Timestamp(0));

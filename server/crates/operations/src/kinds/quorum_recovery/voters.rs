@@ -2,8 +2,8 @@
 
 use crate::{context::Planner, kinds::restore_in_place::inspect::MemberHost, survivor};
 use quorate_domain::{
-    cluster::ClusterRecord,
-    snapshots::{MembershipDifference, Survivor},
+    backups::snapshots::{MembershipDifference, Survivor},
+    clusters::ClusterRecord,
 };
 use quorate_etcd::MemberList;
 

@@ -15,12 +15,12 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     HostId,
-    cluster::{ClusterMemberRecord, ClusterRecord},
-    host::HostSummary,
+    clusters::{ClusterMemberRecord, ClusterRecord},
+    etcd::version::Version,
+    hosts::HostSummary,
     json_u64::JsonU64,
     names::check_name,
-    plan::Check,
-    version::Version,
+    operations::plan::Check,
 };
 use quorate_etcd::StatusReply;
 use quorate_remote::{Command, Host};

@@ -5,7 +5,7 @@ use crate::{
     membership,
     observe::LOOPBACK,
 };
-use quorate_domain::{cluster::ClusterMemberRecord, names::split_url};
+use quorate_domain::{clusters::ClusterMemberRecord, names::split_url};
 use std::path::Path;
 
 /// etcd's default for `listen-client-urls`.

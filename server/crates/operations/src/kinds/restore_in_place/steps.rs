@@ -19,8 +19,8 @@ use crate::{
     },
 };
 use quorate_domain::{
-    cluster::ClusterMemberRecord, json_u64::JsonU64, names::split_url, plan::Confirmation, plural::pluralize,
-    snapshots::ContentSummary,
+    backups::snapshots::ContentSummary, clusters::ClusterMemberRecord, json_u64::JsonU64, names::split_url,
+    operations::plan::Confirmation, plural::pluralize,
 };
 
 /// Restored members must load their database before they elect a leader.

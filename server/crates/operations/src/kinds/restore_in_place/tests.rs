@@ -5,7 +5,7 @@ use super::{
     *,
 };
 use crate::{config::MemberConfig, kinds::install_cluster::tests::host, membership::sample, plan::Lane};
-use quorate_domain::{cluster::ClusterMemberRecord, json_u64::JsonU64, version::Version};
+use quorate_domain::{clusters::ClusterMemberRecord, etcd::version::Version, json_u64::JsonU64};
 
 pub(crate) const CONF: &str = "name: 'lab1'\ndata-dir: '/var/lib/etcd'\ninitial-cluster-token: 'demo-1'\n\
                     listen-client-urls: 'http://10.77.0.11:2379,http://localhost:2379'\nlog-level: info\n";

@@ -1,11 +1,13 @@
 //! The clients that can be recognized by their keys, and how authentication affects them.
 
 use quorate_domain::{
-    etcd_auth::{EtcdAuth, ROOT},
+    clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
+    etcd::{
+        auth::{EtcdAuth, ROOT},
+        version::Version,
+    },
     keys::Key,
-    patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
-    plan::{Check, Verdict},
-    version::Version,
+    operations::plan::{Check, Verdict},
 };
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::{
     plan::Plan,
     steps::files::Ownership,
 };
-use quorate_domain::{Timestamp, pki::ClusterPki, plan::Verdict};
+use quorate_domain::{Timestamp, operations::plan::Verdict, pki::ClusterPki};
 use quorate_pki::{Authority, inspect};
 
 pub const NOW: Timestamp = Timestamp(1_800_000_000_000);

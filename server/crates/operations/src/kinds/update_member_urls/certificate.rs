@@ -10,10 +10,12 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    membership::UpdateUrlsParams,
     names::split_url,
+    operations::{
+        membership::UpdateUrlsParams,
+        plan::{Check, Verdict},
+    },
     pki::ClusterPki,
-    plan::{Check, Verdict},
 };
 
 /// A TLS listener that moves to another name or address.

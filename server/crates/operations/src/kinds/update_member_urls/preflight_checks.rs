@@ -11,11 +11,12 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    host::{DEFAULT_DATA_DIR, HostFacts},
-    membership::UpdateUrlsParams,
+    hosts::{DEFAULT_DATA_DIR, HostFacts, preflight},
     names::split_url,
-    plan::{Check, Verdict},
-    preflight,
+    operations::{
+        membership::UpdateUrlsParams,
+        plan::{Check, Verdict},
+    },
 };
 use quorate_remote::{facts, firewall, ports};
 use std::net::IpAddr;
@@ -126,7 +127,7 @@ fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrls
 mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use quorate_domain::{ClusterId, MemberId, host::PortInUse};
+    use quorate_domain::{ClusterId, MemberId, hosts::PortInUse};
 
     fn verdicts(peer_url: &str, client_url: &str) -> Vec<(String, bool)> {
         let mut facts = facts(&host(2));

@@ -7,10 +7,10 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    packages::Packages,
-    plan::{Check, Verdict},
+    etcd::version::{Arch, Version},
+    hosts::packages::Packages,
+    operations::plan::{Check, Verdict},
     plural::format_bytes,
-    version::{Arch, Version},
 };
 use quorate_remote::{Command, Host, RemoteError, packages};
 use std::{ops::Range, time::Duration};

@@ -8,11 +8,13 @@ use crate::{
 };
 use futures::future::join_all;
 use quorate_domain::{
-    install::{BinarySource, InstallParams},
-    packages::{PackageManager, Packages, PinnedPackage, shared_releases},
-    plan::{Check, Verdict},
-    upgrade::{self, UpgradeParams},
-    version::{Arch, Version},
+    etcd::version::{Arch, Version},
+    hosts::packages::{PackageManager, Packages, PinnedPackage, shared_releases},
+    operations::{
+        install::{BinarySource, InstallParams},
+        plan::{Check, Verdict},
+        upgrade::{self, UpgradeParams},
+    },
 };
 use quorate_remote::releases::newest_available;
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,10 +14,11 @@ use crate::{
 };
 use quorate_domain::{
     MemberId,
-    etcd_settings::translate,
-    install::BinarySource,
-    plan::{Check, Verdict},
-    version::Version,
+    etcd::{settings::translate, version::Version},
+    operations::{
+        install::BinarySource,
+        plan::{Check, Verdict},
+    },
 };
 
 /// The leader updates the cluster version every 4 s.

@@ -1,6 +1,6 @@
 use super::{nodes::Facts, *};
 use crate::{effect::Effect, membership::sample, provision::ResolvedRelease, runbook};
-use quorate_domain::{install::InstallParams, version::Arch};
+use quorate_domain::{etcd::version::Arch, operations::install::InstallParams};
 
 fn versions(text: &str) -> Vec<Version> {
     text.split(' ').map(|version| version.parse().expect("a version")).collect()

@@ -12,10 +12,10 @@ use crate::{
     steps::files::Ownership,
 };
 use quorate_domain::{
-    cluster::{DEFAULT_UNIT, Layout},
-    etcd_conf::UNIT,
-    host::EtcdFacts,
-    install::Footprint,
+    clusters::{DEFAULT_UNIT, Layout},
+    etcd::conf::UNIT,
+    hosts::EtcdFacts,
+    operations::install::Footprint,
 };
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Translates the names, addresses and URLs of an existing member into those of a new member. Pure.
 
 use quorate_domain::{
-    cluster::is_local_url,
+    clusters::is_local_url,
     names::{is_loopback, split_url, url_host},
 };
 use std::{collections::BTreeMap, net::IpAddr};

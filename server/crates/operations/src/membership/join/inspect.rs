@@ -17,13 +17,15 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
-    cluster::is_local_url,
-    host::{EtcdFacts, HostFacts, HostSummary},
-    install::{BinarySource, InstallMember, InstallParams},
-    membership::check_new_members,
+    clusters::is_local_url,
+    etcd::version::Version,
+    hosts::{EtcdFacts, HostFacts, HostSummary},
     names::split_url,
-    plan::{Check, Verdict},
-    version::Version,
+    operations::{
+        install::{BinarySource, InstallMember, InstallParams},
+        membership::check_new_members,
+        plan::{Check, Verdict},
+    },
 };
 use std::collections::BTreeMap;
 

@@ -11,10 +11,10 @@ use crate::{
 use futures::future::join_all;
 use quorate_domain::{
     MemberId,
-    cluster::is_local_url,
-    host::HostSummary,
-    install::{BIN_DIR, Footprint},
+    clusters::is_local_url,
+    hosts::HostSummary,
     names::{check_address, split_url},
+    operations::install::{BIN_DIR, Footprint},
 };
 use quorate_remote::{Command, Host, packages};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};

@@ -14,10 +14,10 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    packages::{Package, PackageManager, Packages},
+    etcd::version::{Arch, Version},
+    hosts::packages::{Package, PackageManager, Packages},
+    operations::plan::Verdict,
     pki::ClusterPki,
-    plan::Verdict,
-    version::{Arch, Version},
 };
 use quorate_pki::{Authority, inspect};
 use std::collections::BTreeMap;

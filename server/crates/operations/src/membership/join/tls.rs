@@ -12,10 +12,10 @@ use crate::{
 };
 use quorate_domain::{
     Timestamp,
-    cluster::is_local_url,
+    clusters::is_local_url,
     names::is_loopback,
+    operations::plan::{Check, Verdict},
     pki::{CertificateInfo, ClusterPki},
-    plan::{Check, Verdict},
 };
 
 /// The system's own CA bundles, which must not be overwritten.

@@ -2,7 +2,10 @@
 
 use super::{LEEWAY_MILLIS, OidcError};
 use openidconnect::{AdditionalClaims, IdTokenClaims, core::CoreGenderClaim};
-use quorate_domain::{Timestamp, oidc::OidcSettings, users::check_user_name};
+use quorate_domain::{
+    Timestamp,
+    auth::{oidc::OidcSettings, users::check_user_name},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

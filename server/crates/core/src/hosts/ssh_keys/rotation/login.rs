@@ -1,7 +1,7 @@
 //! Replaces the console's key on one host. The old key is removed only after the new one works alone, and is put back
 //! over the open connection if the login then fails.
 
-use quorate_domain::host::KeyInstallResult;
+use quorate_domain::hosts::KeyInstallResult;
 use quorate_operations::{
     effect::SshKeySlot,
     executor::{MIN_ATTEMPTS, retry_delay},

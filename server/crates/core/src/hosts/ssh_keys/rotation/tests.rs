@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{Console, testing::console_in};
-use quorate_domain::host::{HostKey, Trust};
+use quorate_domain::hosts::{HostKey, Trust};
 use quorate_operations::executor::MIN_ATTEMPTS;
 use serde_json::json;
 use std::sync::{

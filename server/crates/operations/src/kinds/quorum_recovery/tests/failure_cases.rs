@@ -2,7 +2,7 @@
 //! moved aside.
 
 use super::*;
-use quorate_domain::operation::{LogKind, OperationAction, Progress, available_actions};
+use quorate_domain::operations::{LogKind, OperationAction, Progress, available_actions};
 
 /// The members that a step's guard requires to have no quorum, and the guard's message.
 fn no_quorum_guard(step: &Step) -> (Vec<&str>, &str) {

@@ -1,0 +1,4 @@
+//! Re-authentication and two-factor enrolment.
+
+pub(crate) mod enrolment;
+pub(crate) mod reauth;

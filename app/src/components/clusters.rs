@@ -1,0 +1,4 @@
+//! Findings and the event timeline.
+
+pub(crate) mod findings;
+pub(crate) mod timeline;

@@ -1,0 +1,118 @@
+//! The findings at the top of the cluster list, and the parts that a cluster's pages share with them.
+
+use crate::components::display::badge::{Tone, badge};
+use crate::{
+    data::{Boxed, memo},
+    error::AppError,
+    live::Live,
+    routes, rpc,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    clusters::live::LiveMessage,
+    monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity},
+};
+
+/// Returns a signal that starts at `initial` and is reloaded whenever findings change.
+pub(crate) fn reload_on_findings<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
+where
+    T: Send + Sync + 'static,
+    F: Future<Output = Result<T, AppError>> + 'static,
+{
+    let value = RwSignal::new(initial);
+    let reload = Callback::new(move |()| {
+        let loading = load();
+        spawn_local(async move {
+            if let Ok(loaded) = loading.await {
+                let _ = value.try_set(loaded);
+            }
+        });
+    });
+    Live::get().keep_current(
+        move || _ = reload.try_run(()),
+        move |message| {
+            if matches!(message, LiveMessage::Findings) {
+                reload.try_run(());
+            }
+        },
+    );
+    value
+}
+
+/// Returns the tone and status label of a finding.
+pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
+    match status.finding.severity {
+        _ if status.dismissed => (Tone::Quiet, "Dismissed"),
+        Severity::Advice => (Tone::Info, "Advice"),
+        _ if status.silenced => (Tone::Quiet, "Silenced"),
+        Severity::Warning => (Tone::Risk, "Warning"),
+        Severity::Critical => (Tone::Bad, "Critical"),
+    }
+}
+
+/// Returns the title without an operation ID, because the evidence describes the operation better.
+pub(crate) fn title(finding: &Finding) -> String {
+    if finding.code == FindingCode::OperationPaused { finding.code.title().to_owned() } else { finding.title() }
+}
+
+/// The page with the details of a finding, and the text of a link to it.
+pub(crate) fn details(status: &FindingStatus) -> Option<(String, &'static str)> {
+    use FindingCode as C;
+    let Finding { code, subject, .. } = &status.finding;
+    let cluster = status.cluster.as_ref();
+    Some(match code {
+        C::OperationPaused => (routes::operation(&subject.parse().ok()?), "View operation"),
+        C::BackupFailed | C::BackupOverdue | C::DrillFailed | C::DrillOverdue | C::NoBackup => {
+            (routes::cluster_backups(cluster?), "View snapshots")
+        }
+        C::CertificateExpiry => (routes::cluster_security(cluster?), "View certificates"),
+        C::FrequentElections | C::QuotaUsage | C::SlowFsync | C::SlowCommit | C::SlowPeers => {
+            (routes::cluster_metrics(cluster?), "View charts")
+        }
+        C::Drift => (routes::cluster_config(cluster?), "View differences"),
+        _ => return None,
+    })
+}
+
+/// The findings of all clusters that need attention; nothing if there are none.
+pub(crate) fn fleet_panel(initial: FleetFindings) -> AnyView {
+    let fleet = reload_on_findings(initial, rpc::findings::fleet_findings);
+    let fleet = memo(move || fleet.get());
+    let sections = move || {
+        let FleetFindings { findings, more } = fleet.get();
+        let (silenced, urgent): (Vec<_>, Vec<_>) = findings.into_iter().partition(|status| status.silenced);
+        // Silenced findings come last, so the omitted ones continue the last list that is shown.
+        let (more_urgent, more_silenced) = if silenced.is_empty() { (more, 0) } else { (0, more) };
+        view! {
+            {section("attention", "Needs attention", &urgent, more_urgent)}
+            {section("attention attention-quiet", "Silenced by a maintenance window", &silenced, more_silenced)}
+        }
+        .into_any()
+    };
+    view! { {move || sections()} }.into_any()
+}
+
+fn section(class: &'static str, heading: &'static str, findings: &[FindingStatus], more: usize) -> AnyView {
+    if findings.is_empty() {
+        return ().into_any();
+    }
+    let lines: Vec<AnyView> = findings.iter().map(finding_row).collect();
+    let more = (more > 0).then(|| view! { <p>{format!("And {more} more.")}</p> }.boxed());
+    view! { <section class=class aria-label=heading><h2>{heading}</h2><ul>{lines}</ul>{more}</section> }.boxed()
+}
+
+fn finding_row(status: &FindingStatus) -> AnyView {
+    let link = |href: String, text: String| view! { <a href=href>{text}</a> }.boxed();
+    let owner = match &status.cluster {
+        Some(cluster) => Some(link(routes::cluster(cluster), status.cluster_name.clone())),
+        None => details(status).map(|(href, text)| link(href, text.to_owned())),
+    };
+    view! {
+        <li class="attention-line">
+            {owner}
+            {badge(status_label(status).0, title(&status.finding))}
+            <span class="finding-evidence">{status.finding.evidence.clone()}</span>
+        </li>
+    }
+    .boxed()
+}

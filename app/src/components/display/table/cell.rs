@@ -1,0 +1,245 @@
+//! Table cells. A cell's value determines how it is displayed, sorted and searched.
+
+use crate::components::display::{
+    badge::{Tone, badge},
+    copy::copy_id,
+    icon::Icon,
+    time,
+};
+use crate::data::Boxed;
+use leptos::prelude::*;
+use quorate_domain::Timestamp;
+use std::cmp::Ordering;
+
+/// A button in a row.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RowAction {
+    /// Passed to the table's `on_action` callback.
+    pub(crate) id: &'static str,
+    pub(crate) label: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Cell {
+    /// No value. Shown as a dash.
+    Empty,
+    Text(String),
+    /// Secondary text.
+    Muted(String),
+    /// Monospaced text, such as an address, path or key.
+    Mono(String),
+    /// A link within the console.
+    Link {
+        href: String,
+        text: String,
+    },
+    /// A link with a note below it.
+    LinkNote {
+        href: String,
+        text: String,
+        note: String,
+    },
+    /// A link with a note, a status badge and labels.
+    AnnotatedLink {
+        href: String,
+        text: String,
+        note: String,
+        state: Option<String>,
+        labels: Vec<String>,
+    },
+    /// An ID that is copied on click.
+    Id(String),
+    /// Sorted by `value` and displayed as `text`.
+    Number {
+        value: u64,
+        text: String,
+    },
+    Badge {
+        tone: Tone,
+        text: String,
+    },
+    /// A past time, shown as "4 min".
+    Age(Timestamp),
+    /// A past time, shown as "4 min ago".
+    Ago(Timestamp),
+    /// Like `Ago`, with a note below it.
+    AgoNote {
+        at: Timestamp,
+        note: String,
+    },
+    /// A future time, shown as "in 4 min".
+    Until(Timestamp),
+    /// A usage bar.
+    Meter {
+        value: u64,
+        max: u64,
+        text: String,
+    },
+    /// The name of the leader, with its icon.
+    Leader(String),
+    Actions(Vec<RowAction>),
+}
+
+impl Cell {
+    /// A number displayed with digit grouping.
+    pub(crate) fn count(value: u64) -> Self {
+        Self::Number { value, text: crate::format::count(value) }
+    }
+
+    /// Returns a text cell, or `Empty` if the text is empty.
+    pub(crate) fn text_or_dash(text: impl Into<String>) -> Self {
+        let text = text.into();
+        if text.is_empty() { Self::Empty } else { Self::Text(text) }
+    }
+
+    /// The text that the table's filter matches.
+    pub(crate) fn search_text(&self) -> String {
+        match self {
+            Self::Empty | Self::Actions(_) => String::new(),
+            Self::Text(t) | Self::Muted(t) | Self::Mono(t) | Self::Id(t) => t.clone(),
+            Self::Leader(t) => format!("{t} leader"),
+            Self::Link { text, .. }
+            | Self::Number { text, .. }
+            | Self::Badge { text, .. }
+            | Self::Meter { text, .. } => text.clone(),
+            Self::LinkNote { text, note, .. } | Self::AnnotatedLink { text, note, .. } => format!("{text} {note}"),
+            Self::Age(at) | Self::Ago(at) | Self::Until(at) => at.to_utc_text(),
+            Self::AgoNote { at, note } => format!("{} {note}", at.to_utc_text()),
+        }
+    }
+
+    /// Compares two cells of the same column. `Empty` sorts first.
+    pub(crate) fn compare(&self, other: &Self) -> Ordering {
+        match (self, other) {
+            (Self::Empty, Self::Empty) => Ordering::Equal,
+            (Self::Empty, _) => Ordering::Less,
+            (_, Self::Empty) => Ordering::Greater,
+            (
+                Self::Number { value: a, .. } | Self::Meter { value: a, .. },
+                Self::Number { value: b, .. } | Self::Meter { value: b, .. },
+            ) => a.cmp(b),
+            (Self::Badge { tone: a, text: x }, Self::Badge { tone: b, text: y }) => a.cmp(b).then_with(|| x.cmp(y)),
+            (a, b) if a.timestamp().is_some() && b.timestamp().is_some() => a.timestamp().cmp(&b.timestamp()),
+            (a, b) => natural_cmp(&a.search_text(), &b.search_text()),
+        }
+    }
+
+    fn timestamp(&self) -> Option<Timestamp> {
+        match self {
+            Self::Age(at) | Self::Ago(at) | Self::Until(at) | Self::AgoNote { at, .. } => Some(*at),
+            _ => None,
+        }
+    }
+
+    /// Renders the cell without action buttons.
+    pub(crate) fn view(self) -> AnyView {
+        self.view_with(None)
+    }
+
+    /// Renders the cell. `handler` is the callback for its buttons and the row's key.
+    pub(crate) fn view_with(self, handler: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
+        match self {
+            Self::Empty => view! { <span class="muted" aria-label="none">"–"</span> }.boxed(),
+            Self::Text(text) | Self::Number { text, .. } => text.into_any(),
+            Self::Muted(text) => view! { <span class="muted">{text}</span> }.boxed(),
+            Self::Mono(text) => view! { <code>{text}</code> }.boxed(),
+            Self::Link { href, text } => view! { <a href=href>{text}</a> }.boxed(),
+            Self::LinkNote { href, text, note } => {
+                view! { <a href=href>{text}</a> <span class="cell-note">{note}</span> }.boxed()
+            }
+            Self::AnnotatedLink { href, text, note, state, labels } => annotated_link(href, text, note, state, labels),
+            Self::Id(id) => copy_id(id),
+            Self::Badge { tone, text } => badge(tone, text),
+            Self::Age(at) => time::age(at),
+            Self::Ago(at) => time::ago(at),
+            Self::AgoNote { at, note } => view! { {time::ago(at)} <span class="cell-note">{note}</span> }.into_any(),
+            Self::Until(at) => time::until(at),
+            Self::Leader(text) => {
+                let name = view! { <span class="leader-name">{text} {Icon::Leader.view()}</span> }.boxed();
+                view! { <span class="leader">{name} <span class="leader-word">"leader"</span></span> }.boxed()
+            }
+            Self::Meter { value, max, text } => meter(value, max, text),
+            Self::Actions(actions) => actions
+                .into_iter()
+                .filter_map(|action| handler.clone().map(|handler| action_button(action, handler)))
+                .collect_view()
+                .into_any(),
+        }
+    }
+}
+
+fn annotated_link(href: String, text: String, note: String, state: Option<String>, labels: Vec<String>) -> AnyView {
+    let note = (!note.is_empty()).then(|| view! { <span class="cell-note">{note}</span> }.boxed());
+    let state = state.map(|state| badge(Tone::Info, state));
+    let labels = labels.into_iter().map(|label| view! { <span class="label">{label}</span> }.boxed()).collect_view();
+    view! { <a href=href>{text}</a> {note} <span class="noted">{state}{labels}</span> }.boxed()
+}
+
+fn meter(value: u64, max: u64, text: String) -> AnyView {
+    let high = (max / 10 * 8).to_string();
+    let label = text.clone();
+    view! {
+        <span class="meter">
+            <meter value=value.to_string() min="0" max=max.to_string() high=high optimum="0" aria-label=label></meter>
+            <span>{text}</span>
+        </span>
+    }
+    .boxed()
+}
+
+fn action_button(action: RowAction, (on_action, key): (Callback<(String, &'static str)>, String)) -> AnyView {
+    view! {
+        <button type="button" class="button button-bare" on:click=move |_| { on_action.try_run((key.clone(), action.id)); }>
+            {action.label}
+        </button>
+    }
+    .boxed()
+}
+
+/// Compares in natural order, so `lab2` sorts before `lab10`. Letter case is ignored.
+fn natural_cmp(a: &str, b: &str) -> Ordering {
+    let (mut a, mut b) = (a.chars().peekable(), b.chars().peekable());
+    loop {
+        match (a.peek().copied(), b.peek().copied()) {
+            (None, None) => return Ordering::Equal,
+            (None, _) => return Ordering::Less,
+            (_, None) => return Ordering::Greater,
+            (Some(x), Some(y)) if x.is_ascii_digit() && y.is_ascii_digit() => {
+                let order = take_number(&mut a).cmp(&take_number(&mut b));
+                if order != Ordering::Equal {
+                    return order;
+                }
+            }
+            (Some(x), Some(y)) => {
+                let order = x.to_ascii_lowercase().cmp(&y.to_ascii_lowercase());
+                if order != Ordering::Equal {
+                    return order;
+                }
+                a.next();
+                b.next();
+            }
+        }
+    }
+}
+
+fn take_number(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> u128 {
+    let mut value = 0u128;
+    while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10)) {
+        value = value.saturating_mul(10).saturating_add(digit.into());
+        chars.next();
+    }
+    value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compares_digit_runs_as_numbers() {
+        assert_eq!(natural_cmp("lab2", "lab10"), Ordering::Less);
+        assert_eq!(natural_cmp("10.77.0.9", "10.77.0.11"), Ordering::Less);
+        assert_eq!(natural_cmp("A", "a"), Ordering::Equal);
+        assert_eq!(natural_cmp("a", "ab"), Ordering::Less);
+    }
+}

@@ -1,0 +1,43 @@
+//! The confirmation dialog for all actions that a user might trigger by mistake.
+//!
+//! Esc cancels. Cancel is the first button because it receives the initial focus. An error stays visible until the
+//! dialog is reopened.
+
+use super::button::{Button, ButtonVariant};
+use crate::components::{display::problem::ProblemBox, layout::dialog::Dialog, task::Task};
+use crate::data::Boxed;
+use leptos::prelude::*;
+
+/// `title` is the question, and the children describe the consequences. `task` tracks the request that confirming
+/// starts, if any. `on_confirm` must close the dialog when that request succeeds.
+#[component]
+pub(crate) fn ConfirmDialog(
+    open: RwSignal<bool>,
+    #[prop(into)] title: Signal<String>,
+    #[prop(into)] confirm_label: Signal<String>,
+    #[prop(default = "Cancel")] cancel_label: &'static str,
+    #[prop(default = ButtonVariant::Danger)] variant: ButtonVariant,
+    #[prop(optional)] task: Option<Task>,
+    #[prop(optional, into)] disabled: Signal<bool>,
+    on_confirm: Callback<()>,
+    children: ChildrenFn,
+) -> AnyView {
+    Effect::new(move |_| {
+        if let (true, Some(task)) = (open.get(), task) {
+            task.problem.set(None);
+        }
+    });
+    let busy = Signal::derive(move || task.is_some_and(|task| task.busy.get()));
+    let close = Callback::new(move |()| open.set(false));
+    view! {
+        <Dialog open=open title=title>
+            {children()}
+            {task.map(|task| view! { <ProblemBox problem=task.problem/> })}
+            <div class="form-actions">
+                <Button label=cancel_label on_press=close/>
+                <Button label=confirm_label variant=variant busy=busy disabled=disabled on_press=on_confirm/>
+            </div>
+        </Dialog>
+    }
+    .boxed()
+}

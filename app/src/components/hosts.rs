@@ -1,0 +1,7 @@
+//! Components for hosts, their trust and SSH keys.
+
+pub(crate) mod host_choice;
+pub(crate) mod host_tasks;
+pub(crate) mod known_hosts;
+pub(crate) mod previous_ssh_keys;
+pub(crate) mod trust;

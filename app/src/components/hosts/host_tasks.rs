@@ -1,0 +1,121 @@
+//! Pending cleanup tasks for hosts that were unreachable when their member was removed.
+//!
+//! They appear on the host page and the cluster page. Each note says what the console will do automatically and why it
+//! has not happened yet.
+
+use crate::components::{
+    display::{icon::Icon, time::ago},
+    forms::{
+        button::{Button, ButtonVariant, link_button},
+        confirm::ConfirmDialog,
+    },
+    keyed::keyed,
+    layout::toast::Toasts,
+    task::Task,
+};
+use crate::{
+    data::{Boxed, memo},
+    routes, rpc,
+    session::Session,
+};
+use leptos::prelude::*;
+use quorate_domain::{Action, hosts::task::HostTask};
+
+fn title(task: &HostTask) -> String {
+    if task.fences_member {
+        return format!(
+            "Not fenced: until the console can reach {}, the old etcd there will serve stale data if it starts",
+            task.host_name
+        );
+    }
+    format!(
+        "Cleanup pending: when {} is reachable, the console will stop and disable etcd and move its data aside",
+        task.host_name
+    )
+}
+
+/// Renders one note per task. `reload` fetches the tasks again.
+pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> AnyView {
+    let (open, selected) = (RwSignal::new(false), RwSignal::new(None::<HostTask>));
+    let session = Session::get();
+    let (can_retry, can_discard) = (session.can(Action::RunDangerous), session.can(Action::ManageHosts));
+    let task = Task::new();
+    let toasts = Toasts::get();
+    let discard = Callback::new(move |()| {
+        let Some(HostTask { host, id, .. }) = selected.get_untracked() else { return };
+        task.run(move || {
+            let (host, id) = (host.clone(), id.clone());
+            async move {
+                rpc::hosts::forget_host_task(host, id).await?;
+                toasts.show("Task discarded. The host was not changed.");
+                // The page may have been unmounted by now.
+                let _ = open.try_set(false);
+                reload.try_run(());
+                Ok(())
+            }
+        });
+    });
+    let confirm_discard = Callback::new(move |task: HostTask| {
+        selected.set(Some(task));
+        open.set(true);
+    });
+    let name = memo(move || selected.with(|c| c.as_ref().map_or_else(String::new, |task| task.host_name.clone())));
+    // The key includes the displayed state, so that a note is rendered again when that state changes.
+    let key = |task: &HostTask| format!("{}{:?}{}", task.id, task.attempt, task.problem);
+    view! {
+        {keyed(move || tasks.get(), key, move |task| task_note(task, can_retry, can_discard.then_some(confirm_discard)))}
+        <ConfirmDialog open=open title="Discard this task?" confirm_label="Discard" task=task on_confirm=discard>
+            <p>"The console will not clean up "{move || name.get()}". etcd stays enabled on the host and starts when the host boots."</p>
+        </ConfirmDialog>
+    }
+    .boxed()
+}
+
+fn task_note(task: &HostTask, can_retry: bool, discard: Option<Callback<HostTask>>) -> AnyView {
+    let attempt =
+        task.attempt.as_ref().map(|id| link_button(ButtonVariant::Bare, routes::operation(id), "View operation"));
+    let retry =
+        can_retry.then(|| link_button(ButtonVariant::Plain, routes::finish_removal(&task.host, &task.id), "Retry now"));
+    let discard = discard.map(|confirm_discard| {
+        let task = task.clone();
+        let press = Callback::new(move |()| {
+            confirm_discard.try_run(task.clone());
+        });
+        view! { <Button label="Discard task…" variant=ButtonVariant::Bare on_press=press/> }.into_any()
+    });
+    let problem = (!task.problem.is_empty()).then(|| view! { <p>{task.problem.clone()}</p> }.boxed());
+    let (tone, icon, removal_text) = match task.fences_member {
+        true => ("note tone-bad", Icon::Bad, "was excluded from the quorum recovery of"),
+        false => ("note tone-risk", Icon::Risk, "was removed from"),
+    };
+    view! {
+        <div class=tone>
+            {icon.view()}
+            <div>
+                <p class="note-title">{title(task)}</p>
+                <p>{format!("{} {removal_text} {} ", task.member, task.cluster_name)}{ago(task.created_at)}"; its host was unreachable at the time."</p>
+                {problem}
+                <div class="form-actions">{retry}{attempt}{discard}</div>
+            </div>
+        </div>
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn title_names_the_host_and_the_pending_action() {
+        let title = title(&sample::host_task());
+        let mut fence = sample::host_task();
+        fence.fences_member = true;
+        assert!(super::title(&fence).starts_with("Not fenced: until the console can reach lab3, the old etcd"));
+        assert_eq!(
+            title,
+            "Cleanup pending: when lab3 is reachable, the console will stop and disable etcd and move its data aside"
+        );
+    }
+}

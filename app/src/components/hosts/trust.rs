@@ -1,0 +1,143 @@
+//! The card for verifying a host's SSH keys.
+//!
+//! The request contains the fingerprints that the user saw, so the server refuses a key that changed in the meantime.
+
+use crate::components::{
+    display::{icon::Icon, problem::ProblemBox},
+    forms::button::{Button, ButtonVariant},
+    task::Task,
+};
+use crate::data::Boxed;
+use crate::{components::layout::toast::Toasts, rpc, session::Session};
+use leptos::prelude::*;
+use quorate_domain::{
+    Action, HostId,
+    hosts::{Contact, HostKey, HostSummary, Trust},
+};
+
+/// Whether a user must verify this host's keys.
+pub(crate) fn needs_verification(host: &HostSummary) -> bool {
+    !matches!(host.trust, Trust::Trusted { .. })
+}
+
+/// Describes the source of trust in a host.
+pub(crate) fn trust_label(host: &HostSummary) -> &'static str {
+    match &host.trust {
+        Trust::Trusted { ca: Some(_), .. } => "Host CA certificate",
+        Trust::Trusted { .. } => "Pinned host key",
+        _ => "Not trusted",
+    }
+}
+
+/// Renders the card, or nothing if the host is trusted. `on_done` runs after a successful action.
+pub(crate) fn trust_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
+    match &host.trust {
+        Trust::Trusted { .. } => ().into_any(),
+        Trust::Waiting { offered } | Trust::Changed { offered, .. } if offered.is_empty() => {
+            missing_keys_card(host, on_done)
+        }
+        Trust::Waiting { offered } => verification_card(host, offered, &[], on_done),
+        Trust::Changed { pinned, offered } => verification_card(host, offered, pinned, on_done),
+    }
+}
+
+fn missing_keys_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
+    let (failed, reason) = match &host.contact {
+        Contact::Failed { reason, .. } => (true, reason.clone()),
+        _ => (false, "Fetching the host key…".to_owned()),
+    };
+    let task = Task::new();
+    let can_manage = Session::get().can(Action::ManageHosts);
+    let retry = refetch_keys(task, host.id.clone(), on_done);
+    view! {
+        <section class=if failed { "note tone-bad" } else { "note tone-busy" }>
+            {if failed { Icon::Bad } else { Icon::Busy }.view()}
+            <div>
+                <p class="note-title">{host.name.clone()}" · "<code>{host.target()}</code></p>
+                <p>{reason}</p>
+                {(failed && can_manage).then(|| view! { <Button label="Retry" busy=task.busy on_press=retry/> })}
+                <ProblemBox problem=task.problem/>
+            </div>
+        </section>
+    }
+    .boxed()
+}
+
+/// Returns a callback that fetches the host's keys again.
+fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
+    Callback::new(move |()| {
+        let id = id.clone();
+        task.run(move || {
+            let id = id.clone();
+            async move {
+                rpc::hosts::fetch_host_keys(id).await?;
+                on_done.try_run(());
+                Ok(())
+            }
+        });
+    })
+}
+
+fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], on_done: Callback<()>) -> AnyView {
+    let changed = !pinned.is_empty();
+    // Trust that should have applied to this host, such as a host CA, did not.
+    let warning = match &host.contact {
+        Contact::Failed { reason, .. } if !changed => Some(reason.clone()),
+        _ => None,
+    };
+    let suspicious = changed || warning.is_some();
+    let task = Task::new();
+    let toasts = Toasts::get();
+    let (id, name) = (host.id.clone(), host.name.clone());
+    let fingerprints: Vec<String> = offered.iter().map(|key| key.fingerprint.clone()).collect();
+    let trust = Callback::new(move |()| {
+        let (id, name, fingerprints) = (id.clone(), name.clone(), fingerprints.clone());
+        task.run(move || {
+            let (id, name, fingerprints) = (id.clone(), name.clone(), fingerprints.clone());
+            async move {
+                rpc::hosts::trust_host(id, fingerprints).await?;
+                toasts.show(format!("{name} is trusted. Gathering facts."));
+                on_done.try_run(());
+                Ok(())
+            }
+        });
+    });
+    let fetch = refetch_keys(task, host.id.clone(), on_done);
+    let label = format!("{} {}", if changed { "Trust the new key of" } else { "Trust" }, host.name);
+    let (tone, icon) = if suspicious { ("note tone-bad", Icon::Bad) } else { ("note tone-risk", Icon::Risk) };
+    let variant = if suspicious { ButtonVariant::Danger } else { ButtonVariant::Primary };
+    view! {
+        <section class=tone>
+            {icon.view()}
+            <div>
+                <p class="note-title">{host.name.clone()}" · "<code>{host.target()}</code></p>
+                {warning.map(|warning| view! { <p>{warning}"."</p> })}
+                <p>
+                    {if changed {
+                        "The host key has changed. The host may have been reinstalled, or this may be a \
+                         man-in-the-middle attack. The console sends nothing to this host until you trust the \
+                         new key."
+                    } else {
+                        "Compare the fingerprint with the one on the host before you trust it."
+                    }}
+                </p>
+                <ul class="fingerprints">{offered.iter().map(|k| fingerprint("offered", k)).collect_view()}</ul>
+                {changed.then(|| view! { <ul class="fingerprints">{pinned.iter().map(|k| fingerprint("trusted", k)).collect_view()}</ul> })}
+                <p class="muted">"On the host: "<code>"ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"</code></p>
+                {Session::get().can(Action::ManageHosts).then(|| view! {
+                    <div class="form-actions">
+                        <Button label=label variant=variant busy=task.busy on_press=trust/>
+                        <Button label="Fetch host keys again" variant=ButtonVariant::Bare busy=task.busy on_press=fetch/>
+                    </div>
+                })}
+                <ProblemBox problem=task.problem/>
+            </div>
+        </section>
+    }
+    .boxed()
+}
+
+fn fingerprint(label: &'static str, key: &HostKey) -> AnyView {
+    view! { <li><span class="muted">{label}" "{key.algorithm.clone()}</span>" "<code>{key.fingerprint.clone()}</code></li> }
+        .boxed()
+}

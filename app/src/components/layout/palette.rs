@@ -1,0 +1,244 @@
+//! The Ctrl-K command palette, a combobox for navigation and actions.
+//!
+//! It offers only pages that the user may see, and only actions that those pages also offer.
+
+use super::dialog::Dialog;
+use crate::data::{Boxed, memo};
+use crate::{kinds, live::Live, navigate::Navigator, routes, rpc, session::Session};
+use leptos::{ev, html, prelude::*, task::spawn_local};
+use quorate_domain::{Action, ClusterId, Rights, Scope, operations::OperationKind};
+
+/// The `kind` of entries that start an action.
+const ACTION: &str = "Action";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PaletteEntry {
+    label: String,
+    kind: &'static str,
+    href: String,
+}
+
+/// Returns up to 12 entries that contain every word of `query`. Entries that start with the query come first.
+fn matching(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> {
+    let query = query.to_lowercase();
+    let mut results: Vec<&PaletteEntry> = entries
+        .iter()
+        .filter(|entry| {
+            let text = format!("{} {}", entry.label, entry.kind).to_lowercase();
+            query.split_whitespace().all(|word| text.contains(word))
+        })
+        .collect();
+    crate::sorting::sort_by_key(&mut results, |entry| !entry.label.to_lowercase().starts_with(query.trim()));
+    results.into_iter().take(12).cloned().collect()
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Palette {
+    open: RwSignal<bool>,
+    hosts: RwSignal<Vec<PaletteEntry>>,
+    session: Session,
+}
+
+impl Palette {
+    /// Creates the palette and listens for Ctrl-K (⌘K).
+    pub(crate) fn provide() -> Self {
+        let palette = Self { open: RwSignal::new(false), hosts: RwSignal::new(Vec::new()), session: Session::get() };
+        Effect::new(move |_| {
+            let handle = window_event_listener(ev::keydown, move |event| {
+                if (event.ctrl_key() || event.meta_key()) && event.key().eq_ignore_ascii_case("k") {
+                    event.prevent_default();
+                    palette.show();
+                }
+            });
+            on_cleanup(move || handle.remove());
+        });
+        palette
+    }
+
+    /// Opens the palette if a user is logged in.
+    pub(crate) fn show(self) {
+        if !self.session.is_active() {
+            return;
+        }
+        self.open.set(true);
+        spawn_local(async move {
+            if let Ok(hosts) = rpc::hosts::hosts().await {
+                let entries =
+                    hosts.iter().map(|h| palette_entry(h.name.clone(), "Host", routes::host(&h.id))).collect();
+                self.hosts.set(entries);
+            }
+        });
+    }
+}
+
+fn palette_entry(label: impl Into<String>, kind: &'static str, href: impl Into<String>) -> PaletteEntry {
+    PaletteEntry { label: label.into(), kind, href: href.into() }
+}
+
+fn page_entries(rights: &Rights) -> Vec<PaletteEntry> {
+    let page = |label: &str, href: &str| palette_entry(label, "Page", href);
+    let mut entries = vec![
+        page("Clusters", routes::FLEET),
+        page("Hosts", routes::HOSTS),
+        page("Operations", routes::OPERATIONS),
+        page("Approvals", routes::APPROVALS),
+        page("Backups", routes::BACKUPS),
+    ];
+    let gated = [
+        (Action::RunDangerous, "Install a cluster", ACTION, routes::INSTALL),
+        (Action::RunDangerous, "Adopt a cluster", ACTION, routes::ADOPT),
+        (Action::ManageHosts, "Add hosts", ACTION, routes::ADD_HOSTS),
+        (Action::ViewAudit, "Audit log", "Page", routes::AUDIT),
+    ];
+    let is_allowed = |action: Action| rights.allows(action, &Scope::Global);
+    let settings = routes::SETTINGS_PAGES.into_iter().filter(|(.., action)| action.is_none_or(is_allowed));
+    entries.extend(settings.map(|(href, label, _)| palette_entry(label, "Settings", href)));
+    let allowed = gated.into_iter().filter(|(action, ..)| is_allowed(*action));
+    entries.extend(allowed.map(|(_, label, kind, href)| palette_entry(label, kind, href)));
+    entries
+}
+
+/// Returns a cluster's subpages, followed by its actions.
+fn cluster_entries(rights: &Rights, id: &ClusterId, name: &str) -> Vec<PaletteEntry> {
+    let scope = Scope::Cluster(id.clone());
+    let subpages = [
+        (Action::ViewClusters, "metrics", "Page", routes::cluster_metrics(id)),
+        (Action::ViewKeys, "keys", "Page", routes::cluster_keys(id)),
+        (Action::ViewKeys, "leases", "Page", routes::cluster_leases(id)),
+        (Action::ViewSnapshots, "backups", "Page", routes::cluster_backups(id)),
+        (Action::ViewClusters, "security", "Page", routes::cluster_security(id)),
+        (Action::CheckHosts, "config", "Page", routes::cluster_config(id)),
+        (Action::CheckHosts, "logs", "Page", routes::cluster_logs(id)),
+        (Action::ViewOperations, "operations", "Page", routes::cluster_operations(id)),
+    ];
+    let actions = OperationKind::ALL.iter().filter_map(|&kind| {
+        Some((kinds::permission(kind), kinds::entry_point(kind).1?, ACTION, kinds::path(id, kind, None)))
+    });
+    let allowed = subpages.into_iter().chain(actions).filter(|(action, ..)| rights.allows(*action, &scope));
+    allowed.map(|(_, label, kind, href)| palette_entry(format!("{name}: {label}"), kind, href)).collect()
+}
+
+#[component]
+pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
+    let live = Live::get();
+    let session = Session::get();
+    let query = RwSignal::new(String::new());
+    let selected = RwSignal::new(0usize);
+    // Track only the names. A cluster's view changes on every poll and would render all entries again.
+    let clusters = memo(move || if palette.open.get() { live.names() } else { Vec::new() });
+    let results = memo(move || {
+        if !palette.open.get() {
+            return Vec::new();
+        }
+        let (clusters, query) = (clusters.read(), query.read());
+        let mut candidates: Vec<PaletteEntry> =
+            clusters.iter().map(|(id, name)| palette_entry(name.clone(), "Cluster", routes::cluster(id))).collect();
+        candidates.extend(palette.hosts.get());
+        if let Some(rights) = session.rights() {
+            candidates.extend(page_entries(&rights));
+            // Each cluster has many entries, so list them only after the user has typed something.
+            if !query.trim().is_empty() {
+                clusters.iter().for_each(|(id, name)| candidates.extend(cluster_entries(&rights, id, name)));
+            }
+        }
+        matching(&candidates, &query)
+    });
+    let navigator = Navigator::get();
+    let navigate = move |entry: PaletteEntry| {
+        palette.open.set(false);
+        query.set(String::new());
+        selected.set(0);
+        navigator.go(entry.href);
+    };
+    let on_key = move |event: ev::KeyboardEvent| {
+        let count = results.with_untracked(Vec::len).max(1);
+        match event.key().as_str() {
+            "ArrowDown" => selected.update(|n| *n = (*n + 1) % count),
+            "ArrowUp" => selected.update(|n| *n = (*n + count - 1) % count),
+            "Enter" => {
+                if let Some(entry) = results.with_untracked(|f| f.get(selected.get_untracked()).cloned()) {
+                    navigate(entry);
+                }
+            }
+            _ => return,
+        }
+        event.prevent_default();
+    };
+    let option = move |(i, entry): (usize, PaletteEntry)| {
+        let (label, kind) = (entry.label.clone(), entry.kind);
+        view! {
+            <li
+                id=format!("palette-{i}")
+                role="option"
+                class="palette-place"
+                aria-selected=move || (selected.get() == i).to_string()
+                on:click=move |_| navigate(entry.clone())
+            >
+                <span>{label}</span><span class="muted">{kind}</span>
+            </li>
+        }
+        .boxed()
+    };
+    let input = NodeRef::<html::Input>::new();
+    Effect::new(move |_| {
+        if let Some(input) = input.get() {
+            let _ = input.focus();
+        }
+    });
+    view! {
+        <Dialog open=palette.open title="Go to">
+            <input
+                node_ref=input
+                class="palette-input"
+                type="text"
+                role="combobox"
+                aria-label="Go to"
+                aria-expanded="true"
+                aria-controls="palette-list"
+                aria-activedescendant=move || format!("palette-{}", selected.get())
+                placeholder="Search clusters, hosts, pages and actions"
+                autocomplete="off"
+                spellcheck="false"
+                prop:value=move || query.get()
+                on:input=move |event| {
+                    query.set(event_target_value(&event));
+                    selected.set(0);
+                }
+                on:keydown=on_key
+            />
+            <ul class="palette-list" id="palette-list" role="listbox" aria-label="Results">
+                {move || results.get().into_iter().enumerate().map(option).collect_view()}
+            </ul>
+        </Dialog>
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::Role;
+
+    #[test]
+    fn offers_settings_pages_according_to_role() {
+        let offered =
+            |role, query| matching(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next();
+        assert_eq!(offered(Role::Admin, "single sign").as_deref(), Some(routes::SIGN_ON));
+        assert_eq!(offered(Role::Viewer, "single sign"), None);
+        let entries = page_entries(&Rights::from_role(Role::Admin));
+        assert!(routes::SETTINGS_PAGES.iter().all(|(href, ..)| entries.iter().any(|entry| entry.href == *href)));
+    }
+
+    #[test]
+    fn ranks_prefix_matches_first() {
+        let entries = [
+            palette_entry("Add hosts", "Page", "/a"),
+            palette_entry("Hosts", "Page", "/h"),
+            palette_entry("lab1", "Host", "/l"),
+        ];
+        let labels = |query| matching(&entries, query).into_iter().map(|p| p.label).collect::<Vec<_>>();
+        assert_eq!(labels("host"), ["Hosts", "Add hosts", "lab1"]);
+        assert_eq!(labels("lab host"), ["lab1"]);
+        assert!(labels("zzz").is_empty());
+    }
+}

@@ -1,0 +1,95 @@
+//! A list of check results, worst first, with advice for those that did not pass.
+
+use crate::components::display::badge::{Tone, badge};
+use crate::data::Boxed;
+use leptos::prelude::*;
+use quorate_domain::operations::plan::{Check, Verdict};
+
+/// Sorts by descending severity. The sort is stable.
+pub(crate) fn worst_first(checks: &[Check]) -> Vec<Check> {
+    let mut sorted = checks.to_vec();
+    crate::sorting::sort_by_key(&mut sorted, |check| std::cmp::Reverse(check.verdict));
+    sorted
+}
+
+/// Summarizes the results, for example `2 failed · 1 warning · 14 passed`.
+pub(crate) fn tally(checks: &[Check]) -> String {
+    let count = |verdict| checks.iter().filter(|c| c.verdict == verdict).count();
+    let warnings = if count(Verdict::Warn) == 1 { "warning" } else { "warnings" };
+    let parts = [(count(Verdict::Fail), "failed"), (count(Verdict::Warn), warnings), (count(Verdict::Pass), "passed")];
+    let labels: Vec<String> =
+        parts.into_iter().filter(|(n, _)| *n > 0).map(|(n, word)| format!("{n} {word}")).collect();
+    if labels.is_empty() { "no checks".into() } else { labels.join(" · ") }
+}
+
+pub(crate) fn worst_verdict(checks: &[Check]) -> Verdict {
+    checks.iter().map(|c| c.verdict).max().unwrap_or(Verdict::Pass)
+}
+
+/// Up to this many passed checks are shown expanded.
+const MAX_EXPANDED_PASSES: usize = 3;
+
+/// Renders warnings and failures, followed by a collapsible list of passed checks.
+pub(crate) fn check_list(checks: &[Check], with_subject: bool) -> AnyView {
+    let (passed, problems): (Vec<Check>, Vec<Check>) =
+        worst_first(checks).into_iter().partition(|c| c.verdict == Verdict::Pass);
+    let count = passed.len();
+    let expanded = count <= MAX_EXPANDED_PASSES;
+    view! {
+        <ul class="checks">{problems.into_iter().map(|c| check_row(c, with_subject)).collect_view()}</ul>
+        {(count > 0).then(|| view! {
+            <details class="checks-fine" open=expanded>
+                <summary>{badge(Tone::Ok, format!("{count} passed"))}</summary>
+                <ul class="checks">{passed.into_iter().map(|c| check_row(c, with_subject)).collect_view()}</ul>
+            </details>
+        })}
+    }
+    .boxed()
+}
+
+fn check_row(check: Check, with_subject: bool) -> AnyView {
+    let subject = (with_subject && !check.subject.is_empty()).then(|| format!("{}: ", check.subject));
+    view! {
+        <li class="check">
+            {badge(check.verdict.into(), format!("{} ", verdict_label(check.verdict)))}
+            <div>
+                <span class="check-subject">{subject}</span>
+                <span>{crate::format::check_label(&check.name)}</span>
+                <span class="check-answer">" — "{check.message}</span>
+                {(!check.advice.is_empty()).then(|| view! { <p class="check-advice">{check.advice}</p> })}
+            </div>
+        </li>
+    }
+    .boxed()
+}
+
+fn verdict_label(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Pass => "Passed",
+        Verdict::Warn => "Warning",
+        Verdict::Fail => "Failed",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(name: &str, verdict: Verdict) -> Check {
+        Check { name: name.into(), subject: String::new(), verdict, message: String::new(), advice: String::new() }
+    }
+
+    #[test]
+    fn sorts_failed_checks_first() {
+        let checks = [
+            check("a", Verdict::Pass),
+            check("b", Verdict::Warn),
+            check("c", Verdict::Fail),
+            check("d", Verdict::Fail),
+        ];
+        let names: Vec<String> = worst_first(&checks).into_iter().map(|c| c.name).collect();
+        assert_eq!(names, ["c", "d", "b", "a"]);
+        assert_eq!(tally(&checks), "2 failed · 1 warning · 1 passed");
+        assert_eq!((worst_verdict(&checks), worst_verdict(&[])), (Verdict::Fail, Verdict::Pass));
+    }
+}

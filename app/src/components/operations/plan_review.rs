@@ -1,0 +1,265 @@
+//! The plan review at the end of every wizard: steps, check results and rollback limit. The start request always sends
+//! the digest of the plan on screen.
+
+use super::{checks, steps::step_list};
+use crate::components::{
+    display::{
+        badge::{Tone, badge},
+        copy::copy_text,
+        icon::Icon,
+        problem::ProblemBox,
+    },
+    forms::{
+        button::{Button, ButtonVariant},
+        field::Field,
+    },
+    layout::{
+        print::{print_button, print_header},
+        toast::Toasts,
+    },
+    task::Task,
+};
+use crate::data::{Boxed, memo};
+use crate::{format, live::Live, navigate::Navigator, routes, rpc, session::Session};
+use leptos::prelude::*;
+use quorate_domain::{
+    ApprovalId, ClusterId, MemberId, OperationId,
+    clusters::{ClusterView, quorum::MembershipChange},
+    operations::{
+        OperationKind,
+        plan::{PlanView, StartRequest, Verdict},
+    },
+};
+
+/// Describes the rollback limit, for example `can be rolled back through step 5`.
+fn rollback_summary(plan: &PlanView) -> String {
+    match plan.point_of_no_return {
+        None => "can be rolled back at any step".into(),
+        Some(0) => "cannot be rolled back".into(),
+        Some(step) => format!("can be rolled back through step {step}"),
+    }
+}
+
+/// Returns the name of the existing cluster that `plan` changes, or of the cluster that it creates.
+fn cluster_name(plan: &PlanView) -> String {
+    let param = |name: &str| plan.params.get(name).and_then(|value| value.as_str()).unwrap_or_default();
+    let existing = param("cluster").parse().ok().and_then(|id| untrack(|| Live::get().cluster(&id)));
+    let name = existing.map(|view| view.with_untracked(|view| view.name.clone()));
+    name.unwrap_or_else(|| if param("name").is_empty() { param("cluster") } else { param("name") }.to_owned())
+}
+
+/// Whether `plan` removes a member and the cluster can still lose another one afterwards.
+fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
+    let member = plan.params.get("member").and_then(|value| value.as_str()).and_then(|id| id.parse::<MemberId>().ok());
+    // The view can be stale, so the plan's own quorum check must agree.
+    let checked = plan.checks.iter().any(|check| check.name == "quorum" && check.verdict == Verdict::Pass);
+    let verdict = member.map(|member| view.roster().evaluate(&MembershipChange::Remove(member)));
+    plan.kind == OperationKind::RemoveMember.name()
+        && checked
+        && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.can_lose() > 0)
+}
+
+/// The name that the user must type before `plan` starts. A safe removal needs none.
+fn name_to_type(plan: &PlanView, live: Live) -> Option<String> {
+    let name = plan.confirm.clone()?;
+    let id = plan.params.get("cluster").and_then(|value| value.as_str()).and_then(|id| id.parse::<ClusterId>().ok());
+    let cluster = id.and_then(|id| live.cluster(&id));
+    let safe = cluster.is_some_and(|cluster| cluster.with(|view| is_safe_removal(plan, view)));
+    (!safe).then_some(name)
+}
+
+/// Builds the request that starts the displayed plan.
+fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequest {
+    StartRequest {
+        kind: plan.kind.clone(),
+        params: plan.params.clone(),
+        digest: plan.digest.clone(),
+        confirm: plan.confirm.as_ref().map(|_| confirmation.to_owned()),
+        reason: Some(reason.trim().to_owned()).filter(|reason| !reason.is_empty()),
+    }
+}
+
+/// `run_label` is the start button's label, such as "Install". `back` returns to the form.
+#[component]
+pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback<()>) -> AnyView {
+    let plan = RwSignal::new(plan);
+    let changed = RwSignal::new(false);
+    let (confirmation, reason) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let live = Live::get();
+    let required = memo(move || plan.with(|p| name_to_type(p, live)));
+    let task = Task::new();
+    let navigator = Navigator::get();
+    let on_started = Callback::new(move |id: OperationId| {
+        navigator.go(routes::operation(&id));
+    });
+    let on_approval_requested = Callback::new(move |id: ApprovalId| {
+        navigator.go(routes::approval(&id));
+    });
+    let start = Callback::new(move |()| {
+        // The API always expects the confirmation, so send it for the user if none has to be typed.
+        let name = if required.with_untracked(Option::is_some) {
+            confirmation.get_untracked()
+        } else {
+            plan.with_untracked(|p| p.confirm.clone()).unwrap_or_default()
+        };
+        let request = plan.with_untracked(|plan| start_request(plan, &name, &reason.get_untracked()));
+        task.run(move || {
+            let request = request.clone();
+            async move {
+                let response = rpc::operations::start(request).await?;
+                if let Some(operation) = response.operation {
+                    on_started.try_run(operation);
+                }
+                if let Some(request) = response.request {
+                    on_approval_requested.try_run(request);
+                }
+                if let Some(updated_plan) = response.changed {
+                    changed.set(true);
+                    plan.set(updated_plan);
+                }
+                Ok(())
+            }
+        });
+    });
+    let confirm = move || required.get().map(|name| confirm_field(&name, confirmation, task));
+    let can_start = Signal::derive(move || {
+        plan.with(PlanView::can_start) && required.get().is_none_or(|name| name == confirmation.read().trim())
+    });
+    // If the two-person rule was enabled after planning, the server reports an error on the `reason` field. Show that
+    // field.
+    let reason_error = task.field_error("reason");
+    Effect::new(move |_| {
+        if reason_error.with(Option::is_some) && !plan.with_untracked(|p| p.needs_approval) {
+            plan.update(|p| p.needs_approval = true);
+        }
+    });
+    let needs_approval = memo(move || plan.with(|p| p.needs_approval));
+    let label = Signal::derive(move || if needs_approval.get() { "Request approval" } else { run_label }.to_owned());
+    let toasts = Toasts::get();
+    let runbook = Callback::new(move |()| copy_text(plan.with_untracked(|p| p.runbook.clone()), toasts, "Runbook"));
+    view! {
+        <section class="review" aria-label="Plan">
+            <div role="status">{move || changed.get().then(changed_note)}</div>
+            {move || plan.with(review_body)}
+            <div class="review-run">
+                {move || confirm()}
+                {move || needs_approval.get().then(|| approval_fields(reason, task))}
+                <ProblemBox problem=task.general_error()/>
+                <div class="form-actions">
+                    <Button label=label variant=ButtonVariant::Primary busy=task.busy disabled=Signal::derive(move || !can_start.get()) on_press=start/>
+                    <Button label="Back" on_press=back/>
+                    <Button label="Copy as shell runbook" variant=ButtonVariant::Bare on_press=runbook/>
+                    {print_button()}
+                </div>
+                <p class="muted" role="status">
+                    {move || plan.with(|p| !p.can_start()).then_some("Fix the failed checks before you start this operation.")}
+                </p>
+            </div>
+        </section>
+    }
+    .boxed()
+}
+
+fn changed_note() -> AnyView {
+    view! {
+        <div class="note tone-risk">
+            {Icon::Risk.view()}
+            <p>"The operation did not start because the plan has changed. Review the updated plan."</p>
+        </div>
+    }
+    .boxed()
+}
+
+fn approval_fields(reason: RwSignal<String>, task: Task) -> AnyView {
+    view! {
+        <div class="note tone-info">
+            {Icon::Info.view()}
+            <div>
+                <p class="note-title">"Approval required"</p>
+                <p>"The two-person rule applies to this cluster. The operation starts when another authorized \
+                 user approves this plan. The request expires after 24 hours."</p>
+            </div>
+        </div>
+        <Field label="Reason" name="reason" value=reason error=task.field_error("reason") hint="Shown to the approver"/>
+    }
+    .boxed()
+}
+
+fn confirm_field(name: &str, confirmation: RwSignal<String>, task: Task) -> AnyView {
+    let name = name.to_owned();
+    view! {
+        <p>"To confirm, type "<strong>{name}</strong>"."</p>
+        <Field label="Name" name="confirm" value=confirmation error=task.field_error("confirm")/>
+    }
+    .boxed()
+}
+
+/// One entry of a plan's `warnings`, styled as information if it is a note.
+fn warning_item(text: &str, is_note: bool) -> AnyView {
+    let (class, icon) = if is_note { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
+    let text = text.to_owned();
+    view! { <li class=class>{icon.view()}<p>{text}</p></li> }.boxed()
+}
+
+pub(crate) fn review_body(plan: &PlanView) -> AnyView {
+    let worst = checks::worst_verdict(&plan.checks);
+    let warnings = plan.warnings.iter().map(|text| warning_item(text, plan.notes.contains(text))).collect_view();
+    view! {
+        <header class="review-head">
+            <h2>{plan.title.clone()}</h2>
+            <p class="muted">
+                "plan "<code>{format::short_id(&plan.digest)}</code>" · about "
+                {format::duration(u64::from(plan.expected_seconds) * 1000)}" · "{rollback_summary(plan)}
+            </p>
+        </header>
+        {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
+        <ul class="review-warnings">{warnings}</ul>
+        <section class="panel" aria-label="Checks">
+            <h3>"Checks "{badge(verdict_tone(worst), checks::tally(&plan.checks))}</h3>
+            {checks::check_list(&plan.checks, true)}
+        </section>
+        <section class="panel" aria-label="Planned steps">
+            <h3>{format::plural(plan.steps.len(), "step")}</h3>
+            {step_list(plan, None)}
+        </section>
+    }
+    .boxed()
+}
+
+fn verdict_tone(verdict: Verdict) -> Tone {
+    verdict.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::operations::plan::Check;
+    use serde_json::json;
+
+    fn plan(kind: OperationKind, verdict: Verdict) -> PlanView {
+        let check = Check {
+            name: "quorum".into(),
+            subject: String::new(),
+            verdict,
+            message: String::new(),
+            advice: String::new(),
+        };
+        PlanView { kind: kind.name().into(), params: json!({ "member": "2" }), checks: vec![check], ..sample::plan() }
+    }
+
+    #[test]
+    fn a_removal_is_safe_only_if_another_member_can_fail_afterwards() {
+        let removal = plan(OperationKind::RemoveMember, Verdict::Pass);
+        let safe = |voters, healthy| is_safe_removal(&removal, &sample::view("demo", voters, healthy));
+        assert_eq!([safe(5, 5), safe(4, 4)], [true, true]);
+        assert_eq!([safe(5, 4), safe(3, 3), safe(2, 2)], [false, false, false]);
+    }
+
+    #[test]
+    fn other_kinds_and_quorum_warnings_keep_the_typed_confirmation() {
+        let view = sample::view("demo", 5, 5);
+        assert!(!is_safe_removal(&plan(OperationKind::ReplaceMember, Verdict::Pass), &view));
+        assert!(!is_safe_removal(&plan(OperationKind::RemoveMember, Verdict::Warn), &view));
+    }
+}

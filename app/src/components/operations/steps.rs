@@ -1,0 +1,381 @@
+//! The steps of a plan, before and during execution.
+//!
+//! `LiveOperation` merges the initial response with stream messages, which may be reordered or duplicated. It is tested
+//! without a browser.
+
+mod list;
+
+pub(crate) use list::step_list;
+
+use crate::components::display::badge::Tone;
+use leptos::prelude::*;
+use quorate_domain::{
+    Action, Role, Timestamp,
+    auth::access,
+    clusters::live::LiveMessage,
+    operations::{
+        LogEntry, LogKind, OperationAction, OperationDetail, OutputLine, Progress, StepProgress, StepState,
+        available_actions, plan::Confirmation,
+    },
+};
+
+/// The maximum number of output lines that the page retains per step.
+const MAX_OUTPUT_LINES: usize = 500;
+/// How many of the latest output lines are searched for a progress report.
+const PROGRESS_LOOKBACK: usize = 5;
+
+/// This tab's copy of an operation's state.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LiveOperation {
+    pub(crate) detail: OperationDetail,
+    role: Role,
+}
+
+impl LiveOperation {
+    /// Starts from the initial response. `role` determines which actions are offered.
+    pub(crate) fn new(detail: OperationDetail, role: Role) -> Self {
+        Self { detail, role }
+    }
+
+    /// Applies a stream message. Returns true if it updated this operation. Output messages are ignored.
+    pub(crate) fn apply(&mut self, message: &LiveMessage) -> bool {
+        let LiveMessage::Operation { summary, steps, entry } = message else { return false };
+        if summary.id != self.detail.summary.id || summary.updated_at < self.detail.summary.updated_at {
+            return false;
+        }
+        self.detail.summary = summary.clone();
+        self.detail.recheck_passed = summary.recheck_passed;
+        self.detail.steps.clone_from(steps);
+        if let Some(entry) = entry
+            && self.detail.log.last().is_none_or(|last| last.seq < entry.seq)
+        {
+            self.detail.log.push(entry.clone());
+        }
+        self.detail.choices = self.allowed_actions();
+        true
+    }
+
+    /// Whether this copy has a later log entry than `other`, a copy of the same operation.
+    pub(crate) fn is_ahead_of(&self, other: &Self) -> bool {
+        let newest = |run: &Self| run.detail.log.last().map_or(0, |entry| entry.seq);
+        newest(self) > newest(other)
+    }
+
+    /// Whether log entries are missing before this message's entry. That happens if they were sent while the page was
+    /// loading.
+    pub(crate) fn has_gap_before(&self, message: &LiveMessage) -> bool {
+        let LiveMessage::Operation { summary, entry: Some(entry), .. } = message else { return false };
+        let next = self.detail.log.last().map_or(1, |last| last.seq + 1);
+        summary.id == self.detail.summary.id && entry.seq > next
+    }
+
+    /// Whether this message reports that the operation is no longer active. The detail must then be reloaded, because
+    /// it now includes a script of the remaining steps.
+    pub(crate) fn becomes_inactive(&self, message: &LiveMessage) -> bool {
+        let LiveMessage::Operation { summary, .. } = message else { return false };
+        summary.id == self.detail.summary.id && self.detail.summary.state.is_active() && !summary.state.is_active()
+    }
+
+    fn allowed_actions(&self) -> Vec<OperationAction> {
+        let progress = Progress { state: self.detail.summary.state, steps: self.detail.steps.clone() };
+        let skippable: Vec<bool> = self.detail.plan.steps.iter().map(|step| step.skippable).collect();
+        available_actions(&progress, &skippable, self.detail.plan.point_of_no_return)
+            .into_iter()
+            .filter(|choice| access::allows(self.role, required_permission(*choice)))
+            .collect()
+    }
+
+    /// Returns the confirmation that the next step waits for, if any.
+    pub(crate) fn pending_confirmation(&self) -> Option<&Confirmation> {
+        let progress = Progress { state: self.detail.summary.state, steps: self.detail.steps.clone() };
+        self.detail.plan.steps.get(progress.next_step()?)?.confirmation.as_ref()
+    }
+
+    /// Returns the sequence number of the latest output line, from which the stream resumes.
+    pub(crate) fn last_output_seq(&self) -> i64 {
+        self.detail.output.last().map_or(0, |line| line.seq)
+    }
+}
+
+/// Returns the permission that an action on an operation requires.
+pub(crate) fn required_permission(choice: OperationAction) -> Action {
+    match choice {
+        OperationAction::Retry | OperationAction::Cancel => Action::ControlOperations,
+        OperationAction::Proceed | OperationAction::Skip | OperationAction::Undo | OperationAction::FinishManually => {
+            Action::OverrideOperations
+        }
+    }
+}
+
+/// Appends the lines that are not present yet and drops the oldest ones beyond the limit.
+pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterator<Item = OutputLine>) {
+    for line in new_lines {
+        if lines.last().is_none_or(|last| last.seq < line.seq) {
+            lines.push(line);
+        }
+    }
+    if lines.len() > MAX_OUTPUT_LINES {
+        lines.drain(..lines.len() - MAX_OUTPUT_LINES);
+    }
+}
+
+/// Returns the step's most recent progress report.
+pub(crate) fn latest_progress(lines: &[OutputLine]) -> Option<StepProgress> {
+    lines.iter().rev().take(PROGRESS_LOOKBACK).find_map(|line| line.progress.clone())
+}
+
+/// Returns when `step` last started and, unless it is still running, when it ended.
+///
+/// This tab may have missed log entries while loading. Steps run sequentially, so the start of another step also counts
+/// as the end.
+pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Timestamp>)> {
+    let mut times = None;
+    // Whether the last start was a forward run or a rollback.
+    let mut direction = LogKind::Started;
+    for entry in log {
+        match (entry.kind, times) {
+            (LogKind::Started | LogKind::UndoStarted, Some((from, None))) if entry.step != step => {
+                times = Some((from, Some(entry.at)));
+            }
+            _ if entry.step != step => {}
+            // After a crash the same step starts a second time. Keep the first start time.
+            (LogKind::Started | LogKind::UndoStarted, Some((_, None))) if entry.kind == direction => {}
+            (LogKind::Started | LogKind::UndoStarted, _) => (times, direction) = (Some((entry.at, None)), entry.kind),
+            (
+                LogKind::Succeeded
+                | LogKind::Failed
+                | LogKind::Cancelled
+                | LogKind::UndoFinished
+                | LogKind::UndoFailed
+                | LogKind::Restored,
+                Some((from, None)),
+            ) => {
+                times = Some((from, Some(entry.at)));
+            }
+            _ => {}
+        }
+    }
+    times
+}
+
+pub(crate) fn step_label(state: StepState) -> (Tone, &'static str) {
+    match state {
+        StepState::Waiting => (Tone::Quiet, "pending"),
+        StepState::Running => (Tone::Busy, "running"),
+        StepState::Done => (Tone::Ok, "done"),
+        StepState::Failed => (Tone::Bad, "failed"),
+        StepState::Stopped => (Tone::Risk, "interrupted"),
+        StepState::Skipped => (Tone::Info, "skipped"),
+        StepState::Undoing => (Tone::Busy, "rolling back"),
+        StepState::Undone => (Tone::Quiet, "rolled back"),
+        StepState::UndoFailed => (Tone::Bad, "rollback failed"),
+    }
+}
+
+/// The signals that a step list of a running operation reads.
+#[derive(Clone)]
+pub(crate) struct OperationSignals {
+    pub(crate) run: RwSignal<LiveOperation>,
+    /// Indexed by step.
+    pub(crate) output: Vec<RwSignal<Vec<OutputLine>>>,
+}
+
+impl OperationSignals {
+    /// Splits the initial output by step.
+    pub(crate) fn new(run: LiveOperation) -> Self {
+        let output = (0..run.detail.plan.steps.len())
+            .map(|step| {
+                let mut lines = Vec::new();
+                let step_lines = run.detail.output.iter().filter(|line| line.step as usize == step);
+                add_lines(&mut lines, step_lines.cloned());
+                RwSignal::new(lines)
+            })
+            .collect();
+        Self { run: RwSignal::new(run), output }
+    }
+
+    pub(crate) fn apply(&self, message: &LiveMessage) {
+        if let LiveMessage::Output { operation, lines } = message {
+            if self.run.with_untracked(|run| run.detail.summary.id == *operation) {
+                for (step, signal) in self.output.iter().enumerate() {
+                    let new_lines: Vec<OutputLine> =
+                        lines.iter().filter(|l| l.step as usize == step).cloned().collect();
+                    if !new_lines.is_empty() {
+                        signal.update(|lines| add_lines(lines, new_lines));
+                    }
+                }
+            }
+        } else if matches!(message, LiveMessage::Operation { .. }) {
+            self.run.maybe_update(|run| run.apply(message));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::operations::{LogKind as K, OperationState as O, StepState as S};
+    use quorate_domain::operations::{OperationSummary, plan::OperationClass};
+
+    fn summary(state: O, at: i64) -> OperationSummary {
+        OperationSummary { state, updated_at: Timestamp(at), steps_total: 2, ..quorate_domain::fixtures::operation() }
+    }
+
+    fn live_operation(role: Role) -> LiveOperation {
+        let detail = OperationDetail {
+            summary: summary(O::Running, 10),
+            plan: quorate_domain::operations::plan::PlanView { point_of_no_return: None, ..crate::sample::plan() },
+            steps: vec![S::Running, S::Waiting],
+            log: vec![entry(1, 0, K::Started)],
+            output: Vec::new(),
+            choices: vec![OperationAction::Cancel],
+            class: OperationClass::Dangerous,
+            recheck_passed: None,
+            approval: None,
+        };
+        LiveOperation::new(detail, role)
+    }
+
+    fn entry(seq: u32, step: u32, kind: K) -> LogEntry {
+        LogEntry { seq, at: Timestamp(i64::from(seq) * 1000), step, kind, detail: String::new() }
+    }
+
+    fn update_message(state: O, at: i64, steps: [S; 2], entry: Option<LogEntry>) -> LiveMessage {
+        LiveMessage::Operation { summary: summary(state, at), steps: steps.into(), entry }
+    }
+
+    #[test]
+    fn ignores_an_older_message() {
+        let mut run = live_operation(Role::Admin);
+        assert!(run.apply(&update_message(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded)))));
+        let before = run.clone();
+        assert!(!run.apply(&update_message(O::Running, 15, [S::Running, S::Waiting], None)));
+        assert_eq!(run, before);
+    }
+
+    #[test]
+    fn offers_actions_for_a_failed_step_by_role() {
+        let failed = update_message(O::Stuck, 30, [S::Done, S::Failed], Some(entry(4, 1, K::Failed)));
+        let offered = |role| {
+            let mut run = live_operation(role);
+            run.apply(&failed);
+            run.detail.choices
+        };
+        assert_eq!(
+            offered(Role::Admin),
+            [OperationAction::Retry, OperationAction::Skip, OperationAction::Undo, OperationAction::FinishManually]
+        );
+        assert_eq!(offered(Role::Operator), [OperationAction::Retry]);
+        assert!(offered(Role::Viewer).is_empty());
+    }
+
+    #[test]
+    fn logs_a_duplicate_entry_once() {
+        let mut run = live_operation(Role::Viewer);
+        for _ in 0..2 {
+            run.apply(&update_message(O::Running, 20, [S::Done, S::Running], Some(entry(2, 0, K::Succeeded))));
+        }
+        assert_eq!(run.detail.log.len(), 2);
+    }
+
+    #[test]
+    fn detects_a_missed_log_entry() {
+        let run = live_operation(Role::Viewer);
+        let message_with_seq =
+            |seq| update_message(O::Running, 20, [S::Done, S::Running], Some(entry(seq, 1, K::Started)));
+        assert!(
+            !run.has_gap_before(&message_with_seq(1))
+                && !run.has_gap_before(&message_with_seq(2))
+                && run.has_gap_before(&message_with_seq(3))
+        );
+        assert!(
+            !run.has_gap_before(&update_message(O::Running, 20, [S::Done, S::Running], None)),
+            "the picture as it is"
+        );
+    }
+
+    #[test]
+    fn detects_a_paused_operation_once() {
+        let mut run = live_operation(Role::Admin);
+        let failed = update_message(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
+        assert!(
+            run.becomes_inactive(&failed)
+                && !run.becomes_inactive(&update_message(O::Running, 20, [S::Done, S::Running], None))
+        );
+        run.apply(&failed);
+        assert!(!run.becomes_inactive(&failed));
+    }
+
+    #[test]
+    fn detects_a_stale_response() {
+        let (earlier, mut later) = (live_operation(Role::Viewer), live_operation(Role::Viewer));
+        assert!(!later.is_ahead_of(&earlier));
+        later.detail.log.push(entry(9, 1, K::Succeeded));
+        assert!(later.is_ahead_of(&earlier) && !earlier.is_ahead_of(&later));
+    }
+
+    #[test]
+    fn deduplicates_and_caps_output() {
+        let line = |seq| OutputLine {
+            progress: None,
+            seq,
+            at: Timestamp(0),
+            step: 0,
+            host: String::new(),
+            text: String::new(),
+        };
+        let mut lines: Vec<OutputLine> = Vec::new();
+        add_lines(&mut lines, (1..=3).map(line));
+        add_lines(&mut lines, (2..=4).map(line));
+        assert_eq!(lines.iter().map(|l| l.seq).collect::<Vec<_>>(), [1, 2, 3, 4]);
+        add_lines(&mut lines, (5..=2000).map(line));
+        assert_eq!((lines.len(), lines[0].seq), (MAX_OUTPUT_LINES, 2001 - MAX_OUTPUT_LINES as i64));
+    }
+
+    #[test]
+    fn progress_comes_from_the_latest_report() {
+        let line = |seq, progress| OutputLine {
+            progress,
+            seq,
+            at: Timestamp(0),
+            step: 0,
+            host: String::new(),
+            text: "a: 1 of 2".into(),
+        };
+        let put_progress = |done: u64| {
+            Some(StepProgress {
+                label: "put".into(),
+                done: quorate_domain::json_u64::JsonU64(done),
+                total: quorate_domain::json_u64::JsonU64(900),
+            })
+        };
+        let mut lines = vec![line(1, put_progress(100)), line(2, put_progress(200)), line(3, None)];
+        assert_eq!(latest_progress(&lines), put_progress(200));
+        lines.extend((4..9).map(|seq| line(seq, None)));
+        assert_eq!(latest_progress(&lines), None, "that was long ago");
+    }
+
+    #[test]
+    fn resumed_step_is_timed_from_its_first_start() {
+        let log =
+            [entry(1, 0, K::Started), entry(5, 0, K::Started), entry(7, 0, K::Succeeded), entry(8, 1, K::Started)];
+        assert_eq!(step_times(&log, 0), Some((Timestamp(1000), Some(Timestamp(7000)))));
+        assert_eq!(step_times(&log, 1), Some((Timestamp(8000), None)));
+        assert_eq!(step_times(&log, 2), None);
+    }
+
+    #[test]
+    fn times_a_step_with_a_missed_end_and_its_rollback_separately() {
+        let forward = [entry(1, 0, K::Started), entry(4, 1, K::Started), entry(5, 1, K::Failed)];
+        assert_eq!(step_times(&forward, 0), Some((Timestamp(1000), Some(Timestamp(4000)))));
+        let rollback = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];
+        let log = [&forward[..], &rollback].concat();
+        assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
+        // In a single-step operation, only the rollback shows that the step had ended.
+        let log = [&forward[..1], &rollback].concat();
+        assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
+        // The console crashed during the rollback.
+        let log = [&forward[..], &[entry(6, 0, K::UndoStarted)], &rollback].concat();
+        assert_eq!(step_times(&log, 0), Some((Timestamp(6000), Some(Timestamp(9000)))));
+    }
+}

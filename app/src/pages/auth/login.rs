@@ -1,0 +1,232 @@
+//! The setup, login and invitation pages.
+//!
+//! Their forms work without WebAssembly. A one-time code is typed or passed in the URL fragment, which is never sent to
+//! a server and is removed from the address bar immediately. Two-factor authentication is in `second_factor`.
+
+mod second_factor;
+
+pub(crate) use second_factor::{SecondFactorCode, SecondFactorEnrolment};
+
+use crate::{
+    components::{
+        display::problem::{ProblemBox, problem_view},
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Field,
+        },
+        load::load,
+        task::Task,
+    },
+    data::{Boxed, PageData, memo},
+    error::AppError,
+    pages::navigate_with_reload,
+    routes, rpc,
+    session::SecretInput,
+};
+use leptos::{
+    prelude::*,
+    server::ServerActionError,
+    server_fn::{ServerFn, error::ServerFnUrlError},
+};
+use leptos_meta::Title;
+use leptos_router::hooks::use_query_map;
+use quorate_domain::Problem;
+
+#[component]
+pub(crate) fn Login() -> AnyView {
+    let (name, password) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let task = form_task(rpc::access::LogIn::PATH);
+    let next = next_page();
+    let submit = move || {
+        let (name, next) = (name.get_untracked(), next.get_untracked());
+        let password = SecretInput::new(password.get_untracked());
+        task.run(move || {
+            let (name, password, next) = (name.clone(), password.clone(), next.clone());
+            async move {
+                let step = rpc::access::log_in(name, password, next.clone()).await?;
+                navigate_with_reload(&routes::after_login(step, &next));
+                Ok(())
+            }
+        });
+    };
+    let login_options = PageData::new(rpc::access::login_options);
+    card("Log in", rpc::access::LogIn::PATH, submit, view! {
+        {load(login_options, move |login_options| sso_option(login_options, next))}
+        <Field label="Name" name="name" autocomplete="username" value=name error=task.field_error("name")/>
+        <Field label="Password" name="password" kind="password" autocomplete="current-password" value=password error=task.field_error("password")/>
+        <input type="hidden" name="next" value=move || next.get()/>
+        <ProblemBox problem=task.general_error()/>
+        <Button label="Log in" variant=ButtonVariant::Primary submit=true busy=task.busy/>
+    }.boxed())
+}
+
+/// The single sign-on button, and the error of the last failed single sign-on attempt.
+fn sso_option(login_options: rpc::access::LoginOffer, next: Memo<String>) -> AnyView {
+    let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
+    let error = login_options
+        .sso_error
+        .filter(|_| show_error)
+        .map(|problem| view! { <div role="alert">{problem_view(&problem)}</div> });
+    let button = login_options.button.map(|label| {
+        let href = move || format!("{}?next={}", routes::SSO_LOGIN, routes::escape(&next.get()));
+        let password_prompt = if login_options.admins_only {
+            "Or log in with a password (admins only):"
+        } else {
+            "Or log in with a password:"
+        };
+        view! {
+            <a class=ButtonVariant::Primary.class() href=href rel="external">{label}</a>
+            <p class="muted">{password_prompt}</p>
+        }
+        .into_any()
+    });
+    view! {
+        {error}
+        {button}
+    }
+    .boxed()
+}
+
+/// The page shown after reauthentication at the identity provider, in the tab that was opened for it.
+#[component]
+pub(crate) fn Reauthentication() -> AnyView {
+    let login_options = PageData::new(rpc::access::login_options);
+    let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
+    let content = move |login_options: rpc::access::LoginOffer| match login_options.sso_error.filter(|_| show_error) {
+        Some(problem) => {
+            let retry_link = view! { <p><a href=routes::SSO_REAUTH rel="external">"Retry"</a></p> };
+            view! { {problem_view(&problem)} {retry_link.boxed()} }.into_any()
+        }
+        None => {
+            view! { <p role="status">"You can close this tab. The original tab continues automatically."</p> }.boxed()
+        }
+    };
+    plain_card("Reauthentication", load(login_options, content))
+}
+
+/// The page that creates the first admin.
+#[component]
+pub(crate) fn Setup() -> AnyView {
+    let (code, name, password) = (code_signal(), RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let task = form_task(rpc::access::RedeemSetup::PATH);
+    let submit = move || {
+        let name = name.get_untracked();
+        let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
+        task.run(move || {
+            let (code, name, password) = (code.clone(), name.clone(), password.clone());
+            async move {
+                rpc::access::redeem_setup(code, name, password).await?;
+                navigate_with_reload(&format!("{}?first=1", routes::ADD_HOSTS));
+                Ok(())
+            }
+        });
+    };
+    card("Set up this console", rpc::access::RedeemSetup::PATH, submit, view! {
+        {setup_progress(0)}
+        <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="Printed in the terminal, or saved in the file named there. Expires after 30 minutes."/>
+        <Field label="Name" name="name" autocomplete="username" value=name error=task.field_error("name") hint="Login name of the first admin."/>
+        <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
+        <ProblemBox problem=task.general_error()/>
+        <Button label="Create the first admin" variant=ButtonVariant::Primary submit=true busy=task.busy/>
+    }.boxed())
+}
+
+/// The page that sets a password after an invitation or a password reset.
+#[component]
+pub(crate) fn Invite() -> AnyView {
+    let (code, password) = (code_signal(), RwSignal::new(String::new()));
+    let task = form_task(rpc::access::RedeemInvite::PATH);
+    let submit = move || {
+        let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
+        task.run(move || {
+            let (code, password) = (code.clone(), password.clone());
+            async move {
+                let step = rpc::access::redeem_invite(code, password).await?;
+                navigate_with_reload(&routes::after_login(step, ""));
+                Ok(())
+            }
+        });
+    };
+    card("Choose your password", rpc::access::RedeemInvite::PATH, submit, view! {
+        <Field label="One-time code" name="code" mono=true value=code error=task.field_error("code") hint="From the admin who invited you."/>
+        <Field label="Password" name="password" kind="password" autocomplete="new-password" value=password error=task.field_error("password") hint="At least 12 characters. A passphrase is recommended."/>
+        <ProblemBox problem=task.general_error()/>
+        <Button label="Set the password and log in" variant=ButtonVariant::Primary submit=true busy=task.busy/>
+    }.boxed())
+}
+
+/// Shows the three setup steps and marks the `current` one.
+pub(crate) fn setup_progress(current: usize) -> AnyView {
+    let steps = ["Admin account", "Console SSH key", "Hosts"];
+    let items = steps
+        .into_iter()
+        .enumerate()
+        .map(|(i, label)| view! { <li aria-current=(i == current).then_some("step")>{label}</li> }.boxed())
+        .collect_view();
+    view! { <ol class="setup-steps" aria-label="Setup">{items}</ol> }.boxed()
+}
+
+fn card(title: &'static str, action: &'static str, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {
+    let form = view! {
+        <form
+            class="form"
+            method="post"
+            action=action
+            on:submit=move |event| {
+                event.prevent_default();
+                submit();
+            }
+        >
+            {fields}
+        </form>
+    };
+    plain_card(title, form.boxed())
+}
+
+fn plain_card(title: &'static str, content: AnyView) -> AnyView {
+    view! {
+        <Title text=title/>
+        <div class="entry">
+            <p class="entry-name">"Quorate"</p>
+            <div class="card">
+                <h1>{title}</h1>
+                {content}
+            </div>
+        </div>
+    }
+    .boxed()
+}
+
+/// The path to open after login.
+fn next_page() -> Memo<String> {
+    let query = use_query_map();
+    memo(move || query.with(|q| routes::safe_next(q.get_str("next").unwrap_or_default()).to_owned()))
+}
+
+/// Creates a task that starts with the error of a form that was posted without WebAssembly, if there is one.
+fn form_task(path: &'static str) -> Task {
+    let task = Task::new();
+    let failed = use_context::<ServerActionError>().filter(|error| error.path() == path);
+    if let Some(error) = failed {
+        let AppError(problem) = ServerFnUrlError::<AppError>::decode_err(error.err());
+        task.problem.set(Some::<Problem>(problem));
+    }
+    task
+}
+
+/// Reads the code from the URL fragment, and removes it from the address bar and the browser history.
+fn code_signal() -> RwSignal<String> {
+    let code = RwSignal::new(String::new());
+    Effect::new(move |_| {
+        let hash = window().location().hash().unwrap_or_default();
+        let fragment = hash.trim_start_matches('#');
+        if !fragment.is_empty() {
+            code.set(fragment.to_owned());
+            let path = window().location().pathname().unwrap_or_default();
+            if let Ok(history) = window().history() {
+                let _ = history.replace_state_with_url(&wasm_bindgen::JsValue::NULL, "", Some(&path));
+            }
+        }
+    });
+    code
+}

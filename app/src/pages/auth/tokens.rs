@@ -1,0 +1,216 @@
+//! The API tokens page: the user's own tokens, or all tokens for an admin.
+//!
+//! A new token is shown only once, in a dialog. Revocation needs confirmation.
+
+mod create;
+
+use crate::{
+    clock::Clock,
+    components::{
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{button::ButtonVariant, confirm::ConfirmDialog},
+        layout::toast::Toasts,
+        load::load,
+        task::Task,
+    },
+    data::{Boxed, PageData},
+    format,
+    pages::{auth::settings, page_head},
+    rpc::{self, tokens::TokensPage},
+    session::Session,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Action, ClusterId, Timestamp,
+    auth::tokens::{TokenStatus, TokenSummary},
+};
+
+const OWN_COLUMNS: [Column; 7] = [
+    Column::text("Name"),
+    Column::text("Role"),
+    Column::text("Clusters"),
+    Column::text("Expires"),
+    Column::text("Last used"),
+    Column::text("Created"),
+    Column::actions(),
+];
+const ALL_USERS_COLUMNS: [Column; 8] = [
+    Column::text("Name"),
+    Column::text("Owner"),
+    Column::text("Role"),
+    Column::text("Clusters"),
+    Column::text("Expires"),
+    Column::text("Last used"),
+    Column::text("Created"),
+    Column::actions(),
+];
+
+/// Lists the clusters' names. A cluster that the user cannot see is shown by its ID.
+fn cluster_names(ids: &[ClusterId], clusters: &[(ClusterId, String)]) -> String {
+    let name = |id: &ClusterId| {
+        let cluster = clusters.iter().find(|(cluster, _)| cluster == id);
+        cluster.map_or_else(|| id.to_string(), |(_, name)| name.clone())
+    };
+    ids.iter().map(name).collect::<Vec<_>>().join(", ")
+}
+
+fn expiry_cell(token: &TokenSummary, now: Timestamp) -> Cell {
+    let Some(expires_at) = token.expires_at else { return Cell::Muted("never".into()) };
+    match token.status(now) {
+        TokenStatus::Expired => {
+            Cell::Badge { tone: Tone::Bad, text: format!("expired {}", format::ago(now.since(expires_at))) }
+        }
+        TokenStatus::ExpiringSoon => Cell::Badge { tone: Tone::Risk, text: format::until(expires_at.since(now)) },
+        TokenStatus::Valid => Cell::Until(expires_at),
+    }
+}
+
+fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)], now: Timestamp) -> Row {
+    let role = if token.destructive {
+        Cell::Badge { tone: Tone::Risk, text: format!("{}, destructive", token.role) }
+    } else {
+        Cell::Text(token.role.to_string())
+    };
+    let clusters = if token.clusters.is_empty() {
+        Cell::Muted("all".into())
+    } else {
+        Cell::Text(cluster_names(&token.clusters, clusters))
+    };
+    let last_used = match token.last_used {
+        None => Cell::Badge { tone: Tone::Quiet, text: "never used".into() },
+        Some(at) if token.last_source.is_empty() => Cell::Ago(at),
+        Some(at) => Cell::AgoNote { at, note: format!("from {}", token.last_source) },
+    };
+    let mut cells = vec![Cell::Text(token.name.clone())];
+    cells.extend(show_owner.then(|| Cell::Text(token.owner.clone())));
+    cells.extend([
+        role,
+        clusters,
+        expiry_cell(token, now),
+        last_used,
+        Cell::AgoNote { at: token.created_at, note: format!("by {}", token.created_by) },
+        Cell::Actions(vec![RowAction { id: "revoke", label: "Revoke…" }]),
+    ]);
+    Row { key: token.id.to_string(), cells }
+}
+
+#[component]
+pub(crate) fn Tokens() -> AnyView {
+    let data = PageData::new(rpc::tokens::tokens);
+    let reload = Callback::new(move |()| data.refetch());
+    view! {
+        {page_head("Settings", ().into_any())}
+        {settings::tabs()}
+        {load(data, move |page: TokensPage| {
+            let choices = create::TokenFormOptions { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
+            view! {
+                {list(page, reload)}
+                {create::panel(choices, reload)}
+            }.into_any()
+        })}
+    }
+    .boxed()
+}
+
+fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
+    let TokensPage { tokens, clusters, .. } = page;
+    if tokens.is_empty() {
+        return empty_state(
+            "No API tokens",
+            "Scripts use tokens to access the API. A token stops working if its owner is disabled or deleted.",
+            ().into_any(),
+        );
+    }
+    let shows_all_users = Session::get().can(Action::ManageUsers);
+    let now = untrack(|| Clock::get().now());
+    let rows: Vec<Row> = tokens.iter().map(|token| row(token, shows_all_users, &clusters, now)).collect();
+    let columns: &'static [Column] = if shows_all_users { &ALL_USERS_COLUMNS } else { &OWN_COLUMNS };
+    let (selected, open) = (RwSignal::new(None::<TokenSummary>), RwSignal::new(false));
+    let confirm_revoke = Callback::new(move |(key, _): (String, &'static str)| {
+        selected.set(tokens.iter().find(|token| token.id.as_str() == key).cloned());
+        open.set(true);
+    });
+    let title = Signal::derive(move || {
+        selected.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
+    });
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let revoke = Callback::new(move |()| {
+        let Some(id) = selected.with_untracked(|token| token.as_ref().map(|token| token.id.clone())) else { return };
+        task.run(move || {
+            let id = id.clone();
+            async move {
+                rpc::tokens::revoke_token(id).await?;
+                toasts.show("Token revoked");
+                let _ = open.try_set(false);
+                reload.try_run(());
+                Ok(())
+            }
+        });
+    });
+    let last_used_text = move || {
+        selected.with(|token| match token.as_ref().and_then(|token| token.last_used) {
+            Some(at) => format!("Last used {}.", format::ago(now.since(at))),
+            None => "Never used.".to_owned(),
+        })
+    };
+    view! {
+        <DataTable caption="API tokens" columns=columns rows=rows filter=true on_action=confirm_revoke/>
+        <ConfirmDialog open=open title=title confirm_label="Revoke" variant=ButtonVariant::Danger task=task on_confirm=revoke>
+            <p>"Requests with this token will be rejected and its open streams closed. This cannot be undone."</p>
+            <p class="muted">{move || last_used_text()}</p>
+        </ConfirmDialog>
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{Role, TokenId};
+
+    const NOW: Timestamp = Timestamp(1_764_374_400_000);
+
+    fn token() -> TokenSummary {
+        TokenSummary {
+            id: TokenId::from_random([1; 10]),
+            name: "ci".into(),
+            owner: "ci-bot".into(),
+            role: Role::Operator,
+            clusters: Vec::new(),
+            destructive: false,
+            created_at: NOW,
+            created_by: "anna".into(),
+            expires_at: None,
+            last_used: None,
+            last_source: String::new(),
+        }
+    }
+
+    #[test]
+    fn row_marks_expired_expiring_and_unused_tokens() {
+        let cell_texts = |token: TokenSummary| {
+            let cells = row(&token, true, &[(ClusterId::from_random([1; 10]), "orders".into())], NOW).cells;
+            assert_eq!(cells.len(), ALL_USERS_COLUMNS.len());
+            cells.iter().map(Cell::search_text).collect::<Vec<_>>()
+        };
+        assert_eq!(cell_texts(token())[..6], ["ci", "ci-bot", "operator", "all", "never", "never used"]);
+        let day = 86_400_000;
+        let soon =
+            cell_texts(TokenSummary { expires_at: Some(NOW.plus_millis(3 * day)), destructive: true, ..token() });
+        assert_eq!((soon[2].as_str(), soon[4].as_str()), ("operator, destructive", "in 3 d"));
+        let expired = cell_texts(TokenSummary { expires_at: Some(NOW.plus_millis(-2 * day)), ..token() });
+        assert_eq!(expired[4], "expired 2 d ago");
+        let cluster_ids = vec![ClusterId::from_random([1; 10]), ClusterId::from_random([9; 10])];
+        let unknown_id = cluster_ids[1].to_string();
+        let used =
+            TokenSummary { clusters: cluster_ids, last_used: Some(NOW), last_source: "10.0.0.7".into(), ..token() };
+        let used = cell_texts(used);
+        assert_eq!(used[3], format!("orders, {unknown_id}"));
+        assert!(used[5].ends_with("from 10.0.0.7") && used[6].ends_with("by anna"), "{used:?}");
+        assert_eq!(row(&token(), false, &[], NOW).cells.len(), OWN_COLUMNS.len());
+    }
+}

@@ -1,0 +1,207 @@
+//! The Users page: users and their roles, with service accounts listed separately. A one-time link is shown only once,
+//! in a dialog.
+
+mod cluster_roles;
+mod edit;
+mod key_rules;
+mod policy;
+mod service_accounts;
+
+use crate::{
+    components::{
+        display::{
+            badge::Tone,
+            copy::CopyBox,
+            table::{Cell, Column, DataTable, Row, RowAction},
+        },
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select},
+            form::form,
+        },
+        layout::dialog::Dialog,
+        load::load,
+        task::Task,
+    },
+    data::{Boxed, PageData},
+    format,
+    pages::{auth::settings, page_head},
+    routes, rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Role, Timestamp,
+    auth::users::{OneTimeCode, UserState, UserSummary},
+};
+
+const COLUMNS: [Column; 6] = [
+    Column::text("Name"),
+    Column::text("Role"),
+    Column::text("State"),
+    Column::text("Two-factor"),
+    Column::text("Last login"),
+    Column::actions(),
+];
+
+fn row(user: &UserSummary) -> Row {
+    let (tone, label) = match user.state {
+        UserState::Active => (Tone::Ok, "active"),
+        UserState::Invited => (Tone::Info, "invited"),
+        UserState::Disabled => (Tone::Quiet, "disabled"),
+    };
+    Row {
+        key: user.id.to_string(),
+        cells: vec![
+            Cell::Text(user.name.clone()),
+            Cell::Text(role_text(user)),
+            Cell::Badge { tone, text: label.into() },
+            if user.second_factor { Cell::Text("on".into()) } else { Cell::Muted("off".into()) },
+            user.last_login.map_or(Cell::Text("never".into()), Cell::Ago),
+            actions(),
+        ],
+    }
+}
+
+/// The row actions for a user or service account.
+fn actions() -> Cell {
+    let action = |id, label| RowAction { id, label };
+    Cell::Actions(vec![action("change", "Edit"), action("clusters", "Cluster roles…"), action("keys", "Key rules…")])
+}
+
+/// Formats the console role and the number of clusters that override it.
+fn role_text(user: &UserSummary) -> String {
+    let source = if user.provider { " via single sign-on" } else { "" };
+    match user.clusters.len() {
+        0 => format!("{}{source}", user.role),
+        n => format!("{}{source}, overridden in {}", user.role, format::plural(n, "cluster")),
+    }
+}
+
+/// The select options for all roles up to `max_role`.
+pub(crate) fn role_options(max_role: Role) -> Vec<(String, String)> {
+    let label = |role| match role {
+        Role::Viewer => "viewer: view status",
+        Role::Operator => "operator: routine changes",
+        Role::Admin => "admin: full access",
+    };
+    Role::ALL.into_iter().filter(|r| *r <= max_role).map(|r| (r.to_string(), label(r).to_owned())).collect()
+}
+
+/// A one-time link for an invitation or password reset, with its expiry.
+#[derive(Clone, PartialEq)]
+struct InviteLink {
+    link: String,
+    expires_at: Timestamp,
+}
+
+#[component]
+pub(crate) fn Users() -> AnyView {
+    let data = PageData::new(rpc::users::users);
+    let reload = Callback::new(move |()| data.refetch());
+    let invite_link = RwSignal::new(None::<InviteLink>);
+    view! {
+        {page_head("Settings", ().into_any())}
+        {settings::tabs()}
+        {load(data, move |page: rpc::users::UsersPage| view! {
+            {list(page.users, reload, invite_link)}
+            <section class="panel" aria-label="Active sessions">
+                <div class="panel-head"><h2>"Active sessions"</h2></div>
+                {settings::sessions::all_sessions(page.sessions, reload)}
+            </section>
+            {policy::panel(page.policy)}
+        }.into_any())}
+        <section class="panel panel-narrow" aria-label="Invite a user">
+            <h2>"Invite a user"</h2>
+            <InviteForm reload=reload invite_link=invite_link/>
+        </section>
+        <CodeDialog invite_link=invite_link/>
+    }
+    .boxed()
+}
+
+fn show_link(invite_link: RwSignal<Option<InviteLink>>, code: OneTimeCode) {
+    let origin = window().location().origin().unwrap_or_default();
+    let link = format!("{origin}{}#{}", routes::INVITE, code.code);
+    invite_link.set(Some(InviteLink { link, expires_at: code.expires_at }));
+}
+
+fn list(users: Vec<UserSummary>, reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
+    let (humans, service_accounts): (Vec<UserSummary>, Vec<UserSummary>) =
+        users.iter().cloned().partition(|user| user.kind.can_log_in());
+    let rows: Vec<Row> = humans.iter().map(row).collect();
+    let selected = RwSignal::new(None::<UserSummary>);
+    let (open, roles_open, rules_open) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
+    let on_action = Callback::new(move |(key, action): (String, &'static str)| {
+        selected.set(users.iter().find(|u| u.id.as_str() == key).cloned());
+        match action {
+            "keys" => rules_open.set(true),
+            "clusters" => roles_open.set(true),
+            _ => open.set(true),
+        }
+    });
+    let title =
+        Signal::derive(move || selected.with(|u| u.as_ref().map_or(String::new(), |u| format!("Edit {}", u.name))));
+    view! {
+        <DataTable caption="Users" columns=&COLUMNS rows=rows filter=true on_action=on_action/>
+        {service_accounts::section(&service_accounts, on_action, reload)}
+        <Dialog open=open title=title>
+            {move || selected.get().map(|user| edit::content(user, reload, invite_link, open))}
+        </Dialog>
+        {cluster_roles::dialog(selected, roles_open, reload)}
+        {key_rules::dialog(selected, rules_open)}
+    }
+    .boxed()
+}
+
+#[component]
+fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
+    let (name, role) = (RwSignal::new(String::new()), RwSignal::new(Role::Viewer.to_string()));
+    let task = Task::new();
+    let invite = Callback::new(move |()| {
+        task.run(move || async move {
+            let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
+            let code = rpc::users::invite_user(name.get_untracked(), selected_role).await?;
+            name.set(String::new());
+            reload.try_run(());
+            show_link(invite_link, code);
+            Ok(())
+        });
+    });
+    let fields = view! {
+        <Field label="Name" name="name" value=name error=task.field_error("name")/>
+        <Select label="Role" name="invite_role" value=role options=role_options(Role::Admin)/>
+    };
+    let button = view! { <Button label="Invite" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
+    form(task, invite, fields.into_any(), button.into_any())
+}
+
+#[component]
+fn CodeDialog(invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
+    let open = RwSignal::new(false);
+    Effect::new(move |_| {
+        if invite_link.with(Option::is_some) {
+            open.set(true);
+        }
+    });
+    let body = move || {
+        invite_link.get().map(|code| {
+            view! {
+                <CopyBox text=code.link label="Link"/>
+                <p class="muted">"The link can be used once and expires at "{code.expires_at.to_utc_text()}"."</p>
+            }
+        })
+    };
+    view! {
+        <Dialog open=open title="One-time link">
+            <p>"Send this link to the user. It will not be shown again."</p>
+            {move || body()}
+            <div class="form-actions">
+                <Button label="Done" variant=ButtonVariant::Primary on_press=Callback::new(move |()| {
+                    invite_link.set(None);
+                    open.set(false);
+                })/>
+            </div>
+        </Dialog>
+    }
+    .boxed()
+}

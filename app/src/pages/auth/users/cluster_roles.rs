@@ -1,0 +1,146 @@
+//! The dialog for a user's per-cluster roles.
+//!
+//! Saving writes every role shown, and the form is reloaded each time the dialog opens. `domain::access` defines what
+//! the roles mean.
+
+use crate::{
+    components::{
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Select,
+        },
+        layout::{dialog::Dialog, toast::Toasts},
+        task::Task,
+    },
+    data::Boxed,
+    rpc,
+};
+use leptos::{ev, prelude::*};
+use quorate_domain::{ClusterId, ClusterRole, RoleAssignment, auth::users::UserSummary};
+
+const INTRO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
+ events and host pages. Saving ends all of the user's sessions.";
+
+pub(super) fn dialog(selected: RwSignal<Option<UserSummary>>, open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
+    let title = Signal::derive(move || {
+        selected.with(|user| user.as_ref().map_or(String::new(), |user| format!("Cluster roles for {}", user.name)))
+    });
+    view! {
+        <Dialog open=open title=title>
+            {move || selected.get().map(|user| content(user, open, reload))}
+        </Dialog>
+    }
+    .boxed()
+}
+
+fn content(user: UserSummary, open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
+    let clusters = RwSignal::new(None::<Vec<(ClusterId, String)>>);
+    let load_task = Task::new();
+    load_task.run(move || async move {
+        let views = rpc::clusters::fleet().await?;
+        let _ = clusters.try_set(Some(views.into_iter().map(|view| (view.id, view.name)).collect()));
+        Ok(())
+    });
+    let user = StoredValue::new(user);
+    view! {
+        <p>{INTRO}</p>
+        <p class="muted" role="status">{move || load_task.busy.get().then_some("Loading…")}</p>
+        <ProblemBox problem=load_task.problem/>
+        {move || clusters.get().map(|clusters| user.with_value(|user| form(user, &clusters, open, reload)))}
+    }
+    .into_any()
+}
+
+/// Lists each cluster with its role override, if any: existing clusters first, then removed clusters that still have an
+/// override.
+fn choices(
+    roles: &[RoleAssignment],
+    clusters: &[(ClusterId, String)],
+) -> Vec<(ClusterId, String, Option<ClusterRole>)> {
+    let role =
+        |id: &ClusterId| roles.iter().find(|assignment| assignment.cluster == *id).map(|assignment| assignment.role);
+    let existing = clusters.iter().map(|(id, name)| (id.clone(), name.clone(), role(id)));
+    let removed = roles.iter().filter(|assignment| clusters.iter().all(|(id, _)| *id != assignment.cluster));
+    existing
+        .chain(
+            removed
+                .map(|assignment| (assignment.cluster.clone(), assignment.cluster.to_string(), Some(assignment.role))),
+        )
+        .collect()
+}
+
+fn options(user: &UserSummary) -> Vec<(String, String)> {
+    let label = |role: ClusterRole| if role == ClusterRole::None { "No access".to_owned() } else { role.to_string() };
+    let mut options = vec![(String::new(), format!("Console role ({})", user.role))];
+    options.extend(ClusterRole::ALL.into_iter().map(|role| (role.to_string(), label(role))));
+    options
+}
+
+fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<bool>, reload: Callback<()>) -> AnyView {
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let lines: Vec<(ClusterId, String, RwSignal<String>)> = choices(&user.clusters, clusters)
+        .into_iter()
+        .map(|(id, name, role)| (id, name, RwSignal::new(role.map_or(String::new(), |role| role.to_string()))))
+        .collect();
+    let selects = lines
+        .iter()
+        .map(|(id, name, value)| {
+            view! { <Select label=name.clone() name=format!("role-{id}") value=*value options=options(user)/> }
+                .into_any()
+        })
+        .collect_view();
+    let no_clusters = lines.is_empty();
+    let (lines, id) = (StoredValue::new(lines), StoredValue::new(user.id.clone()));
+    let submit = move |event: ev::SubmitEvent| {
+        event.prevent_default();
+        task.run(move || async move {
+            let to_assignment = |(cluster, _, role): &(ClusterId, String, RwSignal<String>)| {
+                let role = role.get_untracked().parse().ok()?;
+                Some(RoleAssignment { cluster: cluster.clone(), role })
+            };
+            let roles = lines.with_value(|lines| lines.iter().filter_map(to_assignment).collect());
+            rpc::users::set_cluster_roles(id.get_value(), roles).await?;
+            toasts.show("Roles changed. The user's sessions ended.");
+            let _ = open.try_set(false);
+            reload.try_run(());
+            Ok(())
+        });
+    };
+    let cancel = Callback::new(move |()| open.set(false));
+    view! {
+        <form class="form" on:submit=submit>
+            {no_clusters.then(|| view! { <p class="muted">"No clusters yet."</p> })}
+            {selects}
+            <ProblemBox problem=task.problem/>
+            <div class="form-actions">
+                <Button label="Save roles" variant=ButtonVariant::Primary submit=true busy=task.busy disabled=no_clusters/>
+                <Button label="Cancel" on_press=cancel/>
+            </div>
+        </form>
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_the_role_in_a_removed_cluster() {
+        let cluster = |n: u8| ClusterId::from_random([n; 10]);
+        let roles = [
+            RoleAssignment { cluster: cluster(1), role: ClusterRole::None },
+            RoleAssignment { cluster: cluster(9), role: ClusterRole::Admin },
+        ];
+        let lines = choices(&roles, &[(cluster(1), "lab".into()), (cluster(2), "prod".into())]);
+        assert_eq!(
+            lines,
+            [
+                (cluster(1), "lab".into(), Some(ClusterRole::None)),
+                (cluster(2), "prod".into(), None),
+                (cluster(9), cluster(9).to_string(), Some(ClusterRole::Admin)),
+            ]
+        );
+    }
+}

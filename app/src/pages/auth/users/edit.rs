@@ -1,0 +1,187 @@
+//! The admin's dialog for editing a user: role, state, password, second factor and sessions.
+//!
+//! Deletion needs confirmation. Only another admin can change an admin's own account.
+
+use super::{InviteLink, role_options, show_link};
+use crate::{
+    components::{
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            confirm::ConfirmDialog,
+            field::Select,
+        },
+        layout::toast::Toasts,
+        task::Task,
+    },
+    data::Boxed,
+    error::AppError,
+    pages::auth::settings::sessions,
+    rpc,
+    session::Session,
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Role, UserId,
+    auth::users::{SessionSummary, UserState, UserSummary},
+};
+use std::{future::Future, pin::Pin};
+
+type ActionFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UserAction {
+    SaveRole,
+    ToggleDisabled,
+    ResetPassword,
+    ResetSecondFactor,
+    Delete,
+}
+
+#[derive(Clone, Copy)]
+struct UserEditor {
+    id: StoredValue<UserId>,
+    role: RwSignal<String>,
+    disabled: bool,
+    can_log_in: bool,
+    task: Task,
+    toasts: Toasts,
+    invite_link: RwSignal<Option<InviteLink>>,
+    reload: Callback<()>,
+    open: RwSignal<bool>,
+}
+
+pub(super) fn content(
+    user: UserSummary,
+    reload: Callback<()>,
+    invite_link: RwSignal<Option<InviteLink>>,
+    open: RwSignal<bool>,
+) -> AnyView {
+    let is_own_account = Session::get().name() == user.name;
+    let editor = UserEditor {
+        id: StoredValue::new(user.id.clone()),
+        role: RwSignal::new(user.role.to_string()),
+        disabled: user.state == UserState::Disabled,
+        can_log_in: user.kind.can_log_in(),
+        task: Task::new(),
+        toasts: Toasts::get(),
+        invite_link,
+        reload,
+        open,
+    };
+    let (busy, invited) = (editor.task.busy, user.state == UserState::Invited);
+    let on_press_for = move |action| Callback::new(move |()| editor.run(action));
+    let deleting = RwSignal::new(false);
+    let confirm_delete = Callback::new(move |()| deleting.set(true));
+    let question = if invited { "Revoke this invitation?" } else { "Delete this user?" };
+    view! {
+        <div class="form">
+            {is_own_account.then(|| view! { <p class="muted">"This is your account. Only another admin can change your role or state."</p> })}
+            {user.provider.then(|| view! { <p class="muted">"The role is set from the identity provider's groups at each login."</p> })}
+            <Select label="Role" name="role" value=editor.role options=role_options(Role::Admin)/>
+            <ProblemBox problem=editor.task.problem/>
+            <div class="form-actions">
+                <Button label="Save role" variant=ButtonVariant::Primary busy=busy disabled=is_own_account on_press=on_press_for(UserAction::SaveRole)/>
+                <Button label=if editor.disabled { "Enable" } else { "Disable" } variant=ButtonVariant::Danger busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ToggleDisabled)/>
+                {(editor.can_log_in && !user.provider).then(|| view! {
+                    <Button label=if invited { "New invitation link" } else { "Reset password" } busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ResetPassword)/>
+                })}
+                {user.second_factor.then(|| view! {
+                    <Button label="Reset two-factor authentication" busy=busy disabled=is_own_account on_press=on_press_for(UserAction::ResetSecondFactor)/>
+                })}
+                <Button label=if invited { "Revoke invitation…" } else { "Delete…" } variant=ButtonVariant::Danger busy=busy disabled=is_own_account on_press=confirm_delete/>
+            </div>
+            {editor.can_log_in.then(|| sessions_of(editor.id))}
+            <ConfirmDialog open=deleting title=question confirm_label=if invited { "Revoke" } else { "Delete" } task=editor.task on_confirm=on_press_for(UserAction::Delete)>
+                <p>"The user's sessions, one-time links and API tokens are revoked immediately. Their audit log \
+                 events are kept."</p>
+            </ConfirmDialog>
+        </div>
+    }
+    .boxed()
+}
+
+impl UserEditor {
+    fn run(self, action: UserAction) {
+        self.task.run(move || -> ActionFuture { Box::pin(self.perform(action)) });
+    }
+
+    async fn perform(self, action: UserAction) -> Result<(), AppError> {
+        let (id, mut code) = (self.id.get_value(), None);
+        let message = match action {
+            UserAction::SaveRole => {
+                let role: Role = self.role.get_untracked().parse().unwrap_or(Role::Viewer);
+                rpc::users::set_role(id, role).await?;
+                "Role changed. The user's sessions ended."
+            }
+            UserAction::ToggleDisabled => {
+                rpc::users::set_disabled(id, !self.disabled).await?;
+                match (self.disabled, self.can_log_in) {
+                    (true, true) => "User enabled",
+                    (true, false) => "Service account enabled. Its tokens work again.",
+                    (false, _) => "User disabled. Their sessions and tokens no longer work.",
+                }
+            }
+            UserAction::ResetPassword => {
+                code = Some(rpc::users::reset_password(id).await?);
+                "New link created. The previous password or link no longer works."
+            }
+            UserAction::ResetSecondFactor => {
+                rpc::users::reset_second_factor(id).await?;
+                "Two-factor authentication reset. The user's sessions ended."
+            }
+            UserAction::Delete => {
+                rpc::users::delete_user(id).await?;
+                "User deleted"
+            }
+        };
+        self.toasts.show(message);
+        let _ = self.open.try_set(false);
+        self.reload.try_run(());
+        if let Some(code) = code {
+            show_link(self.invite_link, code);
+        }
+        Ok(())
+    }
+}
+
+/// The user's sessions, loaded when the dialog opens.
+fn sessions_of(id: StoredValue<UserId>) -> AnyView {
+    let user_sessions = RwSignal::new(None::<Vec<SessionSummary>>);
+    let task = Task::new();
+    let load_sessions = move || {
+        task.run(move || async move {
+            let loaded = rpc::users::sessions(id.get_value()).await?;
+            let _ = user_sessions.try_set(Some(loaded));
+            Ok(())
+        });
+    };
+    load_sessions();
+    let end_task = Task::new();
+    let end = Callback::new(move |session| {
+        end_task.run(move || {
+            let session = Some(Clone::clone(&session));
+            async move {
+                rpc::users::end_session(id.get_value(), session).await?;
+                load_sessions();
+                Ok(())
+            }
+        });
+    });
+    let table = move || {
+        let table = |user_sessions: Vec<SessionSummary>| {
+            if user_sessions.is_empty() {
+                return view! { <p class="muted">"No active sessions."</p> }.boxed();
+            }
+            sessions::table(&user_sessions, end)
+        };
+        user_sessions.get().map(table)
+    };
+    view! {
+        <h3>"Sessions"</h3>
+        <ProblemBox problem=task.problem/>
+        <ProblemBox problem=end_task.problem/>
+        {move || table()}
+    }
+    .boxed()
+}

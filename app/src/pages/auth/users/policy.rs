@@ -1,0 +1,52 @@
+//! The login policy panel: which users must use two-factor authentication.
+
+use crate::{
+    components::{
+        display::problem::ProblemBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::Select,
+        },
+        layout::toast::Toasts,
+        task::Task,
+    },
+    data::Boxed,
+    rpc,
+};
+use leptos::prelude::*;
+use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
+
+const CHOICES: [(TwoFactorRequirement, &str, &str); 3] = [
+    (TwoFactorRequirement::Nobody, "nobody", "nobody (optional for all users)"),
+    (TwoFactorRequirement::Admins, "admins", "admins, including cluster admins"),
+    (TwoFactorRequirement::Everyone, "everyone", "everyone"),
+];
+
+pub(super) fn panel(policy: LoginPolicy) -> AnyView {
+    let value_of = |required_for: TwoFactorRequirement| {
+        CHOICES.iter().find(|choice| choice.0 == required_for).map_or("", |choice| choice.1)
+    };
+    let value = RwSignal::new(value_of(policy.second_factor).to_owned());
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let save = Callback::new(move |()| {
+        task.run(move || async move {
+            let selected = value.with_untracked(|value| CHOICES.iter().find(|choice| choice.1 == *value).map(|c| c.0));
+            let policy = LoginPolicy { second_factor: selected.unwrap_or_default() };
+            rpc::users::set_login_policy(policy).await?;
+            toasts.show("Saved. Applies from each user's next login.");
+            Ok(())
+        });
+    });
+    let options = CHOICES.iter().map(|choice| (choice.1.to_owned(), choice.2.to_owned())).collect::<Vec<_>>();
+    view! {
+        <section class="panel panel-narrow" aria-label="Login policy">
+            <h2>"Login policy"</h2>
+            <div class="form">
+                <Select label="Require two-factor authentication for" name="second_factor" value=value options=options hint="Affected users must set it up at their next login before they can continue."/>
+                <ProblemBox problem=task.problem/>
+                <div class="form-actions"><Button label="Save" variant=ButtonVariant::Primary busy=task.busy on_press=save/></div>
+            </div>
+        </section>
+    }
+    .boxed()
+}

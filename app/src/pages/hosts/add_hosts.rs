@@ -1,0 +1,183 @@
+//! The page for adding hosts from a pasted list.
+//!
+//! Invalid lines are reported by line number before the form is submitted. The server applies the same validation.
+
+use crate::{
+    components::{
+        display::copy::CopyBox,
+        forms::{
+            button::{Button, ButtonVariant},
+            field::{Field, Select, TextArea},
+            form::form,
+        },
+        hosts::known_hosts::KnownHostsInput,
+        layout::toast::Toasts,
+        load::load,
+        task::Task,
+    },
+    data::{Boxed, PageData, memo},
+    format,
+    navigate::Navigator,
+    pages::{auth::login, hosts::host_edit, page_head},
+    routes,
+    rpc::{self, hosts::ConnectionOptions},
+    session::SecretInput,
+};
+use leptos::prelude::*;
+use leptos_router::hooks::use_query_map;
+use quorate_domain::{
+    Problem,
+    hosts::{ConsoleKey, NewHost, list::HostList},
+};
+
+/// The parser's errors, one per line, with their line numbers.
+fn parse_errors(list: &HostList) -> Option<String> {
+    let messages: Vec<String> = list.errors.iter().map(|(n, reason)| format!("Line {n}: {reason}")).collect();
+    (!messages.is_empty()).then(|| messages.join("\n"))
+}
+
+/// The server's errors (`hosts.1.target`), with the numbers of the pasted lines.
+fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
+    let line_of = |field: &str| {
+        let index: usize = field.strip_prefix("hosts.")?.split('.').next()?.parse().ok()?;
+        list.hosts.get(index).map(|(line, _)| *line)
+    };
+    let messages: Vec<String> = problem
+        .fields
+        .iter()
+        .filter(|f| f.field != "known_hosts")
+        .map(|f| match line_of(&f.field) {
+            Some(line) => format!("Line {line}: {}", f.message),
+            None => f.message.clone(),
+        })
+        .collect();
+    (!messages.is_empty()).then(|| messages.join("\n"))
+}
+
+#[component]
+pub(crate) fn AddHosts() -> AnyView {
+    let key = PageData::new(rpc::hosts::public_key);
+    let query = use_query_map();
+    let is_first_run = memo(move || query.with(|q| q.get_str("first").is_some()));
+    view! {
+        {page_head("Add hosts", ().into_any())}
+        {move || is_first_run.get().then(|| view! {
+            {login::setup_progress(1)}
+            <p class="note tone-info">
+                "The master key (master.key, next to the database) decrypts all secrets in the database. Back \
+                 it up separately from the database."
+            </p>
+        })}
+        <section class="panel" aria-label="Console SSH key">
+            <h2>"1. Authorize the console's SSH key"</h2>
+            <p>"Run this command on each host as the SSH user that the console will use:"</p>
+            {load(key, key_box)}
+        </section>
+        <section class="panel" aria-label="Hosts to add">
+            <h2>"2. Enter the hosts"</h2>
+            {load(PageData::new(rpc::hosts::host_choices), |choices| view! { <AddForm choices=choices/> }.boxed())}
+        </section>
+    }
+    .boxed()
+}
+
+/// Shows the command that authorizes the console's SSH key, and the public keys.
+pub(crate) fn key_box(key: ConsoleKey) -> AnyView {
+    view! {
+        <CopyBox text=key.one_liner label="Command"/>
+        <p class="muted">
+            "Or install the public key manually. If the SSH user has a password, the console can install the \
+             key: trust the host key, then open the host's page."
+        </p>
+        <CopyBox text=key.public_key label="Key"/>
+        <p class="muted">"Fingerprint "<code>{key.fingerprint}</code></p>
+        <p class="muted">"For hosts that refuse Ed25519 keys, such as hosts in FIPS mode:"</p>
+        <CopyBox text=key.ecdsa_public_key label="ECDSA key"/>
+    }
+    .boxed()
+}
+
+#[component]
+fn AddForm(choices: ConnectionOptions) -> AnyView {
+    let (hosts, keys) = choices;
+    let text = RwSignal::new(String::new());
+    let elevation = RwSignal::new("guess".to_owned());
+    let (jump, key) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let password = RwSignal::new(String::new());
+    let known_hosts = KnownHostsInput::new();
+    let toasts = Toasts::get();
+    let task = Task::new();
+    let lines = memo(move || text.with(|text| HostList::parse(text)));
+    let ignored = memo(move || lines.with(|list| list.ignored.join(", ")));
+    // Validation errors would be distracting while the user types, so they appear only after the first submit.
+    let submitted = RwSignal::new(false);
+    let error = Signal::derive(move || {
+        let input_errors = submitted.get().then(|| lines.with(parse_errors)).flatten();
+        input_errors.or_else(|| task.problem.with(|p| p.as_ref().and_then(|p| lines.with(|l| server_errors(l, p)))))
+    });
+    let navigator = Navigator::get();
+    let add = Callback::new(move |()| {
+        submitted.set(true);
+        let host_list = lines.get_untracked();
+        if host_list.hosts.is_empty() || !host_list.errors.is_empty() {
+            return;
+        }
+        let elevation = host_edit::parse_elevation(&elevation.read_untracked());
+        let (jump, key) = (jump.with_untracked(|id| id.parse().ok()), key.with_untracked(|id| id.parse().ok()));
+        let with_options = |(_, host)| NewHost { elevation, jump: jump.clone(), key: key.clone(), ..host };
+        let hosts: Vec<NewHost> = host_list.hosts.into_iter().map(with_options).collect();
+        let input_errors = password.get_untracked();
+        let secret = (!input_errors.is_empty()).then(|| SecretInput::new(input_errors));
+        task.run(move || {
+            let (hosts, secret) = (hosts.clone(), secret.clone());
+            async move {
+                let added = rpc::hosts::add_hosts(hosts, secret, known_hosts.to_request()).await?;
+                toasts.show(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));
+                navigator.go(routes::HOSTS);
+                Ok(())
+            }
+        });
+    });
+    let mut options = vec![("guess".to_owned(), "Automatic: sudo unless the user is root".to_owned())];
+    options.extend(host_edit::elevation_options());
+    let needs_password = memo(move || elevation.with(|e| e == "sudo_password"));
+    let label = Signal::derive(move || match lines.with(|l| l.hosts.len()) {
+        0 => "Add hosts".to_owned(),
+        n => format!("Add {}", format::plural(n, "host")),
+    });
+    let fields = view! {
+        <TextArea label="Hosts" name="hosts" value=text error=error rows=6
+            placeholder="ops@10.0.0.11:22 lab1 rack=4a env=prod"
+            hint="One user@host:port per line (defaults: root, 22) with an optional name and labels, a comma-separated list, or an Ansible INI inventory."/>
+        {move || ignored.with(|names| (!names.is_empty()).then(|| view! {
+            <p class="muted" role="status">{format!("Ignored variables: {names}")}</p>
+        }))}
+        {(!hosts.is_empty()).then(|| view! {
+            <Select label="Connection" name="jump" value=jump options=host_edit::jump_host_options(hosts) hint="Use a jump host if the console cannot reach these hosts directly."/>
+        })}
+        {(!keys.is_empty()).then(|| view! {
+            <Select label="SSH key" name="key" value=key options=host_edit::key_options(keys)/>
+        })}
+        <Select label="Root access" name="elevation" value=elevation options=options/>
+        {move || needs_password.get().then(|| view! {
+            <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint="The password that sudo asks the SSH user for, on all these hosts. Stored encrypted."/>
+        })}
+        {known_hosts.fields(task, 3, "Optional. Hosts with a matching key are trusted immediately. Verify the others manually.")}
+    };
+    let button = view! { <Button label=label variant=ButtonVariant::Primary submit=true busy=task.busy/> };
+    form(task, add, fields.into_any(), button.into_any())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_domain::{ProblemKind, problem::FieldError};
+
+    #[test]
+    fn maps_server_errors_to_pasted_line_numbers() {
+        let lines = HostList::parse("a\n\nb");
+        let fields = vec![FieldError { field: "hosts.1.target".into(), message: "b is registered already".into() }];
+        let problem = Problem { kind: ProblemKind::Invalid, title: String::new(), detail: String::new(), fields };
+        assert_eq!(server_errors(&lines, &problem).as_deref(), Some("Line 3: b is registered already"));
+    }
+}

@@ -1,0 +1,178 @@
+//! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent once and
+//! never returned.
+
+use crate::{
+    components::{
+        display::copy::CopyBox,
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            confirm::ConfirmDialog,
+            field::{Field, TextArea},
+            form::form,
+        },
+        hosts::previous_ssh_keys::previous_key_notice,
+        layout::toast::Toasts,
+        load::load,
+        task::Task,
+    },
+    data::{Boxed, PageData},
+    pages::{
+        auth::settings,
+        hosts::{add_hosts::key_box, host_cas},
+        page_head,
+    },
+    routes, rpc,
+    session::{SecretInput, Session},
+};
+use leptos::prelude::*;
+use quorate_domain::{
+    Action,
+    hosts::ssh_key::{SshKey, SshPublicKey},
+};
+
+#[component]
+pub(crate) fn SshKeys() -> AnyView {
+    let console_key = PageData::new(rpc::hosts::public_key);
+    let others = PageData::new(rpc::hosts::ssh_keys);
+    let reload = Callback::new(move |()| others.refetch());
+    let can_manage = Session::get().can(Action::ManageHosts);
+    view! {
+        {page_head("Settings", ().into_any())}
+        {settings::tabs()}
+        <section class="panel" aria-label="SSH key">
+            <h2>"Console SSH key"</h2>
+            <p>"Run this command on each host as the SSH user that the console will use:"</p>
+            {load(console_key, key_box)}
+            {Session::get().can(Action::RunDangerous).then(|| view! {
+                <p class="muted">"Rotate the key if it may be compromised, or as your policy requires. A new key replaces it on \
+                 every host."</p>
+                <div class="form-actions">{link_button(ButtonVariant::Plain, routes::ROTATE_SSH_KEY, "Rotate key…")}</div>
+            })}
+        </section>
+        <section class="panel" aria-label="Other SSH keys">
+            <h2>"Other SSH keys"</h2>
+            {load(others, move |keys| list(keys, reload))}
+        </section>
+        {can_manage.then(|| view! {
+            <section class="panel panel-narrow" aria-label="Import a key">
+                <h2>"Import a key"</h2>
+                <ImportForm reload=reload/>
+            </section>
+            <section class="panel panel-narrow" aria-label="Add an SSH agent">
+                <h2>"Add an SSH agent"</h2>
+                <AgentForm reload=reload/>
+            </section>
+            {host_cas::sections()}
+        })}
+    }
+    .boxed()
+}
+
+fn list(keys: Vec<SshKey>, reload: Callback<()>) -> AnyView {
+    let previous_keys = previous_key_notice(&keys);
+    let others: Vec<SshKey> = keys.into_iter().filter(|key| key.retired_at.is_none()).collect();
+    let others = if others.is_empty() {
+        let text = "No other keys. All hosts use the console SSH key. Import a key or add an SSH agent, then edit a host \
+         to select it.";
+        view! { <p class="muted">{text}</p> }.boxed()
+    } else {
+        others.into_iter().map(|key| card(key, reload)).collect_view().into_any()
+    };
+    view! { {previous_keys}{others} }.boxed()
+}
+
+fn card(key: SshKey, reload: Callback<()>) -> AnyView {
+    let can_manage = Session::get().can(Action::ManageHosts);
+    let (task, open, toasts) = (Task::new(), RwSignal::new(false), Toasts::get());
+    let id = key.id.clone();
+    let remove = Callback::new(move |()| {
+        let id = id.clone();
+        task.run(move || {
+            let id = id.clone();
+            async move {
+                rpc::hosts::delete_ssh_key(id).await?;
+                toasts.show("Key removed from the console. No hosts were changed.");
+                open.set(false);
+                reload.try_run(());
+                Ok(())
+            }
+        });
+    });
+    let source = key.socket.map_or_else(|| "Imported".to_owned(), |socket| format!("Agent at {socket}"));
+    let usage = match key.hosts.as_slice() {
+        [] => "not used by any host".to_owned(),
+        hosts => format!("used by {}", hosts.join(", ")),
+    };
+    let agent_is_empty = key.keys.is_empty() && key.problem.is_empty();
+    let label = format!("Remove {}…", key.name);
+    view! {
+        <h3>{key.name.clone()}</h3>
+        <p class="muted">{source}" · "{usage}</p>
+        {(!key.problem.is_empty()).then(|| view! { <p class="note tone-bad">{key.problem}</p> })}
+        {agent_is_empty.then(|| view! { <p class="note tone-risk">"The agent has no keys. Add one with ssh-add."</p> })}
+        {key.keys.into_iter().map(public_key_box).collect_view()}
+        {can_manage.then(|| view! {
+            <div class="form-actions"><Button label=label variant=ButtonVariant::Bare on_press=Callback::new(move |()| open.set(true))/></div>
+            <ConfirmDialog open=open title=format!("Remove {} from the console?", key.name) confirm_label="Remove" task=task on_confirm=remove>
+                <p>"Any stored private key is deleted. The authorized_keys files on the hosts are not changed."</p>
+            </ConfirmDialog>
+        })}
+    }
+    .boxed()
+}
+
+fn public_key_box(half: SshPublicKey) -> AnyView {
+    view! {
+        <CopyBox text=half.line label="Key"/>
+        <p class="muted">"Fingerprint "<code>{half.fingerprint}</code></p>
+    }
+    .boxed()
+}
+
+#[component]
+fn ImportForm(reload: Callback<()>) -> AnyView {
+    let empty = || RwSignal::new(String::new());
+    let (name, private, passphrase) = (empty(), empty(), empty());
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let secret = |field: RwSignal<String>| SecretInput::new(field.get_untracked());
+            rpc::hosts::import_ssh_key(name.get_untracked(), secret(private), secret(passphrase)).await?;
+            for field in [name, private, passphrase] {
+                field.set(String::new());
+            }
+            toasts.show("Key imported and stored encrypted. Edit a host to select it.");
+            reload.try_run(());
+            Ok(())
+        });
+    });
+    let fields = view! {
+        <Field label="Name" name="key_name" value=name error=task.field_error("name")/>
+        <TextArea label="Private key" name="private_key" value=private error=task.field_error("private_key") rows=5 hint="An Ed25519 or ECDSA key file in OpenSSH or PEM format. Stored encrypted and never shown again."/>
+        <Field label="Passphrase" name="passphrase" kind="password" autocomplete="off" value=passphrase error=task.field_error("passphrase") hint="Only for a passphrase-protected key. Used once and not stored."/>
+    };
+    let button = view! { <Button label="Import" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
+    form(task, submit, fields.into_any(), button.into_any())
+}
+
+#[component]
+fn AgentForm(reload: Callback<()>) -> AnyView {
+    let (name, socket) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            rpc::hosts::add_ssh_agent(name.get_untracked(), socket.get_untracked()).await?;
+            name.set(String::new());
+            socket.set(String::new());
+            toasts.show("SSH agent added. Edit a host to select it.");
+            reload.try_run(());
+            Ok(())
+        });
+    });
+    let fields = view! {
+        <Field label="Name" name="agent_name" value=name error=task.field_error("name")/>
+        <Field label="Socket" name="socket" mono=true value=socket error=task.field_error("socket") placeholder="/run/ssh-agent.socket" hint="Path on the console host. The console's system user must have access to it."/>
+    };
+    let button = view! { <Button label="Add agent" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
+    form(task, submit, fields.into_any(), button.into_any())
+}

@@ -1,0 +1,181 @@
+//! The list of approval requests, with live updates. The `detail` module shows a single request.
+
+mod detail;
+
+pub(crate) use detail::Approval;
+
+use crate::{
+    components::{
+        display::{
+            badge::Tone,
+            empty::empty_state,
+            table::{Cell, Column, DataTable, Row},
+        },
+        forms::button::{ButtonVariant, link_button},
+        load::load,
+    },
+    data::{Boxed, PageData, memo},
+    live::Live,
+    pages::page_head,
+    routes, rpc,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    ClusterId,
+    clusters::live::LiveMessage,
+    operations::approval::{ApprovalRequest, ApprovalState},
+};
+
+const COLUMNS: [Column; 6] = [
+    Column::text("Request"),
+    Column::text("State"),
+    Column::text("Requested by"),
+    Column::text("Reason"),
+    Column::text("Requested"),
+    Column::text("Expires"),
+];
+
+/// Returns the tone and text of a request's status badge.
+fn status(request: &ApprovalRequest) -> (Tone, String) {
+    let decided_by = &request.decided_by;
+    match request.state {
+        ApprovalState::Open => (Tone::Info, "Awaiting approval".into()),
+        ApprovalState::Approved => (Tone::Ok, format!("Approved by {decided_by}")),
+        ApprovalState::Rejected => (Tone::Quiet, format!("Rejected by {decided_by}")),
+        ApprovalState::Withdrawn => (Tone::Quiet, "Withdrawn".into()),
+        ApprovalState::Expired => (Tone::Quiet, "Expired".into()),
+        ApprovalState::Void => (Tone::Quiet, format!("Void: {}", request.decision)),
+    }
+}
+
+fn row(request: &ApprovalRequest) -> Row {
+    let (tone, text) = status(request);
+    Row {
+        key: request.id.to_string(),
+        cells: vec![
+            Cell::LinkNote {
+                href: routes::approval(&request.id),
+                text: request.title.clone(),
+                note: request.cluster_name.clone(),
+            },
+            Cell::Badge { tone, text },
+            Cell::Text(request.requested_by.clone()),
+            Cell::Text(request.reason.clone()),
+            Cell::Ago(request.requested_at),
+            if request.state == ApprovalState::Open { Cell::Until(request.expires_at) } else { Cell::Empty },
+        ],
+    }
+}
+
+/// Inserts or replaces a request. Open requests sort first, then the newest.
+fn upsert(requests: &mut Vec<ApprovalRequest>, updated: ApprovalRequest) {
+    requests.retain(|existing| existing.id != updated.id);
+    requests.push(updated);
+    crate::sorting::sort_by_key(requests, |request| {
+        (request.state != ApprovalState::Open, std::cmp::Reverse(request.requested_at))
+    });
+}
+
+/// Returns a signal with the requests of one cluster, or of all clusters, that follows live updates.
+fn live_requests(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> RwSignal<Vec<ApprovalRequest>> {
+    let (current, cluster_filter) = (RwSignal::new(requests), cluster.clone());
+    let reload = move || {
+        let cluster_filter = cluster_filter.clone();
+        spawn_local(async move {
+            let before = current.try_get_untracked().unwrap_or_default();
+            if let Ok(mut requests) = rpc::approvals::approvals(cluster_filter).await {
+                // Updates that arrived on the event stream during the reload are at least as recent as the response.
+                let streamed =
+                    current.try_get_untracked().into_iter().flatten().filter(|request| !before.contains(request));
+                streamed.for_each(|request| upsert(&mut requests, request));
+                let _ = current.try_set(requests);
+            }
+        });
+    };
+    Live::get().keep_current(reload, move |message| match message {
+        LiveMessage::Approval { request } if cluster.as_ref().is_none_or(|only| *only == request.cluster) => {
+            current.update(|current| upsert(current, request));
+        }
+        _ => {}
+    });
+    current
+}
+
+#[component]
+pub(crate) fn Approvals() -> AnyView {
+    let data = PageData::new(|| rpc::approvals::approvals(None));
+    view! {
+        {page_head("Approvals", link_button(ButtonVariant::Bare, routes::OPERATIONS.to_owned(), "All operations"))}
+        {load(data, |requests| {
+            let requests = live_requests(requests, None);
+            let rows = memo(move || requests.with(|requests| requests.iter().map(row).collect::<Vec<_>>()));
+            let is_empty = memo(move || requests.with(Vec::is_empty));
+            view! {
+                {move || if is_empty.get() {
+                    empty_state(
+                        "No approval requests",
+                        "With the two-person rule, a destructive operation requested by one user must be \
+                         approved here by another. Enable the rule in the cluster's Actions menu.",
+                        ().into_any(),
+                    )
+                } else {
+                    view! { <DataTable caption="Approvals" columns=&COLUMNS rows=rows filter=true/> }.boxed()
+                }}
+            }
+            .into_any()
+        })}
+    }
+    .boxed()
+}
+
+/// The panel of pending requests above an operation list. It is hidden if there are none.
+pub(crate) fn pending_panel(requests: Vec<ApprovalRequest>, cluster: Option<ClusterId>) -> AnyView {
+    let current = live_requests(requests, cluster);
+    let open_rows = move |current: &Vec<ApprovalRequest>| {
+        current.iter().filter(|request| request.state == ApprovalState::Open).map(row).collect::<Vec<_>>()
+    };
+    let rows = memo(move || current.with(open_rows));
+    let has_pending = memo(move || rows.with(|rows| !rows.is_empty()));
+    let panel = move || {
+        has_pending.get().then(|| {
+            view! {
+                <section class="panel" aria-label="Pending approval requests">
+                    <h2>"Pending approval requests"</h2>
+                    <DataTable caption="Pending approval requests" columns=&COLUMNS rows=rows/>
+                </section>
+            }
+            .boxed()
+        })
+    };
+    view! { {move || panel()} }.into_any()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+    use quorate_domain::{ApprovalId, Timestamp};
+
+    #[test]
+    fn upsert_replaces_a_request_and_keeps_open_requests_first() {
+        let request = |n: u8, at: i64| ApprovalRequest {
+            id: ApprovalId::from_random([n; 10]),
+            requested_at: Timestamp(at),
+            ..sample::approval()
+        };
+        let mut requests = vec![request(1, 10)];
+        upsert(&mut requests, request(2, 20));
+        upsert(&mut requests, ApprovalRequest { state: ApprovalState::Rejected, ..request(2, 20) });
+        assert_eq!(
+            requests.iter().map(|request| request.state).collect::<Vec<_>>(),
+            [ApprovalState::Open, ApprovalState::Rejected]
+        );
+    }
+
+    #[test]
+    fn status_names_the_approver() {
+        let decided = |state| ApprovalRequest { state, decided_by: "bea".into(), ..sample::approval() };
+        assert_eq!(status(&decided(ApprovalState::Approved)).1, "Approved by bea");
+        assert_eq!(status(&sample::approval()), (Tone::Info, "Awaiting approval".into()));
+    }
+}

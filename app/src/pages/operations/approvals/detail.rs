@@ -1,0 +1,274 @@
+//! The detail page of an approval request.
+//!
+//! The page shows the plan that the requester reviewed. If planning again gives a different plan, the page warns before
+//! the user decides.
+
+use super::status;
+use crate::{
+    components::{
+        display::{badge::badge, facts::fact_list, icon::Icon, table::Cell},
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            confirm::ConfirmDialog,
+            field::Field,
+            form::form,
+        },
+        layout::{dialog::Dialog, toast::Toasts},
+        load::load,
+        operations::plan_review::review_body,
+        task::Task,
+    },
+    data::{Boxed, PageData, memo},
+    live::Live,
+    navigate::Navigator,
+    pages::{not_found_error, path_id, tab_title},
+    routes, rpc,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    ApprovalId,
+    clusters::live::LiveMessage,
+    operations::approval::{ApprovalDetail, ApprovalRequest, ApprovalState, Decision},
+};
+
+/// Whether the current plan still matches the reviewed plan.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PlanFreshness {
+    Checking,
+    Unchanged,
+    Changed,
+    Unknown,
+}
+
+#[derive(Clone, Copy)]
+struct ApprovalPageState {
+    request: RwSignal<ApprovalRequest>,
+    decisions: RwSignal<Vec<Decision>>,
+    freshness: RwSignal<PlanFreshness>,
+    id: StoredValue<ApprovalId>,
+}
+
+impl ApprovalPageState {
+    fn reload(self) {
+        spawn_local(async move {
+            let Some(id) = self.id.try_get_value() else { return };
+            let shown = || self.request.try_get_untracked().zip(self.decisions.try_get_untracked());
+            let before = shown();
+            let Ok(detail) = rpc::approvals::approval(id).await else { return };
+            // Skip the update if the event stream changed the state during the request, because that data is at least
+            // as recent. Also skip it if nothing changed, because re-rendered buttons lose focus.
+            if shown() == before
+                && before.is_some_and(|(request, decisions)| request != detail.request || decisions != detail.decisions)
+            {
+                let _ = self.request.try_set(detail.request);
+                let _ = self.decisions.try_set(detail.decisions);
+            }
+        });
+    }
+
+    fn on_live_message(self, message: LiveMessage) {
+        if let LiveMessage::Approval { request } = message
+            && self.id.with_value(|id| *id == request.id)
+        {
+            if request.state != ApprovalState::Open {
+                self.decisions.set(Vec::new());
+            }
+            self.request.set(request);
+        }
+    }
+
+    /// Checks whether the plan has changed. This runs only in the browser, because planning contacts the hosts.
+    fn check_freshness(self) {
+        Effect::new(move |_| {
+            spawn_local(async move {
+                let Some(id) = self.id.try_get_value() else { return };
+                let freshness = match rpc::approvals::check_approval(id).await {
+                    Ok(true) => PlanFreshness::Unchanged,
+                    Ok(false) => PlanFreshness::Changed,
+                    Err(_) => PlanFreshness::Unknown,
+                };
+                let _ = self.freshness.try_set(freshness);
+            });
+        });
+    }
+}
+
+#[component]
+pub(crate) fn Approval() -> AnyView {
+    let data = PageData::keyed(path_id(), |id| async move {
+        rpc::approvals::approval(id.parse().map_err(|_| not_found_error("request"))?).await
+    });
+    load(data, page)
+}
+
+fn page(detail: ApprovalDetail) -> AnyView {
+    let ApprovalDetail { request, plan, decisions } = detail;
+    let title = request.title.clone();
+    let heading = title.clone();
+    let needs_check = plan.is_some() && decisions.contains(&Decision::Approve);
+    let page_state = ApprovalPageState {
+        id: StoredValue::new(request.id.clone()),
+        request: RwSignal::new(request),
+        decisions: RwSignal::new(decisions),
+        freshness: RwSignal::new(if needs_check { PlanFreshness::Checking } else { PlanFreshness::Unknown }),
+    };
+    Live::get().keep_current(move || page_state.reload(), move |message| page_state.on_live_message(message));
+    if needs_check {
+        page_state.check_freshness();
+    }
+    let state = memo(move || page_state.request.with(status));
+    view! {
+        {tab_title(move || title.clone())}
+        <header class="page-head">
+            <h1>{heading}</h1>
+            <div class="page-actions">{link_button(ButtonVariant::Bare, routes::APPROVALS.to_owned(), "All requests")}</div>
+        </header>
+        <div class="above-notes" role="status" aria-live="polite">{move || { let (tone, text) = state.get(); badge(tone, text) }}</div>
+        <section class="panel" aria-label="Request">{move || fact_list(page_state.request.with(facts))}</section>
+        {freshness_note(page_state)}
+        {decision_buttons(page_state)}
+        {match plan {
+            Some(plan) => view! { <section class="review" aria-label="Plan">{review_body(&plan)}</section> }.boxed(),
+            None => view! { <p>"If approved, a single user can start destructive operations on this cluster, and pending requests \
+             become void."</p> }.boxed(),
+        }}
+    }
+    .boxed()
+}
+
+fn facts(request: &ApprovalRequest) -> Vec<(&'static str, Cell)> {
+    let link = |href: String, text: &str| Cell::Link { href, text: text.to_owned() };
+    let mut facts = vec![
+        ("Cluster", link(routes::cluster(&request.cluster), &request.cluster_name)),
+        ("Requested by", Cell::Text(request.requested_by.clone())),
+        ("Requested", Cell::Ago(request.requested_at)),
+        ("Reason", Cell::Text(request.reason.clone())),
+    ];
+    if request.state == ApprovalState::Open {
+        facts.push(("Expires", Cell::Until(request.expires_at)));
+    }
+    if let Some(at) = request.decided_at {
+        facts.push(("Decided by", Cell::Text(request.decided_by.clone())));
+        facts.push(("Decided", Cell::Ago(at)));
+    }
+    if !request.decision.is_empty() {
+        facts.push(("Decision reason", Cell::Text(request.decision.clone())));
+    }
+    if let Some(operation) = &request.operation {
+        facts.push(("Operation", link(routes::operation(operation), "View operation")));
+    }
+    facts
+}
+
+/// Shows whether the plan has changed, which would prevent approval.
+fn freshness_note(page_state: ApprovalPageState) -> AnyView {
+    let note = move || {
+        let is_open = page_state.request.with(|request| request.state == ApprovalState::Open);
+        match page_state.freshness.get() {
+            PlanFreshness::Checking if is_open => {
+                Some(view! { <p class="muted">"Checking whether the plan has changed…"</p> }.boxed())
+            }
+            PlanFreshness::Unchanged if is_open => {
+                Some(view! { <p class="muted">"The plan has not changed since the request was submitted."</p> }.boxed())
+            }
+            PlanFreshness::Changed if is_open => Some(
+                view! {
+                    <div class="note tone-risk">
+                        {Icon::Risk.view()}
+                        <div>
+                            <p class="note-title">"The plan has changed since the request was submitted"</p>
+                            <p>"This request cannot be approved. The requester must review the new plan and submit a \
+                             new request."</p>
+                        </div>
+                    </div>
+                }
+                .boxed(),
+            ),
+            _ => None,
+        }
+    };
+    view! { <div class="above-notes" role="status">{move || note()}</div> }.boxed()
+}
+
+/// The decision buttons and their dialogs.
+fn decision_buttons(page_state: ApprovalPageState) -> AnyView {
+    let (approving, rejecting, withdrawing) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
+    let (task, toasts) = (Task::new(), Toasts::get());
+    let withdraw = Callback::new(move |()| {
+        task.run(move || async move {
+            rpc::approvals::withdraw(page_state.id.get_value()).await?;
+            toasts.show("Request withdrawn");
+            let _ = withdrawing.try_set(false);
+            page_state.reload();
+            Ok(())
+        });
+    });
+    let open_dialog = |open: RwSignal<bool>| Callback::new(move |()| open.set(true));
+    let plan_changed = Signal::derive(move || page_state.freshness.get() == PlanFreshness::Changed);
+    let button = move |decision: Decision| {
+        match decision {
+        Decision::Approve => {
+            view! { <Button label="Approve…" variant=ButtonVariant::Primary disabled=plan_changed on_press=open_dialog(approving)/> }.boxed()
+        }
+        Decision::Reject => view! { <Button label="Reject…" on_press=open_dialog(rejecting)/> }.boxed(),
+        Decision::Withdraw => view! { <Button label="Withdraw…" on_press=open_dialog(withdrawing)/> }.boxed(),
+    }
+    };
+    view! {
+        <div class="form-actions run-choices" role="group" aria-label="Decision">
+            {move || page_state.decisions.get().into_iter().map(button).collect_view()}
+        </div>
+        <Dialog open=approving title="Approve this request?">{reason_form(page_state, approving, true)}</Dialog>
+        <Dialog open=rejecting title="Reject this request?">{reason_form(page_state, rejecting, false)}</Dialog>
+        <ConfirmDialog open=withdrawing title="Withdraw the request?" confirm_label="Withdraw" variant=ButtonVariant::Plain task=task on_confirm=withdraw>
+            <p>"The operation will not start. You can submit a new request later."</p>
+        </ConfirmDialog>
+    }
+    .boxed()
+}
+
+fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: bool) -> AnyView {
+    let (reason, task) = (RwSignal::new(String::new()), Task::new());
+    let (navigator, toasts) = (Navigator::get(), Toasts::get());
+    let submit = Callback::new(move |()| {
+        task.run(move || async move {
+            let (id, reason) = (page_state.id.get_value(), reason.get_untracked());
+            if approve {
+                let response = rpc::approvals::approve(id, reason).await?;
+                if let Some(operation) = response.operation {
+                    navigator.go(routes::operation(&operation));
+                    return Ok(());
+                }
+                if response.plan_changed {
+                    let _ = page_state.freshness.try_set(PlanFreshness::Changed);
+                } else {
+                    toasts.show("Two-person rule disabled");
+                }
+            } else {
+                rpc::approvals::reject(id, reason).await?;
+                toasts.show("Request rejected");
+            }
+            let _ = open.try_set(false);
+            page_state.reload();
+            Ok(())
+        });
+    });
+    let (explanation, confirm_label, look) = if approve {
+        (
+            "The operation starts immediately if the plan has not changed. You are recorded as the approver.",
+            "Approve",
+            ButtonVariant::Primary,
+        )
+    } else {
+        ("The operation will not start.", "Reject", ButtonVariant::Plain)
+    };
+    let fields = view! {
+        <p>{explanation}</p>
+        <Field label="Reason" name="decision_reason" value=reason error=task.field_error("reason") hint="Recorded in the audit log"/>
+    };
+    let buttons = view! {
+        <Button label=confirm_label variant=look submit=true busy=task.busy/>
+        <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
+    };
+    form(task, submit, fields.into_any(), buttons.into_any())
+}

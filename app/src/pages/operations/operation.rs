@@ -1,0 +1,371 @@
+//! The page of one operation: its progress and the available actions.
+//!
+//! The steps shown are those of the reviewed plan, updated as they run. A failure shows its reason, the raw output and
+//! the user's options.
+
+use crate::{
+    clock::Clock,
+    components::{
+        display::{
+            badge::{Tone, badge},
+            copy::copy_text,
+            icon::Icon,
+            problem::ProblemBox,
+            time,
+        },
+        forms::{
+            button::{Button, ButtonVariant, link_button},
+            confirm::ConfirmDialog,
+        },
+        hosts::previous_ssh_keys::previous_key_notice,
+        layout::{
+            print::{print_button, print_header},
+            toast::Toasts,
+        },
+        load::load,
+        operations::steps::{LiveOperation, OperationSignals, step_list},
+        task::Task,
+    },
+    data::{Boxed, PageData, memo},
+    format,
+    live::{Live, Subscription},
+    pages::{not_found_error, path_id, tab_title},
+    routes, rpc,
+    session::Session,
+};
+use leptos::{prelude::*, task::spawn_local};
+use quorate_domain::{
+    Action, ClusterId, OperationId, Role,
+    operations::{OperationAction, OperationDetail, OperationKind, OperationState, plan::PlanView},
+};
+
+#[component]
+pub(crate) fn Operation() -> AnyView {
+    let id = path_id();
+    let data = PageData::keyed(id, |id| async move {
+        rpc::operations::operation(id.parse().map_err(|_| not_found_error("operation"))?).await
+    });
+    load(data, move |detail| operation(detail, Callback::new(move |()| data.refetch())))
+}
+
+fn operation(detail: OperationDetail, refetch: Callback<()>) -> AnyView {
+    let live = Live::get();
+    let id = detail.summary.id.clone();
+    let role = Session::get().role_in(detail.summary.cluster.as_ref()).unwrap_or(Role::Viewer);
+    let run = LiveOperation::new(detail, role);
+    live.watch(Subscription::Output(id.clone(), run.last_output_seq()));
+    let signals = OperationSignals::new(run);
+    let (run, subscriber, reload_id) = (signals.run, signals.clone(), id.clone());
+    let reload = move || reload_operation(run, reload_id.clone(), role);
+    live.keep_current(reload.clone(), move |message| {
+        if run.with_untracked(|run| run.has_gap_before(&message) || run.becomes_inactive(&message)) {
+            reload();
+        }
+        subscriber.apply(&message);
+    });
+    let title = move || run.with(|r| r.detail.summary.title.clone());
+    let steps = run.with_untracked(|r| step_list(&r.detail.plan, Some(&signals)));
+    view! {
+        {tab_title(title)}
+        <header class="page-head">
+            <h1>{move || title()}</h1>
+            <div class="page-actions"><CopyRunbookButton run=run/>{print_button()}</div>
+        </header>
+        {run.with_untracked(printed_summary)}
+        {status(run)}
+        {outcome(run)}
+        <OperationActions run=run id=id refetch=refetch/>
+        <section class="panel" aria-label="Steps">{steps}</section>
+    }
+    .boxed()
+}
+
+/// The header that appears only on a printed page.
+fn printed_summary(run: &LiveOperation) -> AnyView {
+    let summary = &run.detail.summary;
+    let cluster_view = summary.cluster.as_ref().and_then(|id| untrack(|| Live::get().cluster(id)));
+    let name = cluster_view.map(|view| view.with_untracked(|view| view.name.clone()));
+    let cluster = name.or_else(|| summary.cluster.as_ref().map(ToString::to_string)).unwrap_or_default();
+    let digest = run.detail.plan.digest.clone();
+    print_header(cluster, digest, ("Started by", summary.actor.clone()), Some(summary.started_at))
+}
+
+/// Reloads the operation, because log entries may have been missed while disconnected, or its runbook has become
+/// shorter. The page is updated in place, because rendering it again would open another stream.
+fn reload_operation(run: RwSignal<LiveOperation>, id: OperationId, role: Role) {
+    spawn_local(async move {
+        while let Ok(detail) = rpc::operations::operation(id.clone()).await {
+            let loaded = LiveOperation::new(detail, role);
+            // Updates that arrived on the stream during the request are newer but may follow a gap, so request again.
+            if run.try_with_untracked(|current| current.is_ahead_of(&loaded)) != Some(true) {
+                let _ = run.try_set(loaded);
+                break;
+            }
+        }
+    });
+}
+
+#[component]
+fn CopyRunbookButton(run: RwSignal<LiveOperation>) -> AnyView {
+    let toasts = Toasts::get();
+    let copy = Callback::new(move |()| {
+        copy_text(run.with_untracked(|r| r.detail.plan.runbook.clone()), toasts, "Runbook");
+    });
+    view! { <Button label="Copy as shell runbook" variant=ButtonVariant::Bare on_press=copy/> }.boxed()
+}
+
+/// The operation's state, progress, duration and initiator.
+fn status(run: RwSignal<LiveOperation>) -> AnyView {
+    let clock = Clock::get();
+    let state = memo(move || run.with(|r| r.detail.summary.state));
+    let current = memo(move || run.with(|r| r.detail.summary.current.clone()));
+    let step_counts = memo(move || run.with(|r| (r.detail.summary.steps_done, r.detail.summary.steps_total)));
+    let span = memo(move || run.with(|r| (r.detail.summary.started_at, r.detail.summary.updated_at)));
+    let (actor, started) = run.with_untracked(|r| (r.detail.summary.actor.clone(), r.detail.summary.started_at));
+    let approved = run.with_untracked(|r| approver_note(&r.detail));
+    let duration = move || {
+        let (from, to) = span.get();
+        format::duration(if state.get().is_active() { clock.now().since(from) } else { to.since(from) })
+    };
+    let state_badge = move || {
+        let state = state.get();
+        let step = if state.is_active() && !current.with(String::is_empty) {
+            format!(": {}", current.get())
+        } else {
+            String::new()
+        };
+        badge(Tone::from(state), format!("{}{step}", state.label()))
+    };
+    view! {
+        <div class="run-status">
+            <div role="status" aria-live="polite">{move || state_badge()}</div>
+            <progress
+                aria-label="Steps completed"
+                max=move || step_counts.get().1.to_string()
+                value=move || step_counts.get().0.to_string()
+            ></progress>
+            <p class="muted">
+                {move || format!("{} of {} steps · ", step_counts.get().0, step_counts.get().1)}{move || duration()}" · started by "{actor}" "{time::ago(started)}{approved}
+            </p>
+        </div>
+    }
+    .boxed()
+}
+
+/// Names the approver, with a link to the approval request if it is known.
+fn approver_note(detail: &OperationDetail) -> Option<AnyView> {
+    let approver = Some(detail.summary.approved_by.clone()).filter(|approver| !approver.is_empty())?;
+    let approver = match &detail.approval {
+        Some(id) => view! { <a href=routes::approval(id)>{approver}</a> }.into_any(),
+        None => approver.into_any(),
+    };
+    Some(view! { " · approved by "{approver} }.into_any())
+}
+
+/// The result of a finished operation, or the reason why it is paused.
+fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
+    let is_key_operation = run.with_untracked(|r| changes_keys(&r.detail.plan.kind));
+    let restore_token = run.with_untracked(|r| in_place_restore_token(&r.detail.plan));
+    let rotates_ssh_key = run.with_untracked(|r| r.detail.plan.kind == OperationKind::RotateSshKey.name());
+    let state = memo(move || run.with(|r| r.detail.summary.state.as_str().to_owned()));
+    let keys = rotates_ssh_key.then(|| PageData::keyed(state, |_| rpc::hosts::ssh_keys()));
+    let result = memo(move || {
+        run.with(|r| {
+            let s = &r.detail.summary;
+            (s.state, s.reason.clone(), s.cluster.clone(), r.detail.recheck_passed)
+        })
+    });
+    let view = move || {
+        let (state, reason, cluster, soaked) = result.get();
+        match state {
+            OperationState::Waiting => Some(view! {
+                <div class="note tone-risk" role="alert">
+                    {Icon::Risk.view()}
+                    <div><p class="note-title">"Confirmation required"</p><p>{reason}</p></div>
+                </div>
+            }.boxed()),
+            OperationState::Stuck => Some(view! {
+                <div class="note tone-bad" role="alert">
+                    {Icon::Bad.view()}
+                    <div>
+                        <p class="note-title">{if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }}</p>
+                        <p>"The operation is paused until you choose an action. The step's output is below."</p>
+                    </div>
+                </div>
+            }.boxed()),
+            OperationState::Done if is_key_operation => {
+                let link = cluster.map(|id| link_button(ButtonVariant::Primary, routes::cluster_keys(&id), "View keys"));
+                Some(view! {
+                    <div class="note tone-ok">
+                        {Icon::Ok.view()}
+                        <div>
+                            <p class="note-title">"Done"</p>
+                            <p>"The last line of each step's output shows the number of keys. The previous values \
+                             are kept in the cluster's saved files for 7 days."</p>
+                            {link}
+                        </div>
+                    </div>
+                }.boxed())
+            }
+            OperationState::Done if keys.is_some() => Some(view! {
+                <div class="note tone-ok">
+                    {Icon::Ok.view()}
+                    <div>
+                        <p class="note-title">"Done"</p>
+                        <p>"Each step's output shows the result for each host."</p>
+                        {link_button(ButtonVariant::Primary, routes::SSH_KEY, "View SSH keys")}
+                    </div>
+                </div>
+                {keys.map(|keys| load(keys, |keys| previous_key_notice(&keys)))}
+            }.boxed()),
+            OperationState::Done => {
+                let revert = restore_token.as_ref().zip(cluster.as_ref()).map(|(token, id)| revert_restore_link(id, token));
+                let link = cluster.map(|id| link_button(ButtonVariant::Primary, routes::cluster(&id), "View cluster"));
+                let soak = match soaked {
+                    Some(true) => "The cluster was still healthy 30 s after completion.",
+                    Some(false) => "Within 30 s of completion, a member stopped responding or following the leader. Check the \
+                     cluster.",
+                    None => "All members responded, the cluster has a leader, and a test key was read through each \
+                     member.",
+                };
+                let title = if soaked == Some(false) { "Done, but the cluster is unstable" } else { "Done and verified" };
+                Some(view! {
+                    <div class=if soaked == Some(false) { "note tone-risk" } else { "note tone-ok" }>
+                        {if soaked == Some(false) { Icon::Risk } else { Icon::Ok }.view()}
+                        <div><p class="note-title">{title}</p><p>{soak}</p>{link}{revert}</div>
+                    </div>
+                }.boxed())
+            }
+            _ => None,
+        }
+    };
+    view! { <div aria-live="polite">{move || view()}</div> }.boxed()
+}
+
+/// The token that identifies the data that an in-place restore set aside.
+fn in_place_restore_token(plan: &PlanView) -> Option<String> {
+    let token = plan.params.get("token")?.as_str()?;
+    (plan.kind == OperationKind::RestoreInPlace.name()).then(|| token.to_owned())
+}
+
+/// Offers to revert a restore after clients have reconnected. The plan's review shows which writes would be lost.
+fn revert_restore_link(cluster: &ClusterId, token: &str) -> AnyView {
+    if !Session::get().can_in(Some(cluster), Action::RunDangerous) {
+        return ().into_any();
+    }
+    let path = routes::return_from_restore(cluster, token);
+    view! {
+        <p>"The previous data is kept on each host, so you can revert this restore. Reverting discards all writes \
+         since the restore; the plan shows how many."</p>
+        {link_button(ButtonVariant::Plain, path, "Revert restore…")}
+    }
+    .into_any()
+}
+
+/// Whether an operation kind changes keys, not members.
+fn changes_keys(kind: &str) -> bool {
+    OperationKind::parse(kind).is_some_and(|kind| kind.traits().changes_keys)
+}
+
+/// Returns the button label, confirmation question and explanation of an action. An empty question means no
+/// confirmation.
+fn choice_texts(choice: OperationAction) -> (&'static str, &'static str, &'static str) {
+    match choice {
+        OperationAction::Proceed => ("Continue", "Continue?", "The next step starts."),
+        OperationAction::Retry => ("Retry", "", "Runs the failed or interrupted step again."),
+        OperationAction::Cancel => (
+            "Cancel",
+            "",
+            "Pauses the operation after the current step, or during a bulk key change or a long wait. You then \
+             choose how to proceed.",
+        ),
+        OperationAction::Skip => {
+            ("Skip this step", "Skip the failed step?", "The step is skipped. Later checks still run.")
+        }
+        OperationAction::Undo => (
+            "Roll back",
+            "Roll back the operation?",
+            "All steps that have started are rolled back in reverse order, which restores the previous state.",
+        ),
+        OperationAction::FinishManually => (
+            "Finish manually",
+            "Finish the operation manually?",
+            "The operation ends and releases its hosts. Use the shell runbook to complete the remaining steps.",
+        ),
+    }
+}
+
+#[component]
+fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Callback<()>) -> AnyView {
+    let choices = memo(move || run.with(|r| r.detail.choices.clone()));
+    let task = Task::new();
+    let live = Live::get();
+    let confirming = RwSignal::new(None::<OperationAction>);
+    let open = RwSignal::new(false);
+    let apply_action = Callback::new(move |choice: OperationAction| {
+        let id = id.clone();
+        open.set(false);
+        task.run(move || {
+            let id = id.clone();
+            async move {
+                let summary = rpc::operations::apply_action(id, choice).await?;
+                // The event stream also reports the change. Refetch so that the page is correct without it.
+                if !summary.state.is_active() || live.is_offline() {
+                    refetch.try_run(());
+                }
+                Ok(())
+            }
+        });
+    });
+    let on_press_for = move |choice: OperationAction| {
+        Callback::new(move |()| {
+            if choice_texts(choice).1.is_empty() {
+                apply_action.try_run(choice);
+            } else {
+                confirming.set(Some(choice));
+                open.set(true);
+            }
+        })
+    };
+    // The waiting step provides the label of the Continue button.
+    let label = move |choice: OperationAction| {
+        let question_label = || run.with(|r| r.pending_confirmation().map(|question| question.label.clone()));
+        let custom = if choice == OperationAction::Proceed { question_label() } else { None };
+        custom.unwrap_or_else(|| choice_texts(choice).0.to_owned())
+    };
+    let button = move |choice: OperationAction| {
+        let look = if matches!(choice, OperationAction::Retry | OperationAction::Proceed) {
+            ButtonVariant::Primary
+        } else {
+            ButtonVariant::Plain
+        };
+        view! { <Button label=Signal::derive(move || label(choice)) variant=look busy=task.busy on_press=on_press_for(choice)/> }
+            .boxed()
+    };
+    let title = Signal::derive(move || match confirming.get() {
+        Some(OperationAction::Proceed) => format!("{}?", label(OperationAction::Proceed)),
+        other => other.map_or("", |choice| choice_texts(choice).1).to_owned(),
+    });
+    let explanation = move || match confirming.get() {
+        Some(OperationAction::Proceed) => {
+            run.with(|r| r.pending_confirmation().map(|q| q.prompt.clone())).unwrap_or_default()
+        }
+        other => other.map_or("", |choice| choice_texts(choice).2).to_owned(),
+    };
+    let confirm_label = Signal::derive(move || confirming.get().map_or_else(String::new, label));
+    let on_confirm = Callback::new(move |()| {
+        if let Some(choice) = confirming.get_untracked() {
+            apply_action.try_run(choice);
+        }
+    });
+    view! {
+        <div class="form-actions run-choices" role="group" aria-label="Operation actions">
+            {move || choices.get().into_iter().map(button).collect_view()}
+        </div>
+        <ProblemBox problem=task.problem/>
+        <ConfirmDialog open=open title=title confirm_label=confirm_label cancel_label="Not now" on_confirm=on_confirm>
+            <p>{move || explanation()}</p>
+        </ConfirmDialog>
+    }
+    .boxed()
+}

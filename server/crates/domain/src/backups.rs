@@ -1,0 +1,4 @@
+//! Cluster snapshots and console backups.
+
+pub mod console_backup;
+pub mod snapshots;

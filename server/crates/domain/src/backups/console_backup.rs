@@ -1,0 +1,225 @@
+//! Backups of the console's own database: schedule, records and status. A scheduled backup is overdue one hour after it
+//! was due. Backups never contain the master key.
+
+use crate::{
+    backups::snapshots::SnapshotState,
+    ids::{ConsoleBackupId, VaultId},
+    json_u64::JsonU64,
+    problem::FieldError,
+    time::Timestamp,
+};
+use serde::{Deserialize, Serialize};
+
+/// Settings of the console backup schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewConsoleSchedule {
+    /// Destination backup storage.
+    pub vault: VaultId,
+    /// Cron expression (minute, hour, day of month, month, day of week), such as `0 3 * * *`.
+    pub cron: String,
+    /// Time zone of the cron expression, such as `Europe/Berlin` or `UTC`.
+    pub time_zone: String,
+    /// Number of most recent successful backups to keep in the backup storage.
+    pub keep: u32,
+    /// Whether the schedule is enabled.
+    pub enabled: bool,
+}
+
+pub const MAX_KEPT_BACKUPS: u32 = 1000;
+
+impl NewConsoleSchedule {
+    /// Validates all fields except the cron expression and the time zone.
+    pub fn validate(&self) -> Vec<FieldError> {
+        if (1..=MAX_KEPT_BACKUPS).contains(&self.keep) {
+            return Vec::new();
+        }
+        vec![FieldError { field: "keep".into(), message: format!("Keep 1 to {MAX_KEPT_BACKUPS} backups") }]
+    }
+}
+
+/// The console backup schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ConsoleSchedule {
+    /// Schedule settings.
+    #[serde(rename = "given")]
+    pub settings: NewConsoleSchedule,
+    /// Time of the next run; null if disabled.
+    pub next_at: Option<Timestamp>,
+    /// Start time of the last run.
+    pub last_at: Option<Timestamp>,
+}
+
+/// A backup of the console's database.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ConsoleBackup {
+    /// ID.
+    pub id: ConsoleBackupId,
+    /// The backup storage; null if the CLI wrote the backup elsewhere.
+    pub vault: Option<VaultId>,
+    /// Name in the backup storage, or the path that the backup was written to.
+    pub name: String,
+    /// State.
+    pub state: SnapshotState,
+    /// Start time.
+    pub at: Timestamp,
+    /// Who requested the backup.
+    pub actor: String,
+    /// File size in bytes.
+    pub bytes: JsonU64,
+    /// Hex SHA-256 of the file before encryption; empty until the backup succeeds.
+    pub sha256: String,
+    /// Whether the stored file is encrypted.
+    pub encrypted: bool,
+    /// Error message; empty unless the backup failed.
+    pub problem: String,
+}
+
+/// The manifest that is stored next to a backup in its vault.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConsoleBackupManifest {
+    pub backup: ConsoleBackup,
+    /// The console release that created the backup.
+    pub release: String,
+    /// The database's latest migration. The release that restores the backup must include it.
+    pub schema: i64,
+}
+
+/// The status of console backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ConsoleBackupHealth {
+    /// Start time of the latest successful backup.
+    pub last_good: Option<Timestamp>,
+    /// Times of the last and the next scheduled run; empty if the schedule is disabled.
+    pub due: Vec<Timestamp>,
+    /// Error of the latest attempt; empty unless it failed.
+    pub problem: String,
+    /// Whether the schedule is enabled.
+    pub scheduled: bool,
+}
+
+/// How late a backup can be before it is overdue.
+const GRACE_MILLIS: u64 = 3_600_000;
+
+impl ConsoleBackupHealth {
+    /// Derives the status from the schedule, the latest successful backup and the latest finished attempt.
+    pub fn new(
+        schedule: Option<&ConsoleSchedule>,
+        last_successful: Option<&ConsoleBackup>,
+        last_attempt: Option<&ConsoleBackup>,
+    ) -> Self {
+        let enabled_schedule = schedule.filter(|schedule| schedule.settings.enabled);
+        Self {
+            last_good: last_successful.map(|backup| backup.at),
+            due: enabled_schedule
+                .map(|enabled_schedule| {
+                    [enabled_schedule.last_at, enabled_schedule.next_at].into_iter().flatten().collect()
+                })
+                .unwrap_or_default(),
+            problem: last_attempt.map(|backup| backup.problem.clone()).unwrap_or_default(),
+            scheduled: enabled_schedule.is_some(),
+        }
+    }
+
+    /// Returns the due time of the earliest missed backup, or `None` if no backup is overdue at `now`.
+    pub fn overdue_since(&self, now: Timestamp) -> Option<Timestamp> {
+        let missed = self.due.iter().filter(|due| now.since(**due) > GRACE_MILLIS);
+        missed.filter(|due| self.last_good.is_none_or(|last_success| last_success < **due)).min().copied()
+    }
+}
+
+/// The restore of the console's database from a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = Restored))]
+pub struct ConsoleRestore {
+    /// Time of the restore.
+    pub at: Timestamp,
+    /// Time of the backup.
+    pub backup_of: Timestamp,
+}
+
+/// Console backups with their schedule and status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ConsoleBackups {
+    /// The schedule; null if it was never configured.
+    pub schedule: Option<ConsoleSchedule>,
+    /// Backup status.
+    pub health: ConsoleBackupHealth,
+    /// Recent backups, newest first.
+    pub backups: Vec<ConsoleBackup>,
+    /// The backup that this database was restored from, if any.
+    pub restored: Option<ConsoleRestore>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+
+    fn schedule(last_at: Option<i64>, next_at: i64, enabled: bool) -> ConsoleSchedule {
+        let settings = NewConsoleSchedule {
+            vault: VaultId::from_random([1; 10]),
+            cron: "0 3 * * *".into(),
+            time_zone: "UTC".into(),
+            keep: 7,
+            enabled,
+        };
+        ConsoleSchedule { settings, next_at: Some(Timestamp(next_at)), last_at: last_at.map(Timestamp) }
+    }
+
+    fn backup(at: i64, problem: &str) -> ConsoleBackup {
+        ConsoleBackup {
+            id: ConsoleBackupId::from_random([2; 10]),
+            vault: None,
+            name: "console.db".into(),
+            state: if problem.is_empty() { SnapshotState::Good } else { SnapshotState::Failed },
+            at: Timestamp(at),
+            actor: "console".into(),
+            bytes: JsonU64(1),
+            sha256: String::new(),
+            encrypted: false,
+            problem: problem.into(),
+        }
+    }
+
+    #[test]
+    fn failed_backup_is_overdue_after_an_hour_until_one_succeeds() {
+        let (daily, old) = (schedule(Some(27 * HOUR), 51 * HOUR, true), backup(3 * HOUR, ""));
+        let health = ConsoleBackupHealth::new(Some(&daily), Some(&old), Some(&backup(27 * HOUR, "the disk is full")));
+        assert_eq!(health.overdue_since(Timestamp(28 * HOUR)), None);
+        assert_eq!(health.overdue_since(Timestamp(28 * HOUR + 1)), Some(Timestamp(27 * HOUR)));
+        assert_eq!(health.problem, "the disk is full");
+        let manual = backup(30 * HOUR, "");
+        let recovered = ConsoleBackupHealth::new(Some(&daily), Some(&manual), Some(&manual));
+        assert_eq!((recovered.overdue_since(Timestamp(40 * HOUR)), recovered.problem.as_str()), (None, ""));
+        assert_eq!(
+            recovered.overdue_since(Timestamp(53 * HOUR)),
+            Some(Timestamp(51 * HOUR)),
+            "the next one never began"
+        );
+    }
+
+    #[test]
+    fn backup_is_never_overdue_without_an_enabled_schedule() {
+        let disabled = schedule(Some(27 * HOUR), 51 * HOUR, false);
+        for schedule in [None, Some(&disabled)] {
+            let health = ConsoleBackupHealth::new(schedule, None, None);
+            assert_eq!((health.overdue_since(Timestamp(900 * HOUR)), health.scheduled), (None, false));
+        }
+    }
+
+    #[test]
+    fn rejects_a_retention_count_out_of_range() {
+        let with_keep = |keep| NewConsoleSchedule { keep, ..schedule(None, 0, true).settings };
+        assert_eq!(with_keep(0).validate()[0].field, "keep");
+        assert_eq!(with_keep(MAX_KEPT_BACKUPS + 1).validate().len(), 1);
+        assert_eq!(with_keep(1).validate(), []);
+    }
+}

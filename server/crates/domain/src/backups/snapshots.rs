@@ -1,0 +1,300 @@
+//! Snapshots, restore drills and backup storage. No type here contains a secret or a key's value. Only
+//! `Snapshot::state` says whether a snapshot is intact.
+
+mod cursor;
+mod health;
+mod opened;
+mod restore;
+mod retention;
+mod revision_bump;
+mod schedule;
+mod survivors;
+mod vault;
+
+pub use cursor::SnapshotCursor;
+pub use health::BackupHealth;
+pub use opened::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase};
+pub use restore::{
+    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams, RevisionBump,
+};
+pub use retention::{Retention, RetentionCandidate};
+pub use revision_bump::{calculate_bump, current_history};
+pub use schedule::{NewSchedule, NextRun, Schedule};
+pub use survivors::{
+    LogPosition, MembershipDifference, RecoveryOption, SurvivingData, Survivor, SurvivorState, SurvivorSummary,
+    WalState, rank_survivors, recovery_options, restart_advice,
+};
+pub use vault::{NewVault, S3Credentials, Vault, VaultLocation};
+
+use crate::{
+    etcd::version::Version,
+    ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, VaultId},
+    json_u64::JsonU64,
+    time::Timestamp,
+};
+use serde::{Deserialize, Serialize};
+
+/// The warning for a cluster that has keys in the v2 store.
+pub const V2_OMITTED: &str = "The cluster has etcd v2 data, which snapshots, restores and quorum recovery do not preserve. \
+    Move its clients to the v3 API (Patroni: the etcd3 section).";
+
+/// The state of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum SnapshotState {
+    /// In progress.
+    Taking,
+    /// Complete and stored, with valid checksums.
+    Good,
+    /// Incomplete, or the stored file has changed. The snapshot cannot be restored.
+    Failed,
+}
+
+impl SnapshotState {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Taking => "taking",
+            Self::Good => "good",
+            Self::Failed => "failed",
+        }
+    }
+
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Taking, Self::Good, Self::Failed].into_iter().find(|state| state.as_str() == name)
+    }
+}
+
+/// The origin of a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case", tag = "from")]
+#[cfg_attr(feature = "openapi", schema(as = Origin))]
+pub enum SnapshotOrigin {
+    /// Taken manually by a user or a script.
+    #[serde(rename = "asked")]
+    Manual,
+    /// Taken by a schedule.
+    Schedule {
+        /// The schedule.
+        schedule: ScheduleId,
+    },
+    /// Taken by an operation, before changing the cluster or as a restore source.
+    Operation {
+        /// The operation.
+        operation: OperationId,
+    },
+    /// Uploaded as a file.
+    Upload,
+}
+
+/// A summary of a snapshot's keys at its revision, used to verify a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = Content))]
+pub struct ContentSummary {
+    /// Number of live keys.
+    pub keys: JsonU64,
+    /// Hex SHA-256 of all live keys in order. Each contributes the key length (u32, little endian), the key, the value
+    /// length (u32), the value and its `mod_revision` (i64).
+    pub digest: String,
+}
+
+/// A snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Snapshot {
+    /// ID.
+    pub id: SnapshotId,
+    /// The backup storage that holds the snapshot.
+    pub vault: VaultId,
+    /// The source cluster, while the console manages it; null for an upload without a cluster.
+    pub cluster: Option<ClusterId>,
+    /// The cluster whose roles apply while `cluster` is `None`: the source cluster after its removal from the console,
+    /// or the target of an upload in progress. Known only to the server.
+    #[serde(skip)]
+    pub roles_of: Option<ClusterId>,
+    /// Name of the source cluster.
+    pub cluster_name: String,
+    /// File name without the storage prefix, such as `20261123-181702-billing-etcd-backup.db`. Encrypted files end in
+    /// `.age`.
+    pub name: String,
+    /// State.
+    pub state: SnapshotState,
+    /// Start time.
+    pub at: Timestamp,
+    /// Who requested the snapshot.
+    pub actor: String,
+    /// Origin.
+    pub origin: SnapshotOrigin,
+    /// Name of the source member; empty for an upload.
+    pub member: String,
+    /// etcd's cluster ID in hex; empty if unknown.
+    pub etcd_cluster: String,
+    /// The source member's etcd version. If the member is unknown, the first release of the minor version recorded in
+    /// the database, such as `3.6.0`. Null if none is recorded.
+    pub version: Option<Version>,
+    /// The snapshot's revision; null until it has been read.
+    pub revision: Option<JsonU64>,
+    /// Bytes received so far.
+    pub bytes: JsonU64,
+    /// Total size in bytes, as etcd reported it at the start.
+    pub expected: JsonU64,
+    /// Hex SHA-256 of the database, including etcd's trailing checksum if present; empty until the snapshot is
+    /// complete.
+    pub sha256: String,
+    /// Whether the file ends with a valid etcd checksum; null if it has none, as in a copied database file.
+    #[serde(rename = "sealed_by_etcd")]
+    pub etcd_checksum_valid: Option<bool>,
+    /// The etcd alarms (`NOSPACE`, `CORRUPT`) that a cluster restored from this snapshot inherits; null if unknown.
+    #[serde(default)]
+    pub alarms: Option<Vec<String>>,
+    /// The member had keys in the v2 store. Snapshots contain v3 data only.
+    #[serde(default)]
+    pub omits_v2_data: bool,
+    /// Key count and checksum, once the snapshot has been verified.
+    pub content: Option<ContentSummary>,
+    /// Whether the stored file is encrypted.
+    pub encrypted: bool,
+    /// The console has no identity to decrypt the snapshot, so it can only be downloaded.
+    #[serde(default)]
+    pub locked: bool,
+    /// etcd could not restore the snapshot or start from it. `problem` contains etcd's error.
+    #[serde(default)]
+    #[serde(rename = "refused")]
+    pub rejected_by_etcd: bool,
+    /// Whether the snapshot is protected from retention and deletion.
+    pub protected: bool,
+    /// The error, or why the snapshot could not be verified; otherwise empty.
+    pub problem: String,
+}
+
+impl Snapshot {
+    /// Returns the cluster whose role controls access to the snapshot, or `None` if the console role applies.
+    pub fn owning_cluster(&self) -> Option<&ClusterId> {
+        self.cluster.as_ref().or(self.roles_of.as_ref())
+    }
+
+    /// Whether the snapshot is intact. It may still be impossible to restore; see [`Self::unusable_reason`].
+    pub fn is_good(&self) -> bool {
+        self.state == SnapshotState::Good
+    }
+
+    /// Returns the reason why the console cannot read the snapshot's content, if any.
+    pub fn unreadable_reason(&self) -> Option<String> {
+        match self.is_good() {
+            true => self.locked.then(|| NO_IDENTITY_ERROR.to_owned()),
+            false if self.problem.is_empty() => Some("the snapshot is incomplete".to_owned()),
+            false => Some(self.problem.clone()),
+        }
+    }
+
+    /// Returns the reason why the snapshot cannot be restored, if any.
+    pub fn unusable_reason(&self) -> Option<String> {
+        self.unreadable_reason().or_else(|| self.rejected_by_etcd.then(|| self.problem.clone()))
+    }
+
+    /// Returns the etcd version for display: `3.5.16`, or `3.6` if only the minor version is known.
+    pub fn version_label(&self) -> Option<String> {
+        let version = self.version?;
+        Some(if version.patch > 0 { version.to_string() } else { format!("{}.{}", version.major, version.minor) })
+    }
+
+    /// Describes which writes a restore loses, such as `after 2026-11-23 18:17:02 UTC`.
+    pub fn lost_after(&self) -> String {
+        match (self.taken_at(), self.revision) {
+            (Some(at), _) => format!("after {}", at.to_utc_text()),
+            (None, Some(revision)) => format!("after revision {revision}"),
+            (None, None) => "since the snapshot was taken (time unknown)".to_owned(),
+        }
+    }
+
+    /// Returns when the snapshot was taken. `None` for an upload, whose `at` is only the upload time.
+    pub fn taken_at(&self) -> Option<Timestamp> {
+        (self.origin != SnapshotOrigin::Upload).then_some(self.at)
+    }
+}
+
+/// The error for an encrypted snapshot that can only be downloaded.
+const NO_IDENTITY_ERROR: &str = "the snapshot is encrypted, and the console has no identity to decrypt it: add the age identity to its \
+     backup storage first";
+
+/// The JSON manifest stored next to a snapshot, so that the snapshot can be used without the console.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Manifest {
+    /// The snapshot's metadata at the time of completion.
+    pub snapshot: Snapshot,
+    /// Name of the file that contains the members' configuration; null if no configuration could be read.
+    pub configurations: Option<String>,
+}
+
+/// The configuration files of a member, backed up with a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MemberFiles {
+    /// The member's name.
+    pub member: String,
+    /// Path and content of each file. `problem` names files that could not be read.
+    pub files: Vec<(String, String)>,
+    /// Read errors; empty if all files were read.
+    pub problem: String,
+}
+
+/// The manifest and configuration files stored next to a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = Bundle))]
+pub struct SnapshotBundle {
+    /// The manifest; null if it is missing.
+    pub manifest: Option<Manifest>,
+    /// The members' configuration files; empty for an upload.
+    pub members: Vec<MemberFiles>,
+    /// Why the configuration files could not be read; empty if they were read or do not exist.
+    pub problem: String,
+}
+
+/// A request to run a restore drill.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewDrill {
+    /// The registered host to run the drill on; null for the console's machine.
+    #[serde(default)]
+    pub host: Option<HostId>,
+}
+
+/// A restore drill.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Drill {
+    /// ID.
+    pub id: DrillId,
+    /// The snapshot.
+    pub snapshot: SnapshotId,
+    /// The snapshot's name, retained after the snapshot is deleted.
+    pub snapshot_name: String,
+    /// The snapshot's source cluster, even if it was removed from the console.
+    pub cluster: Option<ClusterId>,
+    /// Start time.
+    pub at: Timestamp,
+    /// End time; null while the drill is running.
+    pub ended_at: Option<Timestamp>,
+    /// Recovery time in milliseconds, from reading the backup storage until etcd responds.
+    pub recovered_millis: Option<JsonU64>,
+    /// Key count and checksum of the restored etcd.
+    pub content: Option<ContentSummary>,
+    /// Error message; empty while the drill is running or if it passed.
+    pub problem: String,
+    /// Who requested the drill.
+    pub actor: String,
+    /// The host that ran the drill; null for the console's machine or a host that is no longer registered.
+    pub host: Option<HostId>,
+    /// The host's name, retained after the host is removed; empty for the console's machine.
+    pub host_name: String,
+    /// Leftovers of the drill may remain on the host. They are removed when the host is reachable.
+    #[serde(rename = "left")]
+    pub needs_cleanup: bool,
+    /// Whether the drill was cancelled before it produced a result.
+    pub cancelled: bool,
+}

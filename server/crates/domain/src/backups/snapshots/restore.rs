@@ -1,0 +1,176 @@
+//! Parameters of restores and quorum recovery. They do not include the typed confirmation, and a plan fills in all
+//! defaults.
+
+use crate::{
+    ids::{ClusterId, HostId, SnapshotId},
+    json_u64::JsonU64,
+    operations::install::InstallParams,
+};
+use serde::{Deserialize, Serialize};
+
+/// The revision bump of a restore. It raises the revision so that watchers and caches never see a reused revision, and
+/// marks earlier revisions as compacted so that watchers resynchronize (`etcdutl snapshot restore --bump-revision
+/// --mark-compacted`, etcd 3.5.10 or later).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case", tag = "by", deny_unknown_fields)]
+#[cfg_attr(feature = "openapi", schema(as = Bump))]
+pub enum RevisionBump {
+    /// Calculated from the revisions that the console observed, with a safety margin. The plan fills in the number.
+    #[serde(rename = "reckoned")]
+    Calculated,
+    /// A fixed number of revisions.
+    Revisions {
+        /// Number of revisions to add.
+        number: JsonU64,
+    },
+    /// No revision bump. For clusters without watchers.
+    #[serde(rename = "not")]
+    Disabled,
+}
+
+/// Revisions are signed 64-bit numbers, and half of the range is left for future writes.
+const MAX_BUMP: u64 = i64::MAX.unsigned_abs() / 2;
+impl RevisionBump {
+    /// Returns the number of revisions to add, if the bump is a fixed number.
+    pub fn number(self) -> Option<JsonU64> {
+        match self {
+            Self::Revisions { number } => Some(number),
+            Self::Calculated | Self::Disabled => None,
+        }
+    }
+
+    pub fn validation_error(self) -> Option<String> {
+        let number = self.number()?.0;
+        match number {
+            0 => Some("Enter a number of revisions, or select no revision bump".into()),
+            n if n > MAX_BUMP => Some(format!("Use at most {MAX_BUMP}")),
+            _ => None,
+        }
+    }
+}
+
+/// Parameters of `restore_in_place`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RestoreInPlaceParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The snapshot to restore on all members.
+    pub snapshot: SnapshotId,
+    /// Revision bump.
+    #[serde(default = "calculated_bump")]
+    pub bump: RevisionBump,
+    /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
+    #[serde(default)]
+    pub token: String,
+}
+
+/// Parameters of `return_from_restore`, which reverts an in-place restore to the data that it moved aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "openapi", schema(as = ReturnParams))]
+pub struct RevertRestoreParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The token of the restore to revert; defaults to the cluster's current token if empty.
+    #[serde(default)]
+    #[serde(rename = "restored")]
+    pub restore_token: String,
+    /// Unique name for the data that this operation moves aside; generated if empty.
+    #[serde(default)]
+    pub token: String,
+}
+
+/// Parameters of `restore_new`, which installs a new cluster from a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RestoreNewParams {
+    /// The snapshot to restore on all members.
+    pub snapshot: SnapshotId,
+    /// Revision bump. A new cluster needs one only if existing clients will switch to it.
+    #[serde(default = "no_bump")]
+    pub bump: RevisionBump,
+    /// The cluster to install.
+    pub install: InstallParams,
+}
+
+/// The recovery source of a quorum recovery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case", tag = "from", deny_unknown_fields)]
+#[cfg_attr(feature = "openapi", schema(as = RescueWay))]
+pub enum RecoverySource {
+    /// The database and WAL of the most up-to-date surviving member. A temporary etcd opens a copy of them.
+    Survivor {
+        /// The surviving member's host.
+        host: HostId,
+    },
+    /// The database file of a surviving member, without its WAL.
+    Database {
+        /// The surviving member's host.
+        host: HostId,
+    },
+    /// A valid snapshot.
+    Snapshot {
+        /// The snapshot.
+        snapshot: SnapshotId,
+    },
+}
+
+/// Parameters of `rescue_cluster` (quorum recovery).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RescueParams {
+    /// The cluster that lost quorum.
+    pub cluster: ClusterId,
+    /// Recovery source; null selects the source with the least data loss.
+    #[serde(default)]
+    #[serde(rename = "way")]
+    pub source: Option<RecoverySource>,
+    /// Unreachable hosts that the user declares powered off or isolated from the others.
+    #[serde(default)]
+    pub unfenced: Vec<HostId>,
+    /// Reachable hosts to exclude because their data disk is missing.
+    #[serde(default)]
+    #[serde(rename = "left_out")]
+    pub excluded: Vec<HostId>,
+    /// Revision bump.
+    #[serde(default = "calculated_bump")]
+    pub bump: RevisionBump,
+    /// The new `initial-cluster-token`, also used to name the data that is moved aside; generated if empty.
+    #[serde(default)]
+    pub token: String,
+}
+
+fn calculated_bump() -> RevisionBump {
+    RevisionBump::Calculated
+}
+
+fn no_bump() -> RevisionBump {
+    RevisionBump::Disabled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_a_zero_or_too_large_bump() {
+        let fixed = |number| RevisionBump::Revisions { number: JsonU64(number) };
+        assert!(fixed(0).validation_error().is_some() && fixed(u64::MAX).validation_error().is_some());
+        assert_eq!(
+            (
+                fixed(1).validation_error(),
+                RevisionBump::Disabled.validation_error(),
+                RevisionBump::Calculated.validation_error()
+            ),
+            (None, None, None)
+        );
+        assert_eq!((fixed(7).number(), RevisionBump::Disabled.number()), (Some(JsonU64(7)), None));
+    }
+}

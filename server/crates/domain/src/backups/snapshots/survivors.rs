@@ -1,0 +1,328 @@
+//! The surviving members of a cluster that has lost quorum: their data, their ranking, and whether a majority can
+//! restart without a quorum recovery. Data that cannot be read is never treated as absent.
+
+use super::RecoverySource;
+use crate::{
+    clusters::quorum::quorum,
+    ids::{ClusterId, HostId},
+    json_u64::JsonU64,
+};
+use serde::{Deserialize, Serialize};
+
+mod recovery_options;
+
+pub use recovery_options::recovery_options;
+
+/// The state of a member in a cluster without quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "openapi", schema(as = Presence))]
+pub enum SurvivorState {
+    /// etcd is running and waiting for peers.
+    #[serde(rename = "runs")]
+    Running,
+    /// The host is reachable, and etcd is stopped but can be started.
+    Stopped,
+    /// etcd was started and exited.
+    #[serde(rename = "fails")]
+    Failed,
+    /// The host is reachable but has no etcd unit.
+    Absent,
+    /// The host is unreachable.
+    #[serde(rename = "silent")]
+    Unreachable,
+    /// The member's host is unknown.
+    Unknown,
+    /// The host is reachable, but an unfinished operation prevents etcd from starting.
+    Held,
+}
+
+/// A position in a Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct LogPosition {
+    /// Raft term. Terms are compared first: a shorter log with a higher term is more recent.
+    pub term: JsonU64,
+    /// Raft index.
+    pub index: JsonU64,
+}
+
+/// The state of the end of a WAL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "openapi", schema(as = LogEnd))]
+pub enum WalState {
+    /// The WAL ends with a complete record.
+    #[serde(rename = "whole")]
+    Intact,
+    /// The WAL ends with a partial, uncommitted record, for example after a power failure. etcd repairs this
+    /// automatically.
+    #[serde(rename = "cut")]
+    PartialRecord,
+    /// The WAL is corrupt, and etcd rejects it.
+    Damaged,
+}
+
+/// The state of a surviving member's data directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = Remains))]
+pub struct SurvivingData {
+    /// The last WAL entry, or the Raft snapshot that the WAL starts with.
+    pub last: Option<LogPosition>,
+    /// Commit index.
+    pub commit: Option<JsonU64>,
+    /// State of the end of the WAL.
+    pub log_end: WalState,
+    /// The WAL error; empty if there is none.
+    pub log_problem: String,
+    /// Applied (consistent) index of the database; null if the database was not read.
+    pub consistent_index: Option<JsonU64>,
+    /// The latest revision in the database.
+    pub revision: Option<JsonU64>,
+    /// etcd's cluster ID in hex from the WAL; empty if absent. Each restore creates a new cluster ID.
+    #[serde(default)]
+    pub etcd_cluster: String,
+    /// Why the database could not be read; empty on success.
+    pub db_problem: String,
+    /// The etcd alarms recorded in the database.
+    #[serde(default)]
+    pub alarms: Vec<String>,
+    /// Database file size in bytes.
+    pub db_bytes: JsonU64,
+    /// Total size in bytes of the database, Raft snapshots and WAL.
+    pub bytes: JsonU64,
+}
+
+impl SurvivingData {
+    /// Whether etcd can open both the database and the WAL.
+    pub fn is_usable(&self) -> bool {
+        self.log_end != WalState::Damaged && self.last.is_some() && self.db_problem.is_empty()
+    }
+
+    /// The highest index known to be committed. etcd records the commit index lazily, so the database can be ahead of
+    /// it.
+    pub fn committed(&self) -> Option<JsonU64> {
+        self.commit.max(self.consistent_index)
+    }
+
+    /// Returns an upper bound for the revision after replaying the WAL. Each entry creates at most one revision.
+    pub fn estimated_revision(&self) -> Option<JsonU64> {
+        let last_index = self.commit.or(self.last.map(|last| last.index));
+        let unapplied = match (last_index, self.consistent_index) {
+            (Some(last_index), Some(applied)) => last_index.0.saturating_sub(applied.0),
+            _ => 0,
+        };
+        self.revision.map(|revision| JsonU64(revision.0.saturating_add(unapplied)))
+    }
+}
+
+/// A member of a cluster without quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Survivor {
+    /// The member's name.
+    pub member: String,
+    /// The member's host, if known.
+    pub host: Option<HostId>,
+    /// Host name, or the member's name if the host is unknown.
+    pub host_name: String,
+    /// Member state.
+    #[serde(rename = "presence")]
+    pub state: SurvivorState,
+    /// State of the data directory; null if there is no data or it could not be read (see `problem`).
+    #[serde(rename = "remains")]
+    pub data: Option<SurvivingData>,
+    /// Why the host was unreachable or its data could not be read; empty on success.
+    pub problem: String,
+    /// Path of data that an operation moved aside; set only if the data directory has no data.
+    #[serde(default)]
+    #[serde(rename = "aside")]
+    pub moved_data_path: String,
+    /// A required mount point at or above the data directory that is not mounted; empty if there is none.
+    #[serde(default)]
+    pub unmounted: String,
+    /// The console cannot stop this member's etcd. Recovery can exclude the member only after a user declares its host
+    /// powered off or isolated.
+    #[serde(default)]
+    pub unfenced: bool,
+}
+
+impl Survivor {
+    /// Whether the console can reach the member's host.
+    pub fn is_reachable(&self) -> bool {
+        !matches!(self.state, SurvivorState::Unreachable | SurvivorState::Unknown)
+    }
+
+    /// Returns the error if the host is reachable but its data could not be read. Such a member may have any amount of
+    /// data.
+    pub fn read_error(&self) -> Option<&str> {
+        let failed = self.is_reachable() && self.data.is_none() && !self.problem.is_empty();
+        failed.then_some(self.problem.as_str())
+    }
+
+    /// Whether the member could rejoin without a quorum recovery: it is running, or only needs to be started or to have
+    /// its disk mounted. Unreadable data may still be valid, which starting etcd shows.
+    pub fn can_rejoin(&self) -> bool {
+        match self.state {
+            // etcd's state without the disk says nothing about the data on the disk.
+            SurvivorState::Running | SurvivorState::Stopped | SurvivorState::Failed if !self.unmounted.is_empty() => {
+                true
+            }
+            SurvivorState::Running | SurvivorState::Stopped => {
+                self.data.as_ref().map_or(self.read_error().is_some(), SurvivingData::is_usable)
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the user excluded this member because its disk is not mounted. `hosts` are the excluded hosts.
+    pub fn is_excluded(&self, hosts: &[HostId]) -> bool {
+        !self.unmounted.is_empty() && self.host.as_ref().is_some_and(|host| hosts.contains(host))
+    }
+
+    /// Describes why the member's data is unknown although its host is reachable.
+    fn unknown_data_reason(&self) -> Option<String> {
+        if let Some(error) = self.read_error() {
+            return Some(format!("The data of {} could not be read ({error})", self.member));
+        }
+        let moved_aside = self.is_reachable() && !self.moved_data_path.is_empty();
+        moved_aside.then(|| {
+            format!("The data of {} was moved aside by an earlier operation ({})", self.member, self.moved_data_path)
+        })
+    }
+}
+
+/// A recovery option and its data loss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = WayOut))]
+pub struct RecoveryOption {
+    /// Recovery source.
+    #[serde(rename = "way")]
+    pub source: RecoverySource,
+    /// Name of the member or snapshot.
+    pub from: String,
+    /// Description of the data loss.
+    #[serde(rename = "loses")]
+    pub data_loss: String,
+    /// Why the option is unavailable; empty if it is available.
+    pub refused: String,
+}
+
+/// How etcd's member list differs from the members in the console's inventory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MembershipDifference {
+    /// Names of inventory members that do not vote: learners and removed members.
+    pub non_voters: Vec<String>,
+    /// Peer URLs of voting members that are not in the inventory, such as one that was added but never started.
+    pub other_voters: Vec<String>,
+}
+
+impl MembershipDifference {
+    /// A warning about each voter that is not in the inventory.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.other_voters.iter().map(|url| {
+            format!(
+                "The voting member {url} was added outside the console and counts toward quorum. Starting it can restore quorum \
+                 without data loss. Recovery removes it from the cluster but cannot fence it: make sure that it stays stopped."
+            )
+        })
+    }
+}
+
+/// The surviving data and recovery options of a cluster without quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = Survivors))]
+pub struct SurvivorSummary {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// All members, most up-to-date first.
+    pub members: Vec<Survivor>,
+    /// How to restart a majority without a quorum recovery; null if that is not possible or the cluster has quorum.
+    #[serde(rename = "comes_back")]
+    pub restart_advice: Option<String>,
+    /// How the actual membership differs from `members`.
+    #[serde(default)]
+    pub membership: MembershipDifference,
+    /// Recovery options, least data loss first.
+    #[serde(rename = "ways")]
+    pub options: Vec<RecoveryOption>,
+}
+
+/// Sorts members with the most up-to-date first: by usable data, then last WAL entry, then applied index.
+pub fn rank_survivors(members: &mut [Survivor]) {
+    let freshness = |member: &Survivor| {
+        let data = member.data.as_ref();
+        let opens = data.is_some_and(SurvivingData::is_usable);
+        (opens, data.and_then(|r| r.last), data.and_then(|r| r.consistent_index))
+    };
+    members.sort_by(|a, b| freshness(b).cmp(&freshness(a)).then_with(|| a.member.cmp(&b.member)));
+}
+
+/// Returns advice for restoring a majority without a quorum recovery, or `None` if the reachable members cannot form
+/// one. Hosts that are `excluded` because of a missing disk do not count.
+pub fn restart_advice(members: &[Survivor], membership: &MembershipDifference, excluded: &[HostId]) -> Option<String> {
+    let inventory_voters = members.iter().filter(|member| !membership.non_voters.contains(&member.member));
+    let voters = inventory_voters.clone().count() + membership.other_voters.len();
+    let available: Vec<&Survivor> =
+        inventory_voters.filter(|member| member.can_rejoin() && !member.is_excluded(excluded)).collect();
+    if available.len() < quorum(voters) {
+        return None;
+    }
+    let count_text = format!("{} of {voters} members", available.len());
+    if let Some(advice) = mount_advice(&available, &count_text) {
+        return Some(advice);
+    }
+    let stopped = available.iter().filter(|member| member.state == SurvivorState::Stopped);
+    let names: Vec<&str> = stopped.map(|member| member.host_name.as_str()).collect();
+    let read_errors: Vec<String> =
+        available.iter().filter(|m| m.read_error().is_some()).filter_map(|m| m.unknown_data_reason()).collect();
+    if !read_errors.is_empty() {
+        let action = match names.as_slice() {
+            [] => "Check the peer ports and logs of the running members".to_owned(),
+            names => format!("Start etcd on {}", names.join(" and ")),
+        };
+        return Some(format!(
+            "{action}: {count_text} may still have their data, which is a majority. {}; if etcd cannot read it either, \
+             etcd exits and quorum recovery becomes available",
+            read_errors.join(". ")
+        ));
+    }
+    Some(match names.as_slice() {
+        [] => format!(
+            "{count_text} are running with their data and will elect a leader once they can reach each other. Check \
+             their peer ports and logs"
+        ),
+        names => format!(
+            "Start etcd on {}: {count_text} have their data, which is a majority. No data will be lost",
+            names.join(" and ")
+        ),
+    })
+}
+
+/// Returns advice if any data disk is not mounted. The disk must be mounted first: an etcd that starts on the empty
+/// directory has lost its committed entries but still votes.
+fn mount_advice(available: &[&Survivor], count_text: &str) -> Option<String> {
+    let is_unmounted = |member: &&&Survivor| !member.unmounted.is_empty();
+    let mounts: Vec<String> =
+        available.iter().filter(is_unmounted).map(|m| format!("{} on {}", m.unmounted, m.host_name)).collect();
+    if mounts.is_empty() {
+        return None;
+    }
+    let to_restart = available.iter().filter(|member| is_unmounted(member) || member.state == SurvivorState::Stopped);
+    let to_restart: Vec<&str> = to_restart.map(|member| member.host_name.as_str()).collect();
+    Some(format!(
+        "Mount {} first, then restart etcd on {}: with those disks, {count_text} may still have their data, which is a \
+         majority. If a disk is permanently lost, exclude its host to make quorum recovery available",
+        mounts.join(" and "),
+        to_restart.join(" and ")
+    ))
+}
+
+#[cfg(test)]
+mod tests;

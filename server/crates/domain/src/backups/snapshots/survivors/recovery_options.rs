@@ -1,0 +1,293 @@
+//! Lists the options for a quorum recovery and describes the data loss of each.
+//!
+//! A WAL that etcd would reject is never an available option. Options are compared by the revision that they reach, and
+//! only within one etcd cluster ID, because a restore starts a new history. Loss that cannot be calculated is reported
+//! as unknown.
+
+use super::{RecoveryOption, SurvivingData, Survivor, WalState};
+use crate::{
+    backups::snapshots::{RecoverySource, Snapshot},
+    ids::ClusterId,
+    json_u64::JsonU64,
+    plural::pluralize,
+    time::Timestamp,
+};
+use std::cmp::Reverse;
+
+const UNDETECTABLE_LOSS: &str = "Writes that were committed only on the lost members cannot be detected.";
+/// For data whose revisions cannot be compared with the other members'.
+const DIFFERENT_HISTORY: &str =
+    "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
+
+/// An option and the revision that it reaches, if that is comparable with the others.
+type RankedOption = (Option<JsonU64>, RecoveryOption);
+
+/// Returns all recovery options for `cluster`, least data loss first: each survivor's WAL, each survivor's database,
+/// and the snapshots. `marks` are the revisions that the console observed, oldest first.
+pub fn recovery_options(
+    cluster: &ClusterId,
+    members: &[Survivor],
+    snapshots: &[Snapshot],
+    marks: &[(Timestamp, JsonU64)],
+    now: Timestamp,
+) -> Vec<RecoveryOption> {
+    let context =
+        RecoveryContext { cluster, members, snapshots, marks, now, etcd_cluster_id: most_common_cluster_id(members) };
+    let options = [context.wal_options(), context.database_options(), context.snapshot_options()];
+    sort_options(options.into_iter().flatten().collect())
+}
+
+/// Sorts the available options by descending revision, followed by the refused ones. Ties keep their order, and an
+/// option with an unknown revision never moves ahead of an earlier one.
+fn sort_options(options: Vec<RankedOption>) -> Vec<RecoveryOption> {
+    let (available, refused): (Vec<RankedOption>, Vec<RankedOption>) =
+        options.into_iter().partition(|(_, option)| option.refused.is_empty());
+    let mut lowest = JsonU64(u64::MAX);
+    let mut available: Vec<(JsonU64, RecoveryOption)> = available
+        .into_iter()
+        .map(|(revision, option)| {
+            let revision = revision.unwrap_or(lowest);
+            lowest = lowest.min(revision);
+            (revision, option)
+        })
+        .collect();
+    available.sort_by_key(|(revision, _)| Reverse(*revision));
+    available.into_iter().map(|(_, option)| option).chain(refused.into_iter().map(|(_, option)| option)).collect()
+}
+
+/// Returns the etcd cluster IDs in the surviving data.
+fn etcd_cluster_ids(members: &[Survivor]) -> impl DoubleEndedIterator<Item = &str> {
+    let data = members.iter().filter_map(|member| member.data.as_ref());
+    data.map(|data| data.etcd_cluster.as_str()).filter(|etcd_id| !etcd_id.is_empty())
+}
+
+/// Returns the most common etcd cluster ID. A tie goes to the ID of the higher-ranked member.
+fn most_common_cluster_id(members: &[Survivor]) -> Option<&str> {
+    etcd_cluster_ids(members)
+        .rev()
+        .max_by_key(|etcd_id| etcd_cluster_ids(members).filter(|other| other == etcd_id).count())
+}
+
+/// The information about a cluster that has lost quorum.
+struct RecoveryContext<'a> {
+    cluster: &'a ClusterId,
+    members: &'a [Survivor],
+    snapshots: &'a [Snapshot],
+    marks: &'a [(Timestamp, JsonU64)],
+    now: Timestamp,
+    /// etcd's cluster ID before the quorum loss; `None` if no surviving data records it.
+    etcd_cluster_id: Option<&'a str>,
+}
+
+impl RecoveryContext<'_> {
+    /// Returns the options that use a member's WAL. etcd keeps only entries that the member knows to be committed, so a
+    /// shorter WAL with a higher commit index loses less.
+    fn wal_options(&self) -> Vec<RankedOption> {
+        let source = |survivor: &Survivor, data: &SurvivingData| {
+            let refused = match data.log_end {
+                WalState::Damaged => data.log_problem.clone(),
+                _ if data.last.is_none() => "its WAL is empty".into(),
+                _ => data.db_problem.clone(),
+            };
+            let source = RecoverySource::Survivor { host: survivor.host.clone()? };
+            let option =
+                RecoveryOption { source, from: survivor.member.clone(), data_loss: self.wal_loss(data), refused };
+            Some((data.estimated_revision().filter(|_| self.is_current(data)), option))
+        };
+        self.member_options(SurvivingData::committed, source)
+    }
+
+    /// Returns the options that use only a member's database.
+    fn database_options(&self) -> Vec<RankedOption> {
+        let source = |survivor: &Survivor, data: &SurvivingData| {
+            let (source, refused) =
+                (RecoverySource::Database { host: survivor.host.clone()? }, data.db_problem.clone());
+            let option =
+                RecoveryOption { source, from: survivor.member.clone(), data_loss: self.database_loss(data), refused };
+            Some((data.revision.filter(|_| self.is_current(data)), option))
+        };
+        self.member_options(|data| data.consistent_index, source)
+    }
+
+    /// Builds an option for each member that has data, in descending order of `sort_key`.
+    fn member_options(
+        &self,
+        sort_key: fn(&SurvivingData) -> Option<JsonU64>,
+        build: impl Fn(&Survivor, &SurvivingData) -> Option<RankedOption>,
+    ) -> Vec<RankedOption> {
+        let with_data = self.members.iter().filter_map(|survivor| Some((survivor, survivor.data.as_ref()?)));
+        let mut members: Vec<(&Survivor, &SurvivingData)> = with_data.collect();
+        members.sort_by_key(|(_, data)| Reverse(sort_key(data)));
+        members.into_iter().filter_map(|(survivor, data)| build(survivor, data)).collect()
+    }
+
+    /// Returns an option for each snapshot, in the given order.
+    fn snapshot_options(&self) -> Vec<RankedOption> {
+        let build = |snapshot: &Snapshot| {
+            let option = RecoveryOption {
+                source: RecoverySource::Snapshot { snapshot: snapshot.id.clone() },
+                from: snapshot.name.clone(),
+                data_loss: self.snapshot_loss(snapshot),
+                refused: snapshot.unusable_reason().unwrap_or_default(),
+            };
+            (snapshot.revision.filter(|_| self.is_current_snapshot(snapshot)), option)
+        };
+        self.snapshots.iter().map(build).collect()
+    }
+
+    /// Whether the data belongs to the current history. An unknown cluster ID counts as current.
+    fn is_current(&self, data: &SurvivingData) -> bool {
+        data.etcd_cluster.is_empty() || self.etcd_cluster_id.is_none_or(|etcd_id| etcd_id == data.etcd_cluster)
+    }
+
+    /// Whether the snapshot is known to belong to the current history.
+    fn is_current_snapshot(&self, snapshot: &Snapshot) -> bool {
+        snapshot.cluster.as_ref() == Some(self.cluster) && self.etcd_cluster_id == Some(snapshot.etcd_cluster.as_str())
+    }
+
+    /// Returns the newest revision in a snapshot or a mark, and the start of a sentence that names that source.
+    fn newest_observed(&self) -> Option<(JsonU64, String)> {
+        let from_snapshots = self.snapshots.iter().filter(|snapshot| self.is_current_snapshot(snapshot));
+        let from_snapshots =
+            from_snapshots.filter_map(|snapshot| Some((snapshot.revision?, format!("Snapshot {} has", snapshot.name))));
+        let mark = self
+            .marks
+            .last()
+            .map(|(at, revision)| (*revision, format!("At {} the console observed", at.to_utc_text())));
+        from_snapshots.chain(mark).max_by_key(|(revision, _)| *revision)
+    }
+
+    /// Describes the observed revisions that the member's data lacks, if there are any.
+    fn revision_loss(&self, data: &SurvivingData, reached: Option<JsonU64>) -> Option<String> {
+        if !self.is_current(data) {
+            return Some(DIFFERENT_HISTORY.to_owned());
+        }
+        let (reached, (newest, evidence)) = (reached?, self.newest_observed()?);
+        (newest > reached).then(|| {
+            let missing = pluralize(newest.0 - reached.0, "revision");
+            format!(
+                "{evidence} revision {newest}; this source reaches about revision {reached} and loses at least {missing}."
+            )
+        })
+    }
+
+    /// Returns the number of entries after `index` that other members know to be committed. Logs of different histories
+    /// are not compared.
+    fn missing_entries(&self, data: &SurvivingData, index: JsonU64) -> u64 {
+        if !self.is_current(data) {
+            return 0;
+        }
+        let others = self.members.iter().filter_map(|member| member.data.as_ref());
+        let commits = others.filter(|other| self.is_current(other)).filter_map(SurvivingData::committed);
+        commits.max().unwrap_or_default().0.saturating_sub(index.0)
+    }
+
+    /// Describes the possible loss on reachable members whose data could not be read, if there are any.
+    fn unknown_loss(&self) -> Option<String> {
+        let reasons: Vec<String> = self.members.iter().filter_map(Survivor::unknown_data_reason).collect();
+        (!reasons.is_empty()).then(|| {
+            format!("{}: any writes stored only there are lost, and their number is unknown.", reasons.join(". "))
+        })
+    }
+
+    /// Describes the data loss of a recovery from a survivor's database and WAL.
+    fn wal_loss(&self, data: &SurvivingData) -> String {
+        let committed = data.committed().unwrap_or_default();
+        let last = data.last.map_or(0, |last| last.index.0);
+        let known_loss = match self.missing_entries(data, committed) {
+            0 => None,
+            1 => Some("1 entry committed on other members is lost.".to_owned()),
+            n => Some(format!("{} committed on other members are lost.", format_entries(n))),
+        };
+        let mut sentences: Vec<String> = known_loss
+            .into_iter()
+            .chain(self.revision_loss(data, data.estimated_revision()))
+            .chain(self.unknown_loss())
+            .collect();
+        if sentences.is_empty() {
+            sentences.push("No entries known to be committed are lost.".into());
+        }
+        if last > committed.0 {
+            // etcd discards uncommitted entries when it starts a new single-member cluster.
+            let discarded = format_entries(last - committed.0);
+            sentences.push(format!("etcd discards {discarded} beyond the commit index in this WAL."));
+        }
+        sentences.push(UNDETECTABLE_LOSS.into());
+        sentences.join(" ")
+    }
+
+    /// Describes the data loss of a recovery from a survivor's database without its WAL.
+    fn database_loss(&self, data: &SurvivingData) -> String {
+        let known_loss = match data.consistent_index.map(|index| self.missing_entries(data, index)) {
+            None => Some("The lag between the database and the WAL is unknown.".to_owned()),
+            Some(0) => None,
+            Some(1) => Some("1 committed entry is not in the database and is lost.".into()),
+            Some(n) => Some(format!("{} are committed but not in the database, and are lost.", format_entries(n))),
+        };
+        let mut sentences: Vec<String> =
+            known_loss.into_iter().chain(self.revision_loss(data, data.revision)).chain(self.unknown_loss()).collect();
+        if sentences.is_empty() {
+            sentences.push("The database contains all entries known to be committed.".into());
+        }
+        sentences.push(UNDETECTABLE_LOSS.into());
+        sentences.join(" ")
+    }
+
+    /// Describes the data loss of a recovery from a snapshot.
+    fn snapshot_loss(&self, snapshot: &Snapshot) -> String {
+        if snapshot.cluster.as_ref() != Some(self.cluster) {
+            let name = &snapshot.cluster_name;
+            let origin = if name.is_empty() { "an unknown cluster" } else { name };
+            return format!("This snapshot is from {origin}: it replaces all data of this cluster.");
+        }
+        let different_history = !snapshot.etcd_cluster.is_empty()
+            && self.etcd_cluster_id.is_some_and(|etcd_id| etcd_id != snapshot.etcd_cluster);
+        let revision_count = match (snapshot.revision, self.newest_revision()) {
+            (Some(snapshot_revision), Some(newest)) if newest > snapshot_revision && !different_history => {
+                format!(": at least {}", pluralize(newest.0 - snapshot_revision.0, "revision"))
+            }
+            _ => String::new(),
+        };
+        let loss = match (snapshot.taken_at(), snapshot.revision) {
+            (Some(at), _) => {
+                let age = format_age(self.now.since(at));
+                format!("Everything written in the {age} since {} is lost{revision_count}.", at.to_utc_text())
+            }
+            (None, Some(revision)) => {
+                format!(
+                    "This snapshot was uploaded. Everything written after revision {revision} is lost{revision_count}."
+                )
+            }
+            (None, None) => {
+                "This snapshot was uploaded, and its age is unknown. Everything written since it was taken is \
+                 lost."
+                    .into()
+            }
+        };
+        if different_history { format!("{loss} {DIFFERENT_HISTORY}") } else { loss }
+    }
+
+    /// Returns the newest revision in any surviving data, snapshot or mark.
+    fn newest_revision(&self) -> Option<JsonU64> {
+        let data = self.members.iter().filter_map(|member| member.data.as_ref());
+        let revisions = data.filter(|data| self.is_current(data)).filter_map(|data| data.revision);
+        revisions.chain(self.newest_observed().map(|(revision, _)| revision)).max()
+    }
+}
+
+fn format_entries(n: u64) -> String {
+    if n == 1 { "1 entry".to_owned() } else { format!("{n} entries") }
+}
+
+fn format_age(millis: u64) -> String {
+    let minutes = millis / 60_000;
+    match minutes {
+        0..=1 => "minute".to_owned(),
+        2..=119 => format!("{minutes} minutes"),
+        120..=2879 => format!("{} hours", minutes / 60),
+        _ => format!("{} days", minutes / 1440),
+    }
+}
+
+#[cfg(test)]
+mod tests;

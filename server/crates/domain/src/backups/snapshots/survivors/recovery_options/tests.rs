@@ -1,0 +1,205 @@
+//! Tests of the order and the data loss of recovery options.
+
+use super::{super::tests::member, *};
+use crate::{
+    backups::snapshots::{SnapshotOrigin, SurvivorState},
+    ids::{SnapshotId, VaultId},
+};
+
+fn cluster_id() -> ClusterId {
+    ClusterId::from_random([1; 10])
+}
+
+/// An intact snapshot of the cluster, taken at time 0 and revision 100, with an unknown etcd cluster ID.
+fn snapshot(n: u8) -> Snapshot {
+    Snapshot {
+        id: SnapshotId::from_random([n; 10]),
+        vault: VaultId::from_random([1; 10]),
+        cluster: Some(cluster_id()),
+        name: format!("{n}.db"),
+        at: Timestamp(0),
+        member: "m1".into(),
+        revision: Some(JsonU64(100)),
+        bytes: JsonU64(1),
+        expected: JsonU64(1),
+        sha256: "ab".into(),
+        ..crate::fixtures::snapshot()
+    }
+}
+
+/// A snapshot with this etcd cluster ID and revision.
+fn snapshot_at(n: u8, etcd_id: &str, revision: u64) -> Snapshot {
+    Snapshot { etcd_cluster: etcd_id.into(), revision: Some(JsonU64(revision)), ..snapshot(n) }
+}
+
+fn options_for(members: &[Survivor], snapshots: &[Snapshot]) -> Vec<RecoveryOption> {
+    recovery_options(&cluster_id(), members, snapshots, &[], Timestamp(0))
+}
+
+/// Returns a label for each option, such as `log m1`, `database m1` or `1.db`.
+fn labels(options: &[RecoveryOption]) -> Vec<String> {
+    let name = |option: &RecoveryOption| match option.source {
+        RecoverySource::Survivor { .. } => format!("log {}", option.from),
+        RecoverySource::Database { .. } => format!("database {}", option.from),
+        RecoverySource::Snapshot { .. } => option.from.clone(),
+    };
+    options.iter().map(name).collect()
+}
+
+/// Returns the data loss of the WAL option and the database option of the member at `index`.
+fn data_loss(members: &[Survivor], index: usize) -> [String; 2] {
+    let options = options_for(members, &[]);
+    let loss_of = |name: &str| {
+        let index = labels(&options).iter().position(|label| label == name).expect("a way");
+        options[index].data_loss.clone()
+    };
+    let name = &members[index].member;
+    [loss_of(&format!("log {name}")), loss_of(&format!("database {name}"))]
+}
+
+#[test]
+fn each_snapshot_is_an_option_with_its_loss_or_refusal() {
+    let members = [member(1, SurvivorState::Running, Some((5, 300, 290, 280)))];
+    let uploaded = Snapshot { origin: SnapshotOrigin::Upload, ..snapshot(2) };
+    let locked = Snapshot { encrypted: true, locked: true, ..snapshot(3) };
+    let refused = Snapshot { rejected_by_etcd: true, problem: "etcd does not start with it".into(), ..snapshot(4) };
+    let foreign = Snapshot { cluster: None, cluster_name: "billing".into(), ..snapshot(5) };
+    let snapshots = [refused, snapshot(1), locked, uploaded, foreign];
+    let options = recovery_options(&cluster_id(), &members, &snapshots, &[], Timestamp(7_200_000));
+    assert_eq!(labels(&options), ["log m1", "database m1", "1.db", "2.db", "5.db", "4.db", "3.db"]);
+    let refused = |index: usize| options[index].refused.as_str();
+    assert!(
+        (0..5).all(|index| refused(index).is_empty()) && refused(5) == "etcd does not start with it",
+        "{options:?}"
+    );
+    assert!(refused(6).contains("age identity"), "{}", refused(6));
+    let loss = |index: usize| options[index].data_loss.as_str();
+    assert!(loss(2).starts_with("Everything written in the 2 hours since 1970-01-01"), "{}", loss(2));
+    assert!(loss(2).ends_with("is lost: at least 600 revisions."), "{}", loss(2));
+    // The upload time says nothing about the snapshot's age.
+    assert!(loss(3).ends_with("after revision 100 is lost: at least 600 revisions."), "{}", loss(3));
+    assert!(loss(4).starts_with("This snapshot is from billing"), "{}", loss(4));
+}
+
+#[test]
+fn recent_snapshot_ranks_above_a_stale_member() {
+    let stale = [member(1, SurvivorState::Running, Some((4, 300, 290, 280)))];
+    let options =
+        options_for(&stale, &[snapshot_at(1, "cafe", 9_000), snapshot_at(2, "cafe", 705), snapshot_at(3, "cafe", 500)]);
+    assert_eq!(labels(&options), ["1.db", "log m1", "2.db", "database m1", "3.db"]);
+    let expected =
+        "Snapshot 1.db has revision 9000; this source reaches about revision 710 and loses at least 8290 revisions.";
+    assert!(options[1].data_loss.starts_with(expected), "{}", options[1].data_loss);
+    assert!(options[3].data_loss.contains("about revision 700 and loses at least 8300"), "{}", options[3].data_loss);
+    // A WAL ranks above a snapshot with the same revision.
+    assert_eq!(labels(&options_for(&stale, &[snapshot_at(1, "cafe", 710)]))[0], "log m1");
+}
+
+#[test]
+fn newer_database_with_a_damaged_wal_ranks_above_a_stale_wal() {
+    let mut newer = member(2, SurvivorState::Failed, Some((5, 900, 890, 880)));
+    let data = newer.data.as_mut().expect("read");
+    (data.log_end, data.log_problem) = (WalState::Damaged, "a checksum is wrong".into());
+    let options = options_for(&[member(1, SurvivorState::Running, Some((4, 300, 300, 300))), newer], &[]);
+    assert_eq!(labels(&options), ["database m2", "log m1", "database m1", "log m2"]);
+    assert_eq!(options[3].refused, "a checksum is wrong");
+}
+
+#[test]
+fn revisions_of_a_different_history_are_not_compared() {
+    // A paused restore gave one member new data with bumped revisions.
+    let mut restored = member(1, SurvivorState::Held, Some((2, 9, 9, 9)));
+    let data = restored.data.as_mut().expect("read");
+    (data.etcd_cluster, data.revision) = ("beef".into(), Some(JsonU64(1_000_000)));
+    let position = Some((5, 300, 290, 290));
+    let members = [restored, member(2, SurvivorState::Held, position), member(3, SurvivorState::Unreachable, None)];
+    let all_with_data = [members[0].clone(), members[1].clone(), member(3, SurvivorState::Held, position)];
+    let options = options_for(&all_with_data, &[snapshot_at(1, "beef", 2_000_000), snapshot(2)]);
+    assert_eq!(labels(&options)[..2], ["log m2", "log m3"]);
+    assert_eq!(labels(&options)[6..], ["1.db", "2.db"], "where nothing can be compared, all stay as they are");
+    let [log, _] = data_loss(&all_with_data, 0);
+    assert!(log.starts_with(DIFFERENT_HISTORY), "{log}");
+    assert!(
+        options[6].data_loss.ends_with(DIFFERENT_HISTORY) && !options[6].data_loss.contains("at least"),
+        "{}",
+        options[6].data_loss
+    );
+    // In a tie, the higher-ranked member determines the cluster ID.
+    assert_eq!(most_common_cluster_id(&members), Some("beef"));
+}
+
+#[test]
+fn data_loss_includes_revisions_that_the_console_observed() {
+    let members = [member(1, SurvivorState::Running, Some((5, 300, 290, 290)))];
+    let loss = |revision| {
+        let marks = [(Timestamp(0), JsonU64(5)), (Timestamp(60_000), JsonU64(revision))];
+        recovery_options(&cluster_id(), &members, &[], &marks, Timestamp(0)).remove(0).data_loss
+    };
+    assert!(loss(711).starts_with(
+        "At 1970-01-01 00:01:00 UTC the console observed revision 711; this source reaches about revision 710"
+    ));
+    assert!(loss(711).contains("at least 1 revision."), "{}", loss(711));
+    assert!(loss(710).starts_with("No entries known to be committed are lost."), "{}", loss(710));
+}
+
+#[test]
+fn data_loss_counts_missing_committed_entries() {
+    let members = [
+        member(1, SurvivorState::Running, Some((5, 300, 290, 280))),
+        member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
+    ];
+    let ([log, database], [second_log, second_database]) = (data_loss(&members, 0), data_loss(&members, 1));
+    assert!(
+        log.starts_with("5 entries committed on other members") && log.contains("discards 10 entries beyond"),
+        "{log}"
+    );
+    assert!(second_log.starts_with("No entries"), "{second_log}");
+    assert!(database.starts_with("15 entries are committed but not in the database"), "{database}");
+    assert!(second_database.starts_with("The database contains all entries"), "{second_database}");
+    assert_eq!((format_age(30_000).as_str(), format_age(7_200_000).as_str()), ("minute", "2 hours"));
+}
+
+#[test]
+fn higher_commit_index_ranks_above_a_longer_wal() {
+    let members = [
+        member(1, SurvivorState::Running, Some((5, 300, 290, 280))),
+        member(2, SurvivorState::Running, Some((5, 299, 295, 295))),
+    ];
+    assert_eq!(labels(&options_for(&members, &[])), ["log m2", "database m2", "log m1", "database m1"]);
+}
+
+#[test]
+fn unreadable_or_moved_data_is_reported_as_unknown_loss() {
+    let position = Some((5, 300, 290, 290));
+    let unreadable = Survivor { problem: "Input/output error".into(), ..member(2, SurvivorState::Failed, None) };
+    for loss in data_loss(&[member(1, SurvivorState::Running, position), unreadable], 0) {
+        assert!(loss.starts_with("The data of m2 could not be read (Input/output error)"), "{loss}");
+        assert!(!loss.contains("No entries") && !loss.contains("contains all entries"), "{loss}");
+    }
+    // A rollback may leave the data moved aside, whether or not the host is held.
+    for state in [SurvivorState::Held, SurvivorState::Stopped] {
+        let aside = "/var/lib/etcd/aside-tok/member".into();
+        let emptied = Survivor { moved_data_path: aside, ..member(2, state, None) };
+        let [loss, _] = data_loss(&[member(1, SurvivorState::Running, position), emptied], 0);
+        let expected_start = "The data of m2 was moved aside by an earlier operation (/var/lib/etcd/aside-tok/member)";
+        assert!(loss.starts_with(expected_start), "{loss}");
+    }
+}
+
+#[test]
+fn data_loss_uses_the_singular_for_one_entry() {
+    let members =
+        [member(1, SurvivorState::Running, Some((5, 9, 8, 8))), member(2, SurvivorState::Running, Some((5, 9, 9, 8)))];
+    let [log, database] = data_loss(&members, 0);
+    assert!(log.starts_with("1 entry committed on other members is lost."), "{log}");
+    assert!(database.starts_with("1 committed entry is not in the database"), "{database}");
+}
+
+#[test]
+fn an_applied_entry_is_not_reported_as_lost() {
+    let loss = |applied| {
+        options_for(&[member(1, SurvivorState::Running, Some((2, 42, 41, applied)))], &[]).remove(0).data_loss
+    };
+    assert!(!loss(42).contains("discards"), "{}", loss(42));
+    assert!(loss(41).contains("discards 1 entry beyond"), "{}", loss(41));
+}

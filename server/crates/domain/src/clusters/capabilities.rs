@@ -1,0 +1,283 @@
+//! Determines which operation kinds can run on a cluster. Used by adoption, menus, recovery options and the planner.
+//!
+//! The result depends only on stored facts. A plan checks quorum, disk space and other changing conditions.
+
+use super::{ClusterMemberRecord, ClusterRecord, Scheme};
+use crate::{
+    etcd::version::Version,
+    operations::{
+        OperationKind,
+        plan::{Check, Verdict},
+    },
+    pki::ClusterPki,
+};
+use serde::{Deserialize, Serialize};
+
+const REMEDY_REGISTER_HOST: &str = "Register the host, then select it under Actions → Connection";
+const REMEDY_REDISCOVER: &str = "If etcd runs under systemd, select the member's host again under Actions → Connection. Otherwise, \
+     use the tool that starts etcd";
+const REMEDY_IMPORT_CA: &str =
+    "On the Security tab, import the CA with its key, or supply a certificate for the member";
+
+/// Whether a kind of operation can run on a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Capability {
+    /// Operation kind, such as `add_member`.
+    pub kind: String,
+    /// Whether the kind can run. Its plan also checks current conditions, such as quorum.
+    pub possible: bool,
+    /// Why the kind cannot run or, if it can, what it leaves to you. Empty if nothing is restricted.
+    pub reason: String,
+    /// What removes the restriction; empty if there is nothing to do.
+    pub remedy: String,
+}
+
+/// A restriction on one operation kind.
+struct Limit {
+    possible: bool,
+    reason: String,
+    remedy: &'static str,
+}
+
+fn refused(reason: impl Into<String>, remedy: &'static str) -> Option<Limit> {
+    Some(Limit { possible: false, reason: reason.into(), remedy })
+}
+
+/// Returns the capability of every operation kind.
+pub fn capabilities(record: &ClusterRecord, pki: &ClusterPki) -> Vec<Capability> {
+    OperationKind::ALL.iter().map(|&kind| capability(record, pki, kind)).collect()
+}
+
+/// Whether `kind` can run on a cluster, and if not, what would enable it.
+pub fn capability(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Capability {
+    let limits = [version_limit(record, kind), member_limit(record, kind), certificate_limit(record, pki, kind)];
+    // The first refusal, or else the first restriction.
+    let limit = limits.into_iter().flatten().min_by_key(|limit| limit.possible);
+    let Limit { possible, reason, remedy } =
+        limit.unwrap_or(Limit { possible: true, reason: String::new(), remedy: "" });
+    Capability { kind: kind.name().into(), possible, reason, remedy: remedy.into() }
+}
+
+/// Summarizes capabilities as one passed check for the unrestricted kinds and a warning for each restriction. Kinds
+/// that do not apply to `scheme` are omitted.
+pub fn capability_checks(capabilities: &[Capability], scheme: Scheme) -> Vec<Check> {
+    use OperationKind as K;
+    let relevant = |kind: &K| match kind {
+        K::AdoptCluster | K::FinishRemoval | K::InstallCluster | K::RotateSshKey => false,
+        K::EnableTls => scheme == Scheme::Http,
+        K::RenewCertificates | K::RotateCa => scheme == Scheme::Https,
+        _ => true,
+    };
+    let mut groups: Vec<(&Capability, Vec<&str>)> = Vec::new();
+    for capability in capabilities {
+        let Some(kind) = K::parse(&capability.kind).filter(relevant) else { continue };
+        match groups.iter_mut().find(|(other, _)| other.reason == capability.reason) {
+            Some((_, labels)) => labels.push(kind.label()),
+            None => groups.push((capability, vec![kind.label()])),
+        }
+    }
+    groups.sort_by_key(|(capability, _)| capability.possible);
+    let check = |(Capability { possible, reason, remedy, .. }, labels): (&Capability, Vec<&str>)| {
+        let labels = labels.join(", ");
+        let (verdict, message) = match (*possible, reason.is_empty()) {
+            (true, true) => (Verdict::Pass, format!("Available: {labels}")),
+            (true, false) => (Verdict::Warn, format!("Restricted: {labels}. {reason}")),
+            (false, _) => (Verdict::Warn, format!("Not available: {labels}. {reason}")),
+        };
+        Check::new("capability", "", verdict, message, remedy)
+    };
+    groups.into_iter().map(check).collect()
+}
+
+/// The access that an operation kind needs on a member's host.
+#[derive(Clone, Copy)]
+enum Access {
+    Service,
+    Configuration,
+}
+
+/// The number of members on which an operation kind needs that access.
+enum RequiredMembers {
+    All,
+    /// At least one; the text says what happens to the others.
+    AtLeastOne(&'static str),
+    /// None; the text says what happens to members without it.
+    Optional(&'static str),
+}
+
+fn required_access(kind: OperationKind) -> Option<(Access, RequiredMembers)> {
+    use {Access::*, OperationKind as K, RequiredMembers::*};
+    Some(match kind {
+        K::DowngradeCluster
+        | K::EditSettings
+        | K::EnableTls
+        | K::RenewCertificates
+        | K::RestoreInPlace
+        | K::ReturnFromRestore
+        | K::RotateCa
+        | K::UpgradeCluster => (Configuration, All),
+        K::AddMember | K::ReplaceMember => {
+            (Configuration, AtLeastOne("You must update initial-cluster on some members"))
+        }
+        K::RepairCorruption | K::RepairDrift | K::UpdateMemberUrls => {
+            (Configuration, AtLeastOne("Not available for some members"))
+        }
+        K::RescueCluster => (Configuration, AtLeastOne("Some members are left out, and you must stop them")),
+        K::RollingRestart => (Service, AtLeastOne("Not available for some members")),
+        K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => (Service, Optional("You must stop etcd yourself")),
+        K::AdoptCluster
+        | K::Compact
+        | K::CopyKeys
+        | K::Defragment
+        | K::DeleteKeys
+        | K::FinishRemoval
+        | K::ImportKeys
+        | K::InstallCluster
+        | K::MoveLeader
+        | K::PromoteMember
+        | K::ReclaimSpace
+        | K::RestoreNew
+        | K::RotateSshKey
+        | K::SetAuthentication => return None,
+    })
+}
+
+fn version_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+    use OperationKind as K;
+    let changes_members = required_access(kind).is_some() || matches!(kind, K::MoveLeader | K::PromoteMember);
+    if record.version >= Version::OLDEST_MANAGED
+        || !changes_members
+        || matches!(kind, K::RepairCorruption | K::UninstallCluster | K::UpgradeCluster)
+    {
+        return None;
+    }
+    refused(format!("The cluster runs etcd {}", record.version), "Upgrade etcd to 3.5 or later")
+}
+
+/// Why the console lacks `access` to a member.
+fn obstacle(member: &ClusterMemberRecord, access: Access) -> Option<String> {
+    if member.host.is_none() {
+        return Some("its host is not registered in the console".into());
+    }
+    let unreadable = member.layout.unreadable().filter(|_| matches!(access, Access::Configuration));
+    member.layout.check_controllable().err().or(unreadable.map(str::to_owned))
+}
+
+fn member_limit(record: &ClusterRecord, kind: OperationKind) -> Option<Limit> {
+    let (access, needed) = required_access(kind)?;
+    let blocked: Vec<(&ClusterMemberRecord, String)> =
+        record.members.iter().filter_map(|member| Some((member, obstacle(member, access)?))).collect();
+    let remedy = if blocked.first()?.0.host.is_none() { REMEDY_REGISTER_HOST } else { REMEDY_REDISCOVER };
+    let mut groups: Vec<(Vec<&str>, &str)> = Vec::new();
+    for (member, reason) in &blocked {
+        match groups.iter_mut().find(|(_, group_reason)| group_reason == reason) {
+            Some((names, _)) => names.push(&member.name),
+            None => groups.push((vec![member.name.as_str()], reason.as_str())),
+        }
+    }
+    let details: Vec<String> = groups.iter().map(|(names, reason)| format!("{}: {reason}", names.join(", "))).collect();
+    let details = details.join("; ");
+    let consequence = match needed {
+        RequiredMembers::AtLeastOne(consequence) if blocked.len() < record.members.len() => consequence,
+        RequiredMembers::Optional(consequence) => consequence,
+        RequiredMembers::All | RequiredMembers::AtLeastOne(_) => {
+            return refused(format!("The console cannot manage {details}"), remedy);
+        }
+    };
+    Some(Limit { possible: true, reason: format!("{consequence} ({details})"), remedy })
+}
+
+fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKind) -> Option<Limit> {
+    use OperationKind as K;
+    let plain = |url: &String| url.starts_with("http:");
+    let client_tls = record.scheme == Scheme::Https;
+    let peer_tls = record.members.iter().any(|member| !plain(&member.peer_url));
+    let no_issuer = pki.current.is_none() && pki.supplied.is_empty();
+    match kind {
+        // Only the plan can see whether the new host already has a certificate.
+        K::AddMember | K::ReplaceMember if (client_tls || peer_tls) && no_issuer => {
+            let reason =
+                "The console does not have the CA key, so the new member's host must already have a certificate";
+            Some(Limit { possible: true, reason: reason.into(), remedy: REMEDY_IMPORT_CA })
+        }
+        K::RenewCertificates if client_tls && no_issuer => {
+            refused("The console does not have the CA key", REMEDY_IMPORT_CA)
+        }
+        K::RenewCertificates | K::RotateCa if !client_tls => {
+            refused("The cluster does not use TLS", "Enable TLS first")
+        }
+        K::EnableTls if client_tls && !record.members.iter().any(|member| plain(&member.peer_url)) => {
+            refused("The cluster already uses TLS", "")
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{HostId, clusters::Layout, fixtures::cluster_record};
+    use OperationKind as K;
+
+    fn cluster(scheme: Scheme, layouts: &[Layout]) -> ClusterRecord {
+        let member = |(n, layout): (u8, &Layout)| ClusterMemberRecord {
+            name: format!("m{n}"),
+            host: Some(HostId::from_random([n; 10])),
+            client_url: format!("{}://db{n}:2379", scheme.as_str()),
+            peer_url: format!("{}://db{n}:2380", scheme.as_str()),
+            data_dir: "/var/lib/etcd".into(),
+            layout: layout.clone(),
+        };
+        ClusterRecord { scheme, members: (1..).zip(layouts).map(member).collect(), ..cluster_record() }
+    }
+
+    fn capability_of(record: &ClusterRecord, kind: K) -> Capability {
+        capability(record, &ClusterPki::default(), kind)
+    }
+
+    fn unavailable_kinds(record: &ClusterRecord) -> Vec<K> {
+        K::ALL.iter().copied().filter(|&kind| !capability_of(record, kind).possible).collect()
+    }
+
+    #[test]
+    fn only_tls_restricts_a_cluster_under_systemd() {
+        let from_release_0_1_0 =
+            Layout { conf: String::new(), unmanaged_reason: "its settings are flags".into(), ..Layout::default() };
+        let layouts = [Layout::default(), from_release_0_1_0];
+        assert_eq!(unavailable_kinds(&cluster(Scheme::Http, &layouts)), [K::RenewCertificates, K::RotateCa]);
+        let tls = cluster(Scheme::Https, &layouts);
+        assert_eq!(unavailable_kinds(&tls), [K::EnableTls, K::RenewCertificates]);
+        assert_eq!(capability_of(&tls, K::AddMember).remedy, REMEDY_IMPORT_CA);
+    }
+
+    #[test]
+    fn members_in_containers_support_api_only_operations() {
+        let container = Layout::unmanaged("its etcd runs in a container");
+        let all = cluster(Scheme::Http, &[container.clone(), container.clone()]);
+        for kind in [K::MoveLeader, K::PromoteMember, K::RemoveMember, K::ImportKeys, K::SetAuthentication] {
+            assert!(capability_of(&all, kind).possible, "{kind:?}");
+        }
+        for kind in [K::AddMember, K::RollingRestart, K::RestoreInPlace, K::RescueCluster] {
+            assert_eq!(
+                capability_of(&all, kind).reason,
+                "The console cannot manage m1, m2: its etcd runs in a container"
+            );
+        }
+        let mixed = cluster(Scheme::Http, &[Layout::default(), container]);
+        let recovery = capability_of(&mixed, K::RescueCluster);
+        assert!(recovery.possible && recovery.reason.contains("m2"), "{recovery:?}");
+        assert!(!capability_of(&mixed, K::RestoreInPlace).possible);
+    }
+
+    #[test]
+    fn an_unreadable_unit_can_restart_and_an_old_version_is_only_monitored() {
+        let script =
+            cluster(Scheme::Http, &[Layout { unmanaged_reason: "it runs a script".into(), ..Layout::default() }]);
+        assert!(
+            capability_of(&script, K::RollingRestart).possible && !capability_of(&script, K::EditSettings).possible
+        );
+        let old = ClusterRecord { version: Version::new(3, 4, 23), ..cluster(Scheme::Http, &[Layout::default()]) };
+        assert!(capability_of(&old, K::CopyKeys).possible && !capability_of(&old, K::MoveLeader).possible);
+    }
+}

@@ -1,0 +1,195 @@
+//! Configuration drift: the files on a cluster's hosts, and how they differ from the expected configuration.
+//!
+//! Member-specific settings (name, URLs, peers) are compared with the cluster's confirmed membership. Shared settings
+//! are compared with the value that a majority of members has, so adopted clusters are evaluated in the same way.
+
+use crate::{
+    etcd::version::Version,
+    ids::{HostId, MemberId},
+    operations::plan::DiffLine,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A file on a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(as = SeenFile))]
+pub struct ObservedFile {
+    /// Path.
+    pub path: String,
+    /// `owner:group mode`; empty if it could not be read.
+    pub ownership: String,
+    /// Content.
+    pub text: String,
+    /// The changes that a repair would make; empty if the file has no drift.
+    pub diff: Vec<DiffLine>,
+}
+
+/// A difference from the expected configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Drift {
+    /// A setting name, or `unit`, `drop-in`, `owner`, `enabled` or `version`.
+    #[serde(rename = "what")]
+    pub subject: String,
+    /// The actual value; empty if absent.
+    pub found: String,
+    /// The expected value.
+    pub expected: String,
+    /// Whether the `repair_drift` operation can repair it.
+    pub repairable: bool,
+}
+
+/// The configuration of one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MemberConfig {
+    /// The member.
+    pub id: MemberId,
+    /// Member name.
+    pub name: String,
+    /// The member's host.
+    pub host: Option<HostId>,
+    /// Why the configuration could not be read; empty on success.
+    pub problem: String,
+    /// Why the console cannot manage this member's service or files; empty if it can manage both.
+    #[serde(default)]
+    #[serde(rename = "not_here")]
+    pub unmanaged_reason: String,
+    /// The configuration file or environment files, the unit and its drop-ins. The values of private variables are
+    /// hidden.
+    pub files: Vec<ObservedFile>,
+    /// Settings in the unit that etcd ignores because it is started with `--config-file`.
+    #[serde(rename = "dead")]
+    pub ignored_settings: Vec<String>,
+    /// Differences from the expected configuration; empty if there are none.
+    pub drift: Vec<Drift>,
+}
+
+/// A member's effective settings, by etcd's flag names.
+pub type Settings = BTreeMap<String, String>;
+
+/// Whether members can have different values for a setting. That includes paths, such as certificates that are named
+/// after their host, and the bootstrap method, which differs for a member that joined later.
+fn is_member_specific(name: &str) -> bool {
+    ["name", "initial-cluster", "initial-cluster-state"].contains(&name)
+        || name.starts_with("discovery")
+        || ["-urls", "-dir", "-file"].iter().any(|suffix| name.ends_with(suffix))
+}
+
+/// The expected values of the member-specific settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpectedIdentity {
+    pub name: String,
+    pub peer_url: String,
+    pub client_url: String,
+    /// Comma-separated `name=peer URL` of all members; `None` if the member uses a discovery service.
+    pub initial_cluster: Option<String>,
+}
+
+/// The value that a majority of `members` have, for each setting that they are expected to share.
+pub fn majority_settings(members: &[&Settings]) -> Settings {
+    let has_majority = |name: &String, value: &String| {
+        2 * members.iter().filter(|member| member.get(name) == Some(value)).count() > members.len()
+    };
+    let all = members.iter().flat_map(|member| member.iter());
+    let common = all.filter(|(name, value)| !is_member_specific(name) && has_majority(name, value));
+    common.map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// The differences between a member's settings and the expected ones.
+pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Settings) -> Vec<Drift> {
+    let mut drift = Vec::new();
+    let mut expect = |key: &str, expected: &str, matches: &dyn Fn(&str) -> bool| {
+        let value = settings.get(key).map_or("", String::as_str);
+        // The result of a shell's command substitution is not known.
+        if !matches(value) && !value.contains("$(") {
+            drift.push(Drift {
+                subject: key.to_owned(),
+                found: value.to_owned(),
+                expected: expected.to_owned(),
+                repairable: true,
+            });
+        }
+    };
+    let split_list = |text: &str| text.split(',').map(|part| part.trim().to_owned()).collect::<BTreeSet<String>>();
+    expect("name", &identity.name, &|value| value == identity.name);
+    if let Some(peers) = &identity.initial_cluster {
+        expect("initial-cluster", peers, &|value| split_list(value) == split_list(peers));
+    }
+    expect("initial-cluster-state", "existing", &|value| value == "existing");
+    expect("initial-advertise-peer-urls", &identity.peer_url, &|value| split_list(value).contains(&identity.peer_url));
+    expect("advertise-client-urls", &identity.client_url, &|value| split_list(value).contains(&identity.client_url));
+    for (key, majority_value) in shared {
+        expect(key, majority_value, &|value| value == majority_value);
+    }
+    for (key, value) in settings.iter().filter(|(key, _)| !is_member_specific(key) && !shared.contains_key(*key)) {
+        // Most members do not have this setting, so the user must decide which configuration is correct.
+        drift.push(Drift { subject: key.clone(), found: value.clone(), expected: String::new(), repairable: false });
+    }
+    drift
+}
+
+/// Returns the drift if the installed version is not the expected version.
+pub fn version_drift(installed: Option<Version>, expected: Version) -> Option<Drift> {
+    (installed != Some(expected)).then(|| Drift {
+        subject: "version".into(),
+        found: installed.map_or_else(String::new, |v| v.to_string()),
+        expected: expected.to_string(),
+        repairable: false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity() -> ExpectedIdentity {
+        ExpectedIdentity {
+            name: "lab1".into(),
+            peer_url: "http://10.0.0.1:2380".into(),
+            client_url: "http://10.0.0.1:2379".into(),
+            initial_cluster: Some("lab1=http://10.0.0.1:2380,lab2=http://10.0.0.2:2380".into()),
+        }
+    }
+
+    fn settings(overrides: &[(&str, &str)]) -> Settings {
+        let defaults = [
+            ("name", "lab1"),
+            ("initial-cluster-state", "existing"),
+            ("initial-cluster", "lab2=http://10.0.0.2:2380,lab1=http://10.0.0.1:2380"),
+            ("initial-advertise-peer-urls", "http://10.0.0.1:2380"),
+            ("advertise-client-urls", "http://10.0.0.1:2379"),
+            ("quota-backend-bytes", "5"),
+        ];
+        defaults.iter().chain(overrides).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn drift_expects_majority_values_and_ignores_peer_order() {
+        let (a, b) = (settings(&[]), settings(&[("quota-backend-bytes", "1"), ("log-level", "debug")]));
+        let shared = majority_settings(&[&a, &a, &b]);
+        assert_eq!(differences(&a, &identity(), &shared), []);
+        let drift = differences(&b, &identity(), &shared);
+        let subjects: Vec<(&str, bool)> = drift.iter().map(|d| (d.subject.as_str(), d.repairable)).collect();
+        assert_eq!(subjects, [("quota-backend-bytes", true), ("log-level", false)]);
+    }
+
+    #[test]
+    fn drift_detects_stale_initial_cluster_and_bootstrap_state() {
+        let old = settings(&[("initial-cluster-state", "new"), ("initial-cluster", "lab1=http://10.0.0.1:2380")]);
+        let subjects: Vec<String> =
+            differences(&old, &identity(), &BTreeMap::new()).into_iter().map(|d| d.subject).collect();
+        assert_eq!(subjects, ["initial-cluster", "initial-cluster-state", "quota-backend-bytes"]);
+    }
+
+    #[test]
+    fn paths_and_the_bootstrap_method_can_differ() {
+        let first = settings(&[("discovery-srv", "example.net"), ("cert-file", "/etc/ssl/lab1.pem")]);
+        let later = settings(&[("cert-file", "/etc/ssl/lab3.pem"), ("wal-dir", "/wal")]);
+        let shared = majority_settings(&[&first, &first, &later]);
+        assert_eq!(differences(&later, &identity(), &shared), []);
+        assert_eq!(differences(&first, &identity(), &shared), []);
+    }
+}

@@ -1,0 +1,57 @@
+//! The unit and configuration file of etcd on a member's host. If the console does not understand a setup, it records
+//! the reason and does not manage it. `operations::discover` detects the layout.
+
+use crate::etcd::conf::CONF_PATH;
+use serde::{Deserialize, Serialize};
+
+/// The unit name that the console installs.
+pub const DEFAULT_UNIT: &str = "etcd.service";
+
+/// The etcd unit and configuration file on a member's host. The default is `etcd.service` with `/etc/etcd/etcd.conf`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Layout {
+    /// The systemd unit; empty if etcd has no unit that the console can stop and start.
+    pub unit: String,
+    /// Path of the YAML configuration file, or of the unit if its configuration is not understood; otherwise empty.
+    pub conf: String,
+    /// Why the console cannot manage this member's service or files; empty if it can manage both.
+    #[serde(rename = "not_here")]
+    pub unmanaged_reason: String,
+}
+
+impl Default for Layout {
+    fn default() -> Self {
+        Self { unit: DEFAULT_UNIT.into(), conf: CONF_PATH.into(), unmanaged_reason: String::new() }
+    }
+}
+
+impl Layout {
+    /// Whether this is the layout that the console installs.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Checks that the console can stop and start this member's etcd. The error is the reason why it cannot.
+    pub fn check_controllable(&self) -> Result<(), String> {
+        if self.unit.is_empty() { Err(self.reason()) } else { Ok(()) }
+    }
+
+    /// A member that the console cannot stop, start or configure.
+    pub fn unmanaged(reason: impl Into<String>) -> Self {
+        Self { unit: String::new(), conf: String::new(), unmanaged_reason: reason.into() }
+    }
+
+    /// Why discovery could not read the unit's configuration. Release 0.1.0 also stored a reason, but no file, for
+    /// variables and flags, which are supported now.
+    pub(super) fn unreadable(&self) -> Option<&str> {
+        (!self.conf.is_empty() && !self.unmanaged_reason.is_empty()).then_some(&self.unmanaged_reason)
+    }
+
+    fn reason(&self) -> String {
+        match self.unmanaged_reason.as_str() {
+            "" => "the console cannot determine how etcd is started on this host".to_owned(),
+            reason => reason.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Messages on a browser tab's event stream. Each message is self-contained, so a client that missed some is up to date
+//! after the next message of each type. Only operation output is replayed, by `seq`.
+
+use crate::{
+    backups::snapshots::Snapshot,
+    clusters::{ClusterEvent, ClusterView, fleet::BulkCheckProgress, journal::MemberJournal},
+    ids::{ClusterId, HostId, OperationId, SnapshotId},
+    keys::KeyWatchEvents,
+    operations::{LogEntry, OperationSummary, OutputLine, StepState, approval::ApprovalRequest},
+};
+use serde::{Deserialize, Serialize};
+
+/// An event stream message. The SSE event name is its `type`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case", tag = "type")]
+pub enum LiveMessage {
+    /// First message on every connection.
+    Hello {
+        /// The console's version. A page from a different version offers to reload.
+        version: String,
+    },
+    /// The complete state of a cluster.
+    Cluster {
+        /// The view.
+        view: Box<ClusterView>,
+    },
+    /// A cluster was removed from the console.
+    ClusterGone {
+        /// The cluster.
+        cluster: ClusterId,
+    },
+    /// A cluster event occurred.
+    ClusterEvent {
+        /// The event.
+        event: ClusterEvent,
+    },
+    /// An operation's progress changed.
+    Operation {
+        /// Operation summary.
+        summary: OperationSummary,
+        /// State of each step.
+        steps: Vec<StepState>,
+        /// The log entry that caused the change, if any.
+        entry: Option<LogEntry>,
+    },
+    /// Output of an operation that the client subscribes to.
+    Output {
+        /// The operation.
+        operation: OperationId,
+        /// The lines.
+        lines: Vec<OutputLine>,
+    },
+    /// New journal lines from a member of the subscribed cluster, sent at most once per second. The first message
+    /// contains the most recent lines.
+    Journal {
+        /// The cluster.
+        cluster: ClusterId,
+        /// The lines.
+        journal: MemberJournal,
+    },
+    /// Key changes under the watched prefix, sent at most five times per second.
+    Keys {
+        /// The cluster.
+        cluster: ClusterId,
+        /// The changes.
+        news: KeyWatchEvents,
+    },
+    /// An approval request was created or decided.
+    Approval {
+        /// The current state of the request.
+        request: ApprovalRequest,
+    },
+    /// A host changed and should be reloaded.
+    HostChanged {
+        /// The host.
+        host: HostId,
+    },
+    /// A bulk host check made progress or finished.
+    HostSweep {
+        /// Progress of the check.
+        sweep: BulkCheckProgress,
+    },
+    /// A snapshot started, made progress (sent at most once per second), finished or changed.
+    Snapshot {
+        /// The current state of the snapshot.
+        snapshot: Box<Snapshot>,
+    },
+    /// A snapshot was deleted.
+    SnapshotGone {
+        /// The snapshot.
+        snapshot: SnapshotId,
+    },
+    /// A console backup finished or the schedule changed. Console backups should be reloaded.
+    ConsoleBackups,
+    /// Findings changed and should be reloaded. Sent about once per second at most.
+    Findings,
+    /// The session ended (logout, disabled account, role change or expiry). The stream closes after this message.
+    Goodbye {
+        /// The reason.
+        reason: String,
+    },
+}

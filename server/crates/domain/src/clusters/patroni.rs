@@ -1,0 +1,185 @@
+//! Patroni clusters that use etcd, and the effect of a write outage on them. `quorate_etcd::patroni` reads their state.
+//!
+//! Patroni demotes its primary if it cannot renew the leader key for `retry_timeout` (see "Dynamic Configuration
+//! Settings" in Patroni's documentation), unless `failsafe_mode` is on and it reaches all replicas ("DCS Failsafe
+//! Mode").
+
+use crate::etcd::version::Version;
+use serde::{Deserialize, Serialize};
+
+/// A PostgreSQL cluster managed by Patroni.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PatroniScope {
+    /// Scope name.
+    pub scope: String,
+    /// The key prefix that contains the scope, such as `/service/`.
+    pub namespace: String,
+    /// The Citus group, if the scope has groups.
+    pub group: Option<u32>,
+    /// TTL of the leader key in seconds.
+    pub ttl: u32,
+    /// Seconds for which Patroni retries while etcd is unavailable.
+    pub retry_timeout: u32,
+    /// Whether the primary keeps running without etcd while it can reach all replicas.
+    pub failsafe_mode: bool,
+    /// The member that holds the leader key.
+    pub leader: Option<String>,
+    /// Whether the cluster was initialized.
+    pub initialized: bool,
+}
+
+/// A running Patroni node, as it registers itself in its scope.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PatroniNode {
+    pub name: String,
+    /// The Patroni version that the node reports.
+    pub version: Option<Version>,
+}
+
+impl PatroniNode {
+    /// Whether the node lists members and renews leases without logging in, as Patroni did before 3.3.9, 4.0.8 and
+    /// 4.1.1.
+    pub fn skips_login(&self) -> bool {
+        self.version.is_some_and(|version| match (version.major, version.minor) {
+            (4, 0) => version.patch < 8,
+            (4, 1) => version.patch < 1,
+            _ => version < Version::new(3, 3, 9),
+        })
+    }
+}
+
+/// The advice for a node that [skips the login](PatroniNode::skips_login).
+pub const LOGIN_FIX: &str = "Upgrade Patroni to 3.3.9, 4.0.8, 4.1.1 or later";
+
+/// Lists the names of `nodes` with their versions.
+pub fn describe_nodes<'a>(nodes: impl IntoIterator<Item = &'a PatroniNode>) -> String {
+    let describe = |PatroniNode { name, version }: &PatroniNode| match version {
+        Some(version) => format!("{name} (Patroni {version})"),
+        None => format!("{name} (unknown Patroni version)"),
+    };
+    nodes.into_iter().map(describe).collect::<Vec<_>>().join(", ")
+}
+
+/// Whether this etcd release requires a login for member lists and lease renewal when authentication is enabled.
+pub fn etcd_requires_login(etcd: Version) -> bool {
+    match (etcd.major, etcd.minor) {
+        (3, 4) => etcd.patch >= 42,
+        (3, 5) => etcd.patch >= 28,
+        _ => etcd >= Version::new(3, 6, 9),
+    }
+}
+
+/// The maximum time for which a cluster rejects writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteOutage {
+    Seconds(u32),
+    /// Writes never resume.
+    Permanent,
+}
+
+impl WriteOutage {
+    /// A leadership transfer: at most one election timeout, plus a margin for a slow disk.
+    pub const LEADER_TRANSFER: Self = Self::Seconds(2);
+}
+
+impl PatroniScope {
+    /// The scope with its Citus group, for display.
+    pub fn name(&self) -> String {
+        self.group.map_or_else(|| self.scope.clone(), |group| format!("{} (Citus group {group})", self.scope))
+    }
+
+    /// Returns the scope's key prefix.
+    pub fn prefix(&self) -> String {
+        let group = self.group.map(|group| format!("{group}/")).unwrap_or_default();
+        format!("{}{}/{group}", self.namespace, self.scope)
+    }
+
+    /// Returns a warning if a write outage of `seconds` would affect this scope.
+    pub fn outage_warning(&self, seconds: u32) -> Option<String> {
+        let Self { scope, retry_timeout, failsafe_mode, .. } = self;
+        if seconds < *retry_timeout {
+            return None;
+        }
+        let consequence = if *failsafe_mode {
+            "its primary keeps running only while it can reach all replicas (failsafe_mode)"
+        } else {
+            "its primary will be demoted, and PostgreSQL will reject writes until etcd accepts them again"
+        };
+        let (name, group) = (self.name(), self.group.map(|group| format!(" --group {group}")).unwrap_or_default());
+        Some(format!(
+            "Patroni cluster {name} waits {retry_timeout} s for etcd, but writes may stop for {seconds} s: {consequence}. \
+             To prevent a demotion, run `patronictl pause {scope}{group}` first."
+        ))
+    }
+}
+
+/// Returns the warnings to show before a write outage.
+pub fn outage_warnings(scopes: &[PatroniScope], outage: WriteOutage) -> Vec<String> {
+    match outage {
+        WriteOutage::Seconds(outage) => scopes.iter().filter_map(|scope| scope.outage_warning(outage)).collect(),
+        WriteOutage::Permanent if scopes.is_empty() => Vec::new(),
+        WriteOutage::Permanent => {
+            let names: Vec<String> = scopes.iter().map(PatroniScope::name).collect();
+            vec![format!(
+                "Patroni stores the state of {} in this cluster. Without it, PostgreSQL has no primary.",
+                names.join(", ")
+            )]
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scope(retry_timeout: u32, failsafe_mode: bool) -> PatroniScope {
+        PatroniScope {
+            scope: "pg".into(),
+            namespace: "/service/".into(),
+            group: None,
+            ttl: 30,
+            retry_timeout,
+            failsafe_mode,
+            leader: None,
+            initialized: true,
+        }
+    }
+
+    #[test]
+    fn no_patroni_warning_for_an_outage_below_retry_timeout() {
+        assert_eq!(scope(10, false).outage_warning(9), None);
+        assert!(
+            scope(10, false)
+                .outage_warning(10)
+                .is_some_and(|w| w.contains("demoted") && w.contains("patronictl pause pg"))
+        );
+        assert!(scope(10, true).outage_warning(12).is_some_and(|w| w.contains("failsafe_mode")));
+    }
+
+    #[test]
+    fn permanent_outage_gives_one_warning_for_all_scopes() {
+        assert_eq!(outage_warnings(&[scope(10, false), scope(3, false)], WriteOutage::Seconds(5)).len(), 1);
+        assert_eq!(outage_warnings(&[scope(10, false), scope(3, false)], WriteOutage::Permanent).len(), 1);
+        assert!(outage_warnings(&[], WriteOutage::Permanent).is_empty());
+    }
+
+    #[test]
+    fn login_requirement_starts_at_a_patch_of_each_minor_version() {
+        let skips = |text: &str| PatroniNode { name: "pg1".into(), version: text.parse().ok() }.skips_login();
+        assert_eq!(["3.0.2", "3.3.8", "4.0.7", "4.1.0"].map(skips), [true; 4]);
+        assert_eq!(["3.3.9", "4.0.8", "4.1.1", "4.2.0", "unknown"].map(skips), [false; 5]);
+        let requires = |text: &str| etcd_requires_login(text.parse().expect("a version"));
+        assert_eq!(["3.4.41", "3.5.27", "3.6.8"].map(requires), [false; 3]);
+        assert_eq!(["3.4.42", "3.5.28", "3.6.9", "3.7.0"].map(requires), [true; 4]);
+    }
+
+    #[test]
+    fn a_warning_names_the_citus_group() {
+        let warning = PatroniScope { group: Some(2), ..scope(10, false) }.outage_warning(10).expect("a warning");
+        assert!(
+            warning.contains("pg (Citus group 2)") && warning.contains("`patronictl pause pg --group 2`"),
+            "{warning}"
+        );
+    }
+}

@@ -1,0 +1,6 @@
+//! Facts about etcd itself: versions, settings, the configuration file, users and roles.
+
+pub mod auth;
+pub mod conf;
+pub mod settings;
+pub mod version;

@@ -1,0 +1,166 @@
+//! etcd's server settings under their flag names: which releases have them, which values they accept, and what replaces
+//! them.
+
+mod table;
+mod translate;
+mod value;
+
+pub use translate::{Translation, translate};
+pub use value::{Value, is_true};
+
+use crate::{clusters::config::Settings, etcd::version::Version};
+use table::{GATES, SETTINGS};
+
+/// The setting that switches features on and off from etcd 3.6 on.
+pub const FEATURE_GATES: &str = "feature-gates";
+
+/// An etcd server setting.
+#[derive(Clone, Copy, Debug)]
+pub struct Setting {
+    /// The flag name without dashes. A final `*` stands for all remaining names with that prefix.
+    pub name: &'static str,
+    pub value: Value,
+    /// Whether etcd reads it from a YAML file under this name.
+    pub in_yaml: bool,
+    since: Version,
+    /// The last minor version that has this setting.
+    last_minor: u16,
+    successor: Successor,
+}
+
+/// The replacement for a setting that a later minor version removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Successor {
+    /// No replacement, so the user is warned.
+    None,
+    /// No replacement is needed: a running member behaves the same without the setting.
+    Obsolete,
+    Renamed(&'static str),
+    Gate(&'static str),
+}
+
+impl Setting {
+    fn exists_in(&self, version: Version) -> bool {
+        self.since <= version && version.minor <= self.last_minor
+    }
+}
+
+/// The setting with this flag name, in any release.
+pub fn find(name: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| match setting.name.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => setting.name == name,
+    })
+}
+
+/// The settings that `edit_settings` can change on `version`, by name.
+pub fn editable(version: Version) -> Vec<&'static Setting> {
+    let is_editable = |setting: &&Setting| setting.exists_in(version) && !matches!(setting.value, Value::Managed(_));
+    let mut settings: Vec<&Setting> = SETTINGS.iter().filter(is_editable).collect();
+    settings.sort_by_key(|setting| setting.name);
+    settings
+}
+
+/// The feature gates of `version`.
+pub fn feature_gates(version: Version) -> impl Iterator<Item = &'static str> {
+    GATES.into_iter().filter(move |(_, first_minor)| *first_minor <= version.minor).map(|(gate, _)| gate)
+}
+
+/// Validates a change by `edit_settings`. An empty value removes the setting, even if `version` no longer has it.
+pub fn check(name: &str, value: &str, version: Version) -> Result<(), String> {
+    let setting = find(name).ok_or_else(|| format!("Unknown etcd setting “{name}”. Use a flag name without “--”"))?;
+    if let Value::Managed(advice) = setting.value {
+        return Err(format!("Cannot change {name} here. {advice}"));
+    }
+    if value.is_empty() {
+        return Ok(());
+    }
+    if version < setting.since {
+        let instead = predecessor(name, version).map(|old| format!(". Use {}", old.name)).unwrap_or_default();
+        return Err(format!(
+            "{name} requires etcd {} or later, but the cluster runs {version}{instead}",
+            setting.since
+        ));
+    }
+    if !setting.exists_in(version) {
+        let instead = match setting.successor {
+            Successor::Renamed(new) => format!(". Use {new}"),
+            Successor::Gate(gate) => format!(". Use {FEATURE_GATES} with {gate}"),
+            Successor::None | Successor::Obsolete => String::new(),
+        };
+        return Err(format!("{name} was removed in etcd 3.{}{instead}", setting.last_minor + 1));
+    }
+    setting.value.check(value, version).map_err(|expected| format!("Invalid value “{value}” for {name}: {expected}"))
+}
+
+/// Checks the settings of one member for combinations that etcd does not start with.
+///
+/// # Errors
+/// The first such combination.
+pub fn check_combination(settings: &Settings) -> Result<(), String> {
+    let get = |name: &str| settings.get(name).map(String::as_str);
+    let gates = value::parse_gates(get(FEATURE_GATES).unwrap_or_default());
+    for old in settings.keys().filter_map(|name| find(name)) {
+        let new = match old.successor {
+            Successor::Renamed(new) if settings.contains_key(new) => new,
+            Successor::Gate(gate) if gates.contains_key(gate) => gate,
+            _ => continue,
+        };
+        return Err(format!("{} and {new} cannot both be set. Remove {0}", old.name));
+    }
+    let millis = |name: &str, default: u32| get(name).and_then(|value| value.parse().ok()).unwrap_or(default);
+    crate::operations::install::check_raft_timing(millis("heartbeat-interval", 100), millis("election-timeout", 1000))
+}
+
+/// The setting that `version` has in place of `name`.
+fn predecessor(name: &str, version: Version) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|old| {
+        old.exists_in(version) && matches!(old.successor, Successor::Renamed(new) | Successor::Gate(new) if new == name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejected_setting_names_its_alternative() {
+        for (name, value, minor, expected) in [
+            ("max-request-bytes", "10485760", 5, ""),
+            ("enable-v2", "", 6, ""),
+            ("feature-gates", "PriorityRequest=true", 7, ""),
+            ("feature-gates", "PriorityRequest=true", 6, "InitialCorruptCheck"),
+            ("max-request-bytes", "10MB", 5, "whole number"),
+            ("--max-wals", "3", 5, "Unknown etcd setting"),
+            ("discovery-password", "x", 6, "Cannot change"),
+            ("cert-file", "", 5, "Cannot change"),
+            ("corrupt-check-time", "1h", 5, "Use experimental-corrupt-check-time"),
+            ("experimental-initial-corrupt-check", "true", 7, "removed in etcd 3.7. Use feature-gates"),
+        ] {
+            let error = check(name, value, Version::new(3, minor, 16)).err().unwrap_or_default();
+            assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{name}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_setting_and_its_successor_conflict() {
+        let check_pair = |pairs: [(&str, &str); 2]| check_combination(&pairs.map(|(k, v)| (k.into(), v.into())).into());
+        assert!(check_pair([("experimental-memory-mlock", "true"), ("memory-mlock", "true")]).is_err());
+        let old = ("experimental-initial-corrupt-check", "true");
+        assert!(check_pair([old, (FEATURE_GATES, "InitialCorruptCheck=true")]).is_err());
+        assert_eq!(check_pair([old, (FEATURE_GATES, "CompactHashCheck=true")]), Ok(()));
+        assert!(check_pair([old, ("heartbeat-interval", "500")]).is_err());
+    }
+
+    #[test]
+    fn every_successor_exists_when_its_predecessor_is_removed() {
+        for old in SETTINGS {
+            let next = Version::new(3, old.last_minor.saturating_add(1), 0);
+            match old.successor {
+                Successor::Renamed(new) => assert!(find(new).is_some_and(|new| new.exists_in(next)), "{new}"),
+                Successor::Gate(gate) => assert!(feature_gates(next).any(|known| known == gate), "{gate}"),
+                Successor::None | Successor::Obsolete => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Ansible's INI inventory format: groups, group variables, child groups and host ranges.
+
+use super::HostList;
+use crate::{
+    hosts::NewHost,
+    names::{SshTarget, check_name, split_port, url_host},
+};
+use std::{collections::BTreeMap, net::IpAddr};
+
+/// Bounds the expansion of ranges and the depth of groups; parsing runs on every keystroke.
+const MAX_HOSTS: usize = 1000;
+const MAX_DEPTH: usize = 16;
+
+const HOST: &str = "ansible_host";
+const PORT: &str = "ansible_port";
+const USER: &str = "ansible_user";
+
+type Variables = BTreeMap<String, String>;
+
+#[derive(Clone, Copy)]
+enum Section {
+    Hosts,
+    Variables,
+    Children,
+}
+
+#[derive(Default)]
+struct Group {
+    variables: Variables,
+    parents: Vec<String>,
+}
+
+struct Host {
+    line: usize,
+    alias: String,
+    variables: Variables,
+    groups: Vec<String>,
+}
+
+/// Hosts are resolved at the end, because their variables and groups can follow them.
+#[derive(Default)]
+pub(super) struct Inventory {
+    section: Option<(String, Section)>,
+    groups: BTreeMap<String, Group>,
+    hosts: Vec<Host>,
+}
+
+impl Inventory {
+    /// If `text` has a group, all of it is an inventory, including the lines before that group.
+    pub(super) fn new(text: &str) -> Self {
+        let has_groups = text.lines().any(|line| header(line.trim()).is_some());
+        Self { section: has_groups.then(ungrouped), ..Self::default() }
+    }
+
+    /// Whether `line` belongs to an inventory rather than to a plain list.
+    pub(super) fn accepts(&self, line: &str) -> bool {
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        self.section.is_some()
+            || words.next().and_then(range).is_some()
+            || words.any(|word| word.starts_with("ansible_") && word.contains('='))
+    }
+
+    pub(super) fn read(&mut self, number: usize, line: &str) -> Result<(), String> {
+        if let Some((name, section)) = header(line) {
+            self.section = Some((name.to_owned(), section));
+            return Ok(());
+        }
+        match self.section.clone().unwrap_or_else(ungrouped) {
+            (group, Section::Hosts) => return self.read_hosts(number, line, &group),
+            (group, Section::Variables) => {
+                let (name, value) = variable(line)?;
+                // Only the first word matters: the variables that are used contain no spaces.
+                let value = value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
+                self.groups.entry(group).or_default().variables.insert(name, value.to_owned());
+            }
+            (group, Section::Children) => {
+                for child in split_words(line)? {
+                    self.groups.entry(child).or_default().parents.push(group.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_hosts(&mut self, line: usize, text: &str, group: &str) -> Result<(), String> {
+        let words = split_words(text)?;
+        let Some((pattern, assignments)) = words.split_first() else { return Ok(()) };
+        let assigned = assignments.iter().map(|word| variable(word)).collect::<Result<Variables, _>>()?;
+        for target in expand(pattern)? {
+            let (user, rest) =
+                target.split_once('@').map_or((None, target.as_str()), |(user, rest)| (Some(user), rest));
+            let (alias, port) = split_port(rest)?;
+            let mut variables = Variables::new();
+            variables.extend(user.map(|user| (USER.to_owned(), user.to_owned())));
+            variables.extend(port.map(|port| (PORT.to_owned(), port.to_string())));
+            variables.extend(assigned.clone());
+            // A host can be listed in several groups.
+            if let Some(host) = self.hosts.iter_mut().find(|host| host.alias == alias) {
+                let differs = |name| host.variables.get(name).zip(variables.get(name)).is_some_and(|(a, b)| a != b);
+                if [HOST, PORT, USER].into_iter().any(differs) {
+                    return Err(format!("Line {} has this host with a different address, port or login", host.line));
+                }
+                host.variables.extend(variables);
+                host.groups.push(group.to_owned());
+            } else if self.hosts.len() < MAX_HOSTS {
+                self.hosts.push(Host { line, alias: alias.to_owned(), variables, groups: vec![group.to_owned()] });
+            } else {
+                return Err(too_many());
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the hosts to `list`.
+    pub(super) fn resolve(&self, list: &mut HostList) {
+        for host in &self.hosts {
+            let mut variables = self.inherited(host);
+            variables.extend(host.variables.clone());
+            let address = variables.remove(HOST).unwrap_or_else(|| host.alias.clone());
+            let user = variables.remove(USER).unwrap_or_else(|| "root".into());
+            let port = variables.remove(PORT).unwrap_or_else(|| "22".into());
+            variables.keys().for_each(|name| list.ignore(name));
+            let target = format!("{user}@{}:{port}", url_host(&address));
+            // An alias that is another IP address would be a misleading name.
+            let named = host.alias != address && host.alias.parse::<IpAddr>().is_err();
+            let name = if named { host.alias.clone() } else { String::new() };
+            match SshTarget::parse(&target).and_then(|_| if named { check_name(&name) } else { Ok(()) }) {
+                Ok(()) => list.hosts.push((host.line, NewHost { target, name, ..NewHost::default() })),
+                Err(error) => list.errors.push((host.line, error)),
+            }
+        }
+    }
+
+    /// Group variables in Ansible's order: `all`, then parents before children, then by group name.
+    fn inherited(&self, host: &Host) -> Variables {
+        let mut groups: Vec<(usize, &str)> = vec![(0, "all")];
+        for group in host.groups.iter().map(String::as_str) {
+            for name in self.ancestry(group).into_iter().flatten().filter(|name| *name != "all") {
+                groups.push((self.ancestry(name).len(), name));
+            }
+        }
+        groups.sort_unstable();
+        let groups = groups.into_iter().filter_map(|(_, name)| self.groups.get(name));
+        groups.flat_map(|group| group.variables.clone()).collect()
+    }
+
+    /// The group, its parents, their parents and so on, by generation.
+    fn ancestry<'a>(&'a self, group: &'a str) -> Vec<Vec<&'a str>> {
+        let parents = |generation: &Vec<&'a str>| {
+            let groups = generation.iter().filter_map(|name| self.groups.get(*name));
+            let mut names: Vec<&str> = groups.flat_map(|group| &group.parents).map(String::as_str).collect();
+            names.retain(|name| *name != "all");
+            names.sort_unstable();
+            names.dedup();
+            (!names.is_empty()).then_some(names)
+        };
+        std::iter::successors(Some(vec![group]), parents).take(MAX_DEPTH).collect()
+    }
+}
+
+fn ungrouped() -> (String, Section) {
+    ("ungrouped".into(), Section::Hosts)
+}
+
+/// Parses `[group]`, `[group:vars]` and `[group:children]`, but not an IP address in brackets.
+fn header(line: &str) -> Option<(&str, Section)> {
+    let inner = line.split(['#', ';']).next()?.trim_end().strip_prefix('[')?.strip_suffix(']')?;
+    match inner.split_once(':') {
+        None if inner.parse::<IpAddr>().is_err() => Some((inner.trim(), Section::Hosts)),
+        Some((name, "vars")) => Some((name, Section::Variables)),
+        Some((name, "children")) => Some((name, Section::Children)),
+        _ => None,
+    }
+}
+
+/// Parses `name=value`, and replaces the old names of connection variables.
+fn variable(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("Expected an inventory variable such as ansible_user=ops")?;
+    let name = match name.trim() {
+        "ansible_ssh_host" => HOST,
+        "ansible_ssh_port" => PORT,
+        "ansible_ssh_user" => USER,
+        name => name,
+    };
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Splits a line as a shell does: quotes group words, and an unquoted `#` starts a comment.
+fn split_words(line: &str) -> Result<Vec<String>, String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
+    let mut chars = line.chars();
+    while let Some(c) = chars.next() {
+        match (quote, c) {
+            (None | Some('"'), '\\') => word.extend(chars.next()),
+            (None, '#') => break,
+            (None, '"' | '\'') => quote = Some(c),
+            (None, c) if c.is_whitespace() => words.push(std::mem::take(&mut word)),
+            (Some(open), c) if open == c => quote = None,
+            _ => word.push(c),
+        }
+    }
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    if quote.is_some() { Err("A quote is not closed".into()) } else { Ok(words) }
+}
+
+/// The first `[from:to]` or `[from:to:step]` in `pattern`, with the text before and after it.
+fn range(pattern: &str) -> Option<(&str, Vec<&str>, &str)> {
+    let (before, rest) = pattern.split_once('[')?;
+    let (inner, after) = rest.split_once(']')?;
+    let bounds: Vec<&str> = inner.split(':').collect();
+    (matches!(bounds.len(), 2 | 3) && inner.parse::<IpAddr>().is_err()).then_some((before, bounds, after))
+}
+
+/// Expands ranges such as `db[01:03]` and `db-[a:c]`.
+fn expand(pattern: &str) -> Result<Vec<String>, String> {
+    let (mut pending, mut expanded) = (vec![pattern.to_owned()], Vec::new());
+    while let Some(pattern) = pending.pop() {
+        let Some((before, bounds, after)) = range(&pattern) else {
+            expanded.push(pattern);
+            continue;
+        };
+        let values = range_values(&bounds).filter(|values| !values.is_empty());
+        let values = values.ok_or("Invalid host range. Use the form db[01:03] or db-[a:c]")?;
+        pending.extend(values.iter().rev().map(|value| format!("{before}{value}{after}")));
+        if pending.len() + expanded.len() > MAX_HOSTS {
+            return Err(too_many());
+        }
+    }
+    Ok(expanded)
+}
+
+fn range_values(bounds: &[&str]) -> Option<Vec<String>> {
+    let (from, to) = (bounds[0], bounds[1]);
+    let step = bounds.get(2).map_or(Some(1), |step| step.parse::<usize>().ok().filter(|step| *step > 0))?;
+    if let (Ok(first), Ok(last)) = (from.parse::<u32>(), to.parse::<u32>()) {
+        let width = if from.starts_with('0') { from.len().min(10) } else { 0 };
+        return Some((first..=last).step_by(step).take(MAX_HOSTS + 1).map(|n| format!("{n:0width$}")).collect());
+    }
+    let letter = |text: &str| text.parse::<char>().ok().filter(char::is_ascii_alphabetic);
+    Some((letter(from)?..=letter(to)?).step_by(step).map(String::from).collect())
+}
+
+fn too_many() -> String {
+    format!("The inventory has more than {MAX_HOSTS} hosts. Paste only the hosts that run etcd")
+}

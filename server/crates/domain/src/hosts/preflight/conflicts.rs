@@ -1,0 +1,182 @@
+//! Checks for conflicts with a new etcd on a host: a running etcd, its unit, existing data, used ports and free space.
+//! The facts must have been collected for the same directory and ports.
+
+use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or};
+use crate::{
+    etcd::conf::{DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
+    hosts::{EtcdFacts, HostFacts},
+    operations::{
+        install::Footprint,
+        plan::{Check, Verdict},
+    },
+};
+
+/// Returns the conflict checks of the host `name` for an etcd with this footprint and these ports.
+pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports: [u16; 2]) -> Vec<Check> {
+    let (etcd, data_dir) = (&facts.etcd, &footprint.data_dir);
+    let mut checks = vec![
+        check(
+            "etcd_running",
+            name,
+            pass_or(!etcd.running, Verdict::Fail),
+            if etcd.running { "etcd is already running" } else { "etcd is not running" },
+            "The console does not replace a running etcd. Select another host, or stop etcd manually if it is \
+             not needed",
+        ),
+        unit_check(name, etcd, footprint),
+        check(
+            "data_dir",
+            name,
+            pass_or(!etcd.data_dir_has_member, Verdict::Fail),
+            match (etcd.data_dir_has_member, etcd.data_dir_exists, etcd.data_dir_is_mount) {
+                (true, ..) => format!("{data_dir} contains existing etcd data (member/ or wal/)"),
+                (_, true, true) => format!("{data_dir} is a mount point and contains no etcd data"),
+                (_, true, false) => format!("{data_dir} exists and contains no etcd data"),
+                _ => format!("{data_dir} will be created"),
+            },
+            "The console does not overwrite existing etcd data. Select another data directory or host, or move \
+             the data manually",
+        ),
+    ];
+    for port in ports {
+        let listener = facts.ports_in_use.iter().find(|p| p.port == port);
+        checks.push(check(
+            &format!("port_{port}"),
+            name,
+            pass_or(listener.is_none(), Verdict::Fail),
+            match listener {
+                Some(p) => format!("in use by {}", p.process.as_deref().unwrap_or("another process")),
+                None => "free".into(),
+            },
+            "Stop the process that listens on this port, or use another port",
+        ));
+    }
+    checks.push(check(
+        "data_free",
+        name,
+        pass_or(facts.data_free.0 >= MIN_DATA_FREE_BYTES, Verdict::Fail),
+        format!("{} free for {data_dir}", format_mib(facts.data_free.0)),
+        "etcd needs at least 1 GiB, preferably three times its quota. Free up space or use another directory",
+    ));
+    checks.push(check(
+        "bin_free",
+        name,
+        pass_or(facts.bin_free.0 >= MIN_BIN_FREE_BYTES, Verdict::Fail),
+        format!("{} free for {}", format_mib(facts.bin_free.0), footprint.bin_dir),
+        "Extracting the binaries requires 200 MiB",
+    ));
+    checks
+}
+
+/// Checks that systemd would load only the unit and drop-ins that the plan writes.
+fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
+    let failed = |message: String, advice: &str| check("unit", name, Verdict::Fail, message, advice);
+    let unit = &footprint.unit;
+    let planned = |path: &str| footprint.unit_files.iter().any(|file| file == path);
+    // A vendor unit is replaced or overridden. The console's own unit from an earlier install is replaced.
+    let is_replaceable = |path: &str| {
+        planned(path)
+            || path.starts_with("/usr/lib/systemd/system/")
+            || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT))
+    };
+    let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str);
+    let foreign: Vec<&str> = drop_ins.filter(|path| *path != DROP_IN_PATH && !planned(path)).collect();
+    match (etcd.unit_load.as_deref(), etcd.unit_path.as_deref()) {
+        (Some("masked"), _) => failed(
+            format!("{unit} is masked"),
+            &format!(
+                "systemd cannot start a masked unit. Find out why it was masked, then run systemctl unmask {unit}"
+            ),
+        ),
+        (_, Some(path)) if !is_replaceable(path) => failed(
+            format!("systemd loads {unit} from {path}"),
+            "This file would override the unit that the console installs. Remove it, then run systemctl daemon-reload",
+        ),
+        _ if !foreign.is_empty() => failed(
+            format!("overridden by {}", foreign.join(", ")),
+            "Drop-in files change how etcd runs without the console's knowledge. Remove them, then run \
+             systemctl daemon-reload",
+        ),
+        (_, Some(path)) if etcd.packaged && path == UNIT_PATH => {
+            check("unit", name, Verdict::Pass, "the packaged unit is not modified", "")
+        }
+        (_, Some(path)) => {
+            check("unit", name, Verdict::Pass, format!("installation replaces {path}; a rollback restores it"), "")
+        }
+        (_, None) => check("unit", name, Verdict::Pass, format!("no conflicting {unit}"), ""),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hosts::preflight::{host_checks, sample};
+    use crate::{
+        hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, HostSummary, PortInUse},
+        ids::{ClusterId, OperationId},
+    };
+
+    /// Facts of a host that runs an etcd that the console does not manage.
+    fn facts_with_foreign_etcd() -> HostFacts {
+        let mut facts = sample::facts();
+        facts.etcd.running = true;
+        facts.etcd.data_dir_has_member = true;
+        facts.etcd.unit_path = Some("/etc/systemd/system/etcd.service".into());
+        facts.ports_in_use = DEFAULT_PORTS.map(|port| PortInUse { port, process: Some("etcd".into()) }).to_vec();
+        facts
+    }
+
+    fn failed_checks(host: &HostSummary, facts: &HostFacts) -> Vec<String> {
+        host_checks(host, facts).into_iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name).collect()
+    }
+
+    #[test]
+    fn free_host_with_a_foreign_etcd_fails_its_checks() {
+        assert_eq!(failed_checks(&sample::host(), &sample::facts()), Vec::<String>::new());
+        let expected = ["etcd_running", "unit", "data_dir", "port_2379", "port_2380"];
+        assert_eq!(failed_checks(&sample::host(), &facts_with_foreign_etcd()), expected);
+    }
+
+    #[test]
+    fn managed_etcd_is_not_a_conflict() {
+        let in_cluster = HostSummary { cluster: Some(ClusterId::from_random([1; 10])), ..sample::host() };
+        let claimed = HostSummary { operation: Some(OperationId::from_random([1; 10])), ..sample::host() };
+        for host in [in_cluster, claimed] {
+            assert_eq!(failed_checks(&host, &facts_with_foreign_etcd()), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn masked_or_overridden_unit_fails_with_advice() {
+        let verdict = |load: &str, path: &str, drop_ins: &[&str]| {
+            let mut facts = sample::facts();
+            let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+            (facts.etcd.unit_load, facts.etcd.unit_path) = (non_empty(load), non_empty(path));
+            facts.etcd.unit_drop_ins = drop_ins.iter().map(|path| (*path).to_owned()).collect();
+            let results = checks("lab1", &facts, &Footprint::new(DEFAULT_DATA_DIR), DEFAULT_PORTS);
+            let unit = results.into_iter().find(|c| c.name == "unit").expect("checked");
+            assert_eq!(unit.verdict == Verdict::Pass, unit.advice.is_empty());
+            unit.verdict
+        };
+        use Verdict::{Fail, Pass};
+        assert_eq!(verdict("", "", &[]), Pass);
+        assert_eq!(verdict("loaded", UNIT_PATH, &[]), Pass);
+        assert_eq!(verdict("loaded", UNIT_PATH, &[DROP_IN_PATH]), Pass);
+        assert_eq!(verdict("bad-setting", UNIT_PATH, &[]), Pass, "it is replaced");
+        assert_eq!(verdict("masked", "/etc/systemd/system/etcd.service", &[]), Fail);
+        assert_eq!(verdict("loaded", "/etc/systemd/system/etcd.service", &[]), Fail);
+        assert_eq!(verdict("loaded", UNIT_PATH, &["/etc/systemd/system/etcd.service.d/override.conf"]), Fail);
+        assert_eq!(verdict("", "", &["/etc/systemd/system/etcd.service.d/override.conf"]), Fail);
+    }
+
+    #[test]
+    fn console_unit_in_etc_is_not_a_conflict() {
+        let verdict = |text: &str| {
+            let mut facts = sample::facts();
+            facts.etcd.unit_load = Some("loaded".into());
+            (facts.etcd.unit_path, facts.etcd.local_unit) = (Some(LOCAL_UNIT_PATH.into()), Some(text.into()));
+            unit_check("lab1", &facts.etcd, &Footprint::new(DEFAULT_DATA_DIR)).verdict
+        };
+        assert_eq!((verdict(UNIT), verdict("[Service]\n")), (Verdict::Pass, Verdict::Fail));
+    }
+}

@@ -1,0 +1,22 @@
+//! A fresh host and installation parameters for the preflight tests.
+
+use crate::{
+    hosts::*,
+    ids::HostId,
+    operations::install::{InstallMember, InstallParams},
+};
+
+pub fn facts() -> HostFacts {
+    HostFacts { ..crate::fixtures::host_facts() }
+}
+
+pub fn host() -> HostSummary {
+    HostSummary { name: "lab1".into(), address: "10.77.0.11".into(), ..crate::fixtures::host() }
+}
+
+pub fn params() -> InstallParams {
+    InstallParams::new(
+        "demo",
+        vec![InstallMember { host: HostId::from_random([1; 10]), name: String::new(), address: String::new() }],
+    )
+}

@@ -1,0 +1,62 @@
+//! Pending cleanup of a host that was unreachable when its member was removed. A task belongs to one removal and
+//! records the host's layout at that time. The host is inspected again before the task changes anything.
+
+use crate::{
+    clusters::Layout,
+    ids::{ClusterId, HostId, HostTaskId, OperationId},
+    time::Timestamp,
+};
+use serde::{Deserialize, Serialize};
+
+/// Pending cleanup for a removed member whose host was unreachable. When the host is reachable again, etcd is stopped
+/// and disabled, and its data is moved aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct HostTask {
+    /// ID.
+    pub id: HostTaskId,
+    /// The host.
+    pub host: HostId,
+    /// Current host name.
+    pub host_name: String,
+    /// The cluster that the member was removed from.
+    pub cluster: ClusterId,
+    /// Cluster name at the time of the removal.
+    pub cluster_name: String,
+    /// The member's name.
+    pub member: String,
+    /// The member's peer URL.
+    pub peer_url: String,
+    /// The member's data directory.
+    pub data_dir: String,
+    /// The etcd unit and configuration file on the host.
+    pub layout: Layout,
+    /// `initial-cluster-token` of the cluster; empty if unknown.
+    #[serde(default)]
+    pub cluster_token: String,
+    /// Unique name for the saved data: `member/` is moved to `aside-<token>` in the data directory.
+    pub token: String,
+    /// The operation that removed or excluded the member.
+    #[serde(rename = "left_by")]
+    pub created_by_operation: OperationId,
+    /// Whether the task fences a member that a quorum recovery excluded. Its etcd could serve stale data, so it is
+    /// stopped regardless of the state that it reports.
+    #[serde(default)]
+    #[serde(rename = "rescued")]
+    pub fences_member: bool,
+    /// The last operation that attempted the task. The console makes one automatic attempt.
+    pub attempt: Option<OperationId>,
+    /// Why the console did not run the task when the host became reachable; empty if there is no problem.
+    pub problem: String,
+    /// Creation time.
+    pub created_at: Timestamp,
+}
+
+/// Parameters of `finish_removal`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct FinishRemovalParams {
+    /// The cleanup task. All other values, including the data directory, come from the task.
+    pub task: HostTaskId,
+}

@@ -1,0 +1,206 @@
+//! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules
+//! produce.
+
+mod incidents;
+mod resources;
+mod rules;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+pub use incidents::Incidents;
+pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation};
+pub use settings::{FindingSettings, ThresholdField, Thresholds};
+pub use upkeep::{Disk, Inspection, expiring_certificates};
+
+use crate::{ClusterId, Timestamp, operations::OperationKind};
+use serde::{Deserialize, Serialize};
+
+/// The urgency of a finding, worst last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// A recommendation. It never fires an alert.
+    Advice,
+    /// Needs attention soon.
+    Warning,
+    /// Needs attention now.
+    Critical,
+}
+
+impl Severity {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Advice => "advice",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($($code:ident = $name:literal, $title:literal;)+) => {
+        /// The rule that produced a finding.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+        #[serde(rename_all = "snake_case")]
+        pub enum FindingCode {
+            $(#[doc = $title] $code,)+
+        }
+
+        impl FindingCode {
+            pub const ALL: &[Self] = &[$(Self::$code),+];
+
+            /// The name in the API and in `/metrics`.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$code => $name,)+ }
+            }
+
+            /// The heading in the UI and in notifications.
+            pub fn title(self) -> &'static str {
+                match self { $(Self::$code => $title,)+ }
+            }
+        }
+    };
+}
+
+codes! {
+    NoQuorum = "no_quorum", "No quorum";
+    Unreachable = "unreachable", "Cluster unreachable";
+    Corrupt = "corrupt", "CORRUPT alarm";
+    NoSpace = "no_space", "NOSPACE alarm";
+    Unfenced = "unfenced", "Host not fenced";
+    MemberDown = "member_down", "Member down";
+    OperationPaused = "operation_paused", "Operation paused";
+    FrequentElections = "frequent_elections", "Frequent leader elections";
+    QuotaUsage = "quota_usage", "Database near its quota";
+    LowDisk = "low_disk", "Low disk space";
+    SlowFsync = "slow_fsync", "Slow WAL fsync";
+    SlowCommit = "slow_commit", "Slow backend commit";
+    SlowPeers = "slow_peers", "Slow peer network";
+    CertificateExpiry = "certificate_expiry", "Certificate expiry";
+    BackupFailed = "backup_failed", "Snapshot failed";
+    BackupOverdue = "backup_overdue", "Snapshot overdue";
+    DrillFailed = "drill_failed", "Restore drill failed";
+    DrillOverdue = "drill_overdue", "Restore drill overdue";
+    NotRestorable = "not_restorable", "Restore not available";
+    NoBackup = "no_backup", "No snapshot schedule";
+    Fragmentation = "fragmentation", "Database fragmented";
+    Drift = "drift", "Configuration drift";
+    VersionIssues = "version_issues", "Known issues in this etcd version";
+    JobStopped = "job_stopped", "Background job stopped";
+}
+
+impl FindingCode {
+    /// Whether a user can dismiss this code, because the condition can be a deliberate choice.
+    pub fn dismissible(self) -> bool {
+        matches!(self, Self::NotRestorable | Self::NoBackup | Self::Fragmentation | Self::Drift | Self::VersionIssues)
+    }
+}
+
+/// A problem of a cluster or of the console.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Finding {
+    /// The rule.
+    pub code: FindingCode,
+    /// Urgency.
+    pub severity: Severity,
+    /// The member, operation or job concerned; empty for the whole cluster.
+    pub subject: String,
+    /// The observation, in one or more sentences.
+    pub evidence: String,
+    /// The kind of operation that fixes the problem, such as `defragment`; null if there is none.
+    pub fix: Option<String>,
+}
+
+impl Finding {
+    /// A finding about a whole cluster that no operation fixes.
+    pub fn new(code: FindingCode, severity: Severity, evidence: impl Into<String>) -> Self {
+        Self { code, severity, subject: String::new(), evidence: evidence.into(), fix: None }
+    }
+
+    /// Sets the subject.
+    pub fn with_subject(self, subject: impl Into<String>) -> Self {
+        Self { subject: subject.into(), ..self }
+    }
+
+    fn fixed_by(self, kind: OperationKind) -> Self {
+        Self { fix: Some(kind.name().to_owned()), ..self }
+    }
+
+    /// The title with the subject, such as "Member down: db2".
+    pub fn title(&self) -> String {
+        let title = self.code.title();
+        if self.subject.is_empty() { title.to_owned() } else { format!("{title}: {}", self.subject) }
+    }
+}
+
+/// A current finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct FindingStatus {
+    /// The cluster; null for a finding about the console.
+    pub cluster: Option<ClusterId>,
+    /// The cluster's name; empty for a finding about the console.
+    pub cluster_name: String,
+    /// The finding.
+    pub finding: Finding,
+    /// Whether a maintenance window prevents its alert.
+    pub silenced: bool,
+    /// Whether a user dismissed this code for the cluster.
+    pub dismissed: bool,
+}
+
+impl FindingStatus {
+    /// Whether the finding is a warning or critical, and not dismissed.
+    pub fn needs_attention(&self) -> bool {
+        self.finding.severity > Severity::Advice && !self.dismissed
+    }
+}
+
+/// The most urgent findings of all clusters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FleetFindings {
+    /// Findings that need attention, worst first and silenced ones last.
+    pub findings: Vec<FindingStatus>,
+    /// The number of such findings that are left out.
+    pub more: usize,
+}
+
+/// An incident: a warning or critical finding that lasted long enough to notify.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Alert {
+    /// Increasing number within the console.
+    pub id: i64,
+    /// The cluster; null for an alert about the console.
+    pub cluster: Option<ClusterId>,
+    /// The cluster's name; empty for an alert about the console.
+    pub cluster_name: String,
+    /// The cluster's `key=value` labels when the alert fired.
+    pub labels: Vec<String>,
+    /// The finding when the alert fired, or when its severity last rose.
+    pub finding: Finding,
+    /// When the alert fired.
+    pub started_at: Timestamp,
+    /// When the alert resolved; null while it is firing.
+    pub resolved_at: Option<Timestamp>,
+}
+
+/// A filter for alerts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum AlertState {
+    /// Alerts that have not resolved.
+    #[default]
+    Firing,
+    /// Alerts that resolved in the last 90 days.
+    Resolved,
+    /// Both.
+    All,
+}

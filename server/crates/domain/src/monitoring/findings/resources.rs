@@ -1,0 +1,107 @@
+//! Rules for database size, latency and elections. Each gives one finding per cluster and names the worst member.
+
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity, rules::member_name};
+use crate::{
+    clusters::{MemberStatus, MemberView, space::fragmentation},
+    monitoring::history::RecentMemberMetrics,
+    operations::OperationKind,
+    plural::{format_bytes, pluralize},
+};
+
+/// A defragmentation that frees less is not worth its pause.
+const MIN_RECLAIMABLE_BYTES: u64 = 100 << 20;
+const HOUR_SECONDS: u64 = 3600;
+
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> impl Iterator<Item = Finding> + use<> {
+    let limits = observed.thresholds;
+    let rules = [
+        quota(observed),
+        fragmented(observed),
+        elections(observed),
+        slow(observed, Code::SlowFsync, "WAL fsync", limits.fsync_millis, |member| member.fsync_micros),
+        slow(observed, Code::SlowCommit, "Backend commit", limits.commit_millis, |member| member.commit_micros),
+        slow(observed, Code::SlowPeers, "Peer round trip", limits.peer_rtt_millis, |member| member.peer_rtt_micros),
+    ];
+    rules.into_iter().flatten()
+}
+
+/// The members that respond, with their status and metrics.
+fn members<'a>(
+    observed: &ClusterObservation<'a>,
+) -> Vec<(&'a MemberView, &'a MemberStatus, Option<&'a RecentMemberMetrics>)> {
+    let ClusterObservation { view, recent, .. } = *observed;
+    let responding = view.members.iter().filter(|member| !member.poll_failed());
+    let sample = |id| recent.members.iter().find(|sample| sample.id == id);
+    responding.filter_map(|member| Some((member, member.status.as_ref()?, sample(member.id)))).collect()
+}
+
+fn quota(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let limits = observed.thresholds;
+    let candidates = members(observed).into_iter().filter_map(|(member, status, recent)| {
+        let quota = recent.and_then(|recent| recent.quota).or(observed.view.quota.map(|quota| quota.0))?;
+        let size = status.db_size.0;
+        let percent = size.saturating_mul(100).checked_div(quota)?;
+        let growth = recent.and_then(|recent| recent.growth);
+        let seconds_left = growth.map(|growth| (quota.saturating_sub(size) as f64 / growth) as u64);
+        let full_soon = seconds_left.is_some_and(|seconds| seconds < u64::from(limits.quota_full_hours) * HOUR_SECONDS);
+        let severity = if percent >= u64::from(limits.quota_critical_percent) {
+            Severity::Critical
+        } else if full_soon || percent >= u64::from(limits.quota_warning_percent) {
+            Severity::Warning
+        } else {
+            return None;
+        };
+        let mut evidence =
+            format!("The database on {} uses {percent}% of its {} quota.", member_name(member), format_bytes(quota));
+        if let Some(seconds) = seconds_left {
+            evidence += &format!(" At its current growth, it is full in about {}.", time_left(seconds));
+        }
+        Some((percent, Finding::new(Code::QuotaUsage, severity, evidence).fixed_by(OperationKind::ReclaimSpace)))
+    });
+    candidates.max_by_key(|(percent, _)| *percent).map(|(_, finding)| finding)
+}
+
+fn time_left(seconds: u64) -> String {
+    match seconds / HOUR_SECONDS {
+        0 | 1 => pluralize(seconds.div_ceil(60), "minute"),
+        hours @ 2..48 => pluralize(hours, "hour"),
+        hours => pluralize(hours / 24, "day"),
+    }
+}
+
+fn fragmented(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let free = |status: &MemberStatus| status.db_size.0.saturating_sub(status.db_size_in_use.0);
+    let (member, status, _) = members(observed).into_iter().max_by_key(|(_, status, _)| free(status))?;
+    let percent = u32::from(fragmentation(status.db_size.0, status.db_size_in_use.0));
+    (free(status) >= MIN_RECLAIMABLE_BYTES && percent >= observed.thresholds.fragmentation_percent).then(|| {
+        let evidence = format!(
+            "{percent}% of the {} database on {} is free pages.",
+            format_bytes(status.db_size.0),
+            member_name(member)
+        );
+        Finding::new(Code::Fragmentation, Severity::Advice, evidence).fixed_by(OperationKind::Defragment)
+    })
+}
+
+fn elections(observed: &ClusterObservation<'_>) -> Option<Finding> {
+    let count = observed.recent.elections;
+    (count >= observed.thresholds.elections_per_hour).then(|| {
+        let evidence = format!("{} in the last hour.", pluralize(count.into(), "leader election"));
+        Finding::new(Code::FrequentElections, Severity::Warning, evidence)
+    })
+}
+
+fn slow(
+    observed: &ClusterObservation<'_>,
+    code: Code,
+    metric: &str,
+    limit: u32,
+    micros: fn(&RecentMemberMetrics) -> Option<u32>,
+) -> Option<Finding> {
+    let measured =
+        members(observed).into_iter().filter_map(|(member, _, recent)| Some((member, micros(recent?)? / 1000)));
+    let (member, millis) = measured.max_by_key(|(_, millis)| *millis).filter(|(_, millis)| *millis > limit)?;
+    let severity = if code == Code::SlowFsync && millis / 2 > limit { Severity::Critical } else { Severity::Warning };
+    let evidence = format!("{metric} p99 on {} is {millis} ms; the threshold is {limit} ms.", member_name(member));
+    Some(Finding::new(code, severity, evidence))
+}

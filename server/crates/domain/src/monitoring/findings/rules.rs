@@ -1,0 +1,189 @@
+//! Evaluates one cluster. This file has the rules for availability, and decides which findings are only consequences of
+//! an outage or an operation.
+
+use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, resources, upkeep};
+use crate::{
+    Timestamp,
+    backups::snapshots::BackupHealth,
+    clusters::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms},
+    monitoring::history::RecentMetrics,
+    operations::{OperationKind, OperationState, OperationSummary},
+    plural::pluralize,
+};
+
+/// An operation that waits this long for a confirmation was probably forgotten.
+const FORGOTTEN_MILLIS: u64 = 15 * 60_000;
+
+/// Everything that is known about a cluster.
+#[derive(Clone, Copy)]
+pub struct ClusterObservation<'a> {
+    pub view: &'a ClusterView,
+    /// The members' latest metrics.
+    pub recent: &'a RecentMetrics,
+    /// The backup status; `None` until it has been read.
+    pub backups: Option<&'a BackupHealth>,
+    /// The results of the slower checks; `None` until they have run.
+    pub inspection: Option<&'a Inspection>,
+    /// The unfinished operation.
+    pub operation: Option<&'a OperationSummary>,
+    pub thresholds: &'a Thresholds,
+    pub now: Timestamp,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Evaluation {
+    pub findings: Vec<Finding>,
+    /// Codes that cannot be evaluated now. Their alerts neither fire nor resolve.
+    pub undecided: Vec<Code>,
+}
+
+/// The findings of one cluster.
+pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
+    let ClusterObservation { view, operation, now, .. } = *observed;
+    let outage = outage(view);
+    let mut undecided = Vec::new();
+    if outage.is_some() || !view.is_polled() {
+        // One incident gives one alert. Unreachable members also report nothing that could resolve an older alert.
+        let independent = [Code::NoQuorum, Code::Unreachable, Code::Unfenced];
+        undecided.extend(Code::ALL.iter().copied().filter(|code| !view.is_polled() || !independent.contains(code)));
+    }
+    if observed.backups.is_none() {
+        undecided.extend([Code::BackupFailed, Code::BackupOverdue, Code::DrillFailed, Code::DrillOverdue]);
+    }
+    if observed.inspection.is_none() {
+        undecided.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable]);
+    }
+
+    let mut findings = match outage {
+        Some(outage) => vec![outage],
+        None => view.members.iter().filter_map(|member| member_down(view, member)).collect(),
+    };
+    findings.extend(alarm(view, CORRUPT));
+    findings.extend(alarm(view, NOSPACE));
+    findings.extend(view.unfenced.iter().map(String::as_str).map(unfenced));
+    findings.extend(operation.and_then(|operation| paused_operation(operation, now)));
+    findings.extend(resources::findings(observed));
+    findings.extend(upkeep::findings(observed));
+
+    let mut hidden = operation.map(|operation| expected_findings(operation, view)).unwrap_or_default();
+    if view.is_polled() && hidden.contains(&Code::NoQuorum) {
+        // No alert reports the planned outage, so a forgotten confirmation must have its own.
+        undecided.retain(|code| *code != Code::OperationPaused);
+    }
+    if findings.iter().any(|finding| finding.code == Code::NoSpace) {
+        hidden.extend([Code::QuotaUsage, Code::Fragmentation]);
+    }
+    findings.retain(|finding| !hidden.contains(&finding.code));
+    undecided.extend(hidden);
+    Evaluation { findings, undecided }
+}
+
+/// The findings that an operation can cause while it proceeds as planned.
+fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Code> {
+    use OperationKind as K;
+    let Some(kind) = K::parse(&operation.kind) else { return Vec::new() };
+    if operation.state == OperationState::Stuck || kind.traits().changes_keys {
+        return Vec::new();
+    }
+    let mut codes = vec![Code::MemberDown, Code::SlowFsync, Code::SlowCommit, Code::SlowPeers, Code::Drift];
+    let stops_all = kind.traits().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
+    // With one or two voters, every restart stops writes.
+    if stops_all || view.tolerance.voters <= 2 {
+        codes.extend([Code::NoQuorum, Code::Unreachable]);
+    }
+    codes
+}
+
+fn outage(view: &ClusterView) -> Option<Finding> {
+    let (code, summary) = match view.health_reason() {
+        HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum, so writes and consistent reads fail"),
+        HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members"),
+        _ => return None,
+    };
+    let mut evidence = format!("{summary}: {}.", view.reachable_text());
+    let unreachable: Vec<String> = view.members.iter().filter(|member| member.poll_failed()).map(member_name).collect();
+    if let Some(error) = view.members.iter().find_map(MemberView::connection_error) {
+        evidence += &format!(" No response from {} ({error}).", unreachable.join(", "));
+    }
+    Some(Finding::new(code, Severity::Critical, evidence).fixed_by(OperationKind::RescueCluster))
+}
+
+/// A member's name, or its ID if it has never started.
+pub(super) fn member_name(member: &MemberView) -> String {
+    if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
+}
+
+fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
+    let isolated = || view.leader.is_some() && member.status.is_some() && !member.is_healthy();
+    let cause = match member.connection_error() {
+        Some(error) => format!("The member is unreachable ({error})."),
+        None if isolated() => "The member responds but has no leader. Check its peer network.".to_owned(),
+        None => return None,
+    };
+    let effect = match (member.role, view.tolerance.can_lose()) {
+        (MemberRole::Learner, _) => "A learner does not affect quorum.".to_owned(),
+        (MemberRole::Voter, 0) => "One more failure stops writes.".to_owned(),
+        (MemberRole::Voter, spare) => format!("The cluster can lose {}.", pluralize(spare as u64, "more member")),
+    };
+    // A recent unit state shows that the host is up, so a restart can be enough.
+    let stopped = member.unit.as_ref().is_some_and(|unit| {
+        view.taken_at.since(unit.taken_at) < 60_000 && matches!(unit.active.as_str(), "inactive" | "failed")
+    });
+    let fix = if member.role == MemberRole::Learner || member.name.is_empty() {
+        OperationKind::RemoveMember
+    } else if stopped {
+        OperationKind::RollingRestart
+    } else {
+        OperationKind::ReplaceMember
+    };
+    Some(
+        Finding::new(Code::MemberDown, Severity::Warning, format!("{cause} {effect}"))
+            .with_subject(member_name(member))
+            .fixed_by(fix),
+    )
+}
+
+/// One finding for all members, because each of them can raise the same alarm.
+fn alarm(view: &ClusterView, alarm: &str) -> Option<Finding> {
+    // The last status of an unreachable member can contain an alarm that was disarmed since.
+    let statuses =
+        view.members.iter().filter(|member| !member.poll_failed()).filter_map(|member| member.status.as_ref());
+    let raised = statuses.flat_map(|status| alarms(&status.errors)).filter(|raised| raised.name == alarm);
+    let name_of =
+        |id| view.members.iter().find(|member| member.id == id).map_or_else(|| format!("member {id}"), member_name);
+    let mut members: Vec<String> = raised.map(|raised| name_of(raised.member)).collect();
+    if members.is_empty() {
+        return None;
+    }
+    members.sort();
+    members.dedup();
+    let (code, effect, fix) = if alarm == NOSPACE {
+        (Code::NoSpace, "The database has reached its quota, and etcd rejects writes.", OperationKind::ReclaimSpace)
+    } else {
+        (Code::Corrupt, "The members' data differs, and etcd rejects requests.", OperationKind::RepairCorruption)
+    };
+    Some(Finding::new(code, Severity::Critical, format!("{effect} Raised for {}.", members.join(", "))).fixed_by(fix))
+}
+
+fn unfenced(host: &str) -> Finding {
+    let evidence = format!(
+        "A quorum recovery excluded {host}. Until the console can reach the host and disable etcd, the old member will \
+         serve stale data if it starts."
+    );
+    Finding::new(Code::Unfenced, Severity::Critical, evidence).with_subject(host).fixed_by(OperationKind::FinishRemoval)
+}
+
+/// A finding for an operation that needs a user's decision. Its subject is the operation's ID.
+pub fn paused_operation(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
+    let OperationSummary { id, title, current, reason, .. } = operation;
+    let (severity, evidence) = match operation.state {
+        OperationState::Stuck => (Severity::Warning, format!("“{title}” stopped at “{current}”: {reason}")),
+        OperationState::Waiting => {
+            let forgotten = now.since(operation.updated_at) >= FORGOTTEN_MILLIS;
+            let severity = if forgotten { Severity::Warning } else { Severity::Advice };
+            (severity, format!("“{title}” needs a confirmation for “{current}”."))
+        }
+        _ => return None,
+    };
+    Some(Finding::new(Code::OperationPaused, severity, evidence).with_subject(id.as_str()))
+}

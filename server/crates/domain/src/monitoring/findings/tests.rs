@@ -1,0 +1,331 @@
+//! The rules and the alert timing, driven together as the console drives them.
+
+use super::{FindingCode as Code, *};
+use crate::{
+    MemberId,
+    backups::snapshots::BackupHealth,
+    clusters::{
+        ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
+        quorum::Tolerance,
+    },
+    fixtures,
+    json_u64::JsonU64,
+    monitoring::history::{RecentMemberMetrics, RecentMetrics},
+    operations::{OperationState, OperationSummary},
+    pki::CertificateUse,
+};
+
+const GIB: u64 = 1 << 30;
+const DAY: i64 = 86_400_000;
+
+/// A healthy three-member cluster and its alerts.
+struct Cluster {
+    view: ClusterView,
+    recent: RecentMetrics,
+    backups: BackupHealth,
+    inspection: Option<Inspection>,
+    operation: Option<OperationSummary>,
+    settings: FindingSettings,
+    silenced: bool,
+    incidents: Incidents,
+    now: Timestamp,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut cluster = Self {
+            view: fixtures::cluster_view(),
+            recent: RecentMetrics::default(),
+            backups: BackupHealth { scheduled: true, ..BackupHealth::default() },
+            inspection: Some(Inspection::default()),
+            operation: None,
+            settings: FindingSettings::default(),
+            silenced: false,
+            incidents: Incidents::default(),
+            now: Timestamp(0),
+        };
+        cluster.set_responding(3);
+        cluster
+    }
+
+    /// Only the first `up` members respond.
+    fn set_responding(&mut self, up: u64) {
+        let leader = (up >= 2).then_some(MemberId(1));
+        let member = |n: u64| MemberView {
+            id: MemberId(n),
+            name: format!("m{n}"),
+            role: MemberRole::Voter,
+            peer_urls: Vec::new(),
+            client_urls: vec![format!("http://m{n}:2379")],
+            host: None,
+            reachability: if n <= up {
+                Reachability::Answering
+            } else {
+                Reachability::Unreachable { since: Timestamp(0), reason: "refused".into() }
+            },
+            status: Some(MemberStatus { version: "3.5.36".into(), leader, ..fixtures::member_status() }),
+            last_seen: Some(Timestamp(0)),
+            unit: None,
+        };
+        let tolerance = Tolerance::new(3, if up >= 2 { up as usize } else { 0 });
+        let (members, quota) = ((1..=3).map(member).collect(), Some(JsonU64(100 * GIB)));
+        self.view = ClusterView { members, leader, tolerance, quota, ..fixtures::cluster_view() };
+    }
+
+    fn status(&mut self) -> &mut MemberStatus {
+        self.view.members[1].status.as_mut().expect("a status")
+    }
+
+    fn set_size(&mut self, size: u64, in_use: u64) {
+        let status = self.status();
+        (status.db_size, status.db_size_in_use) = (JsonU64(size * GIB), JsonU64(in_use * GIB));
+    }
+
+    fn set_operation(&mut self, kind: &str, state: OperationState) {
+        self.operation = Some(OperationSummary { kind: kind.into(), state, ..fixtures::operation() });
+    }
+
+    fn evaluate(&self) -> Evaluation {
+        evaluate(&ClusterObservation {
+            view: &self.view,
+            recent: &self.recent,
+            backups: Some(&self.backups),
+            inspection: self.inspection.as_ref(),
+            operation: self.operation.as_ref(),
+            thresholds: &self.settings.thresholds,
+            now: self.now,
+        })
+    }
+
+    fn only_finding(&self) -> Finding {
+        let mut findings = self.evaluate().findings;
+        assert_eq!(findings.len(), 1, "{findings:?}");
+        findings.remove(0)
+    }
+
+    /// Lets time pass, and returns the notifications as `+code` and `-code`.
+    fn wait(&mut self, seconds: u32) -> Vec<String> {
+        let mut sent = Vec::new();
+        for _ in 0..seconds {
+            self.now = self.now.plus_millis(1000);
+            let Evaluation { findings, undecided } = self.evaluate();
+            let status = |finding: Finding| FindingStatus {
+                cluster: None,
+                cluster_name: String::new(),
+                silenced: self.silenced,
+                dismissed: self.settings.dismisses(&finding),
+                finding,
+            };
+            let current: Vec<_> = findings.into_iter().map(status).collect();
+            for alert in self.incidents.advance(&current, &undecided, &[], self.now) {
+                sent.push(format!(
+                    "{}{}",
+                    if alert.resolved_at.is_some() { '-' } else { '+' },
+                    alert.finding.code.name()
+                ));
+                self.incidents.record(alert);
+            }
+        }
+        sent
+    }
+
+    fn restart_console(&mut self) {
+        let stored = std::mem::take(&mut self.incidents);
+        stored.firing().for_each(|alert| self.incidents.record(alert.clone()));
+        (self.recent, self.inspection) = (RecentMetrics::default(), None);
+    }
+}
+
+fn sample() -> RecentMemberMetrics {
+    RecentMemberMetrics {
+        id: MemberId(2),
+        fsync_micros: None,
+        commit_micros: None,
+        peer_rtt_micros: None,
+        growth: None,
+        quota: None,
+    }
+}
+
+#[test]
+fn code_names_match_the_api() {
+    for code in Code::ALL {
+        assert_eq!(serde_json::to_value(code).expect("JSON"), code.name());
+    }
+}
+
+#[test]
+fn an_outage_that_changes_form_gives_one_alert_and_one_resolution() {
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.evaluate(), Evaluation::default());
+    let mut sent = Vec::new();
+    for (up, seconds) in [(2, 4), (1, 60), (0, 60), (1, 10), (2, 10), (3, 600)] {
+        cluster.set_responding(up);
+        cluster.backups.problem = if up == 0 { "no leader".into() } else { String::new() };
+        sent.extend(cluster.wait(seconds));
+    }
+    assert_eq!(sent, ["+no_quorum", "-no_quorum"]);
+}
+
+#[test]
+fn an_election_gives_no_alert_but_a_crash_loop_does() {
+    let mut cluster = Cluster::new();
+    let mut sent = Vec::new();
+    for (up, seconds) in [(1, 3), (3, 60)].into_iter().chain([(2, 6), (3, 2)].repeat(10)) {
+        cluster.set_responding(up);
+        sent.extend(cluster.wait(seconds));
+    }
+    assert_eq!(sent, ["+member_down"]);
+}
+
+#[test]
+fn an_operation_hides_its_restarts_but_not_an_unplanned_outage() {
+    let mut cluster = Cluster::new();
+    cluster.set_operation("rolling_restart", OperationState::Running);
+    cluster.set_responding(2);
+    assert!(cluster.wait(600).is_empty());
+    cluster.set_operation("rolling_restart", OperationState::Stuck);
+    assert_eq!(cluster.wait(60), ["+member_down", "+operation_paused"]);
+
+    let mut cluster = Cluster::new();
+    cluster.set_responding(1);
+    cluster.set_operation("restore_in_place", OperationState::Running);
+    assert!(cluster.wait(600).is_empty());
+    cluster.set_operation("rolling_restart", OperationState::Running);
+    assert_eq!(cluster.wait(10), ["+no_quorum"]);
+}
+
+#[test]
+fn forgotten_confirmation_alerts_during_a_planned_outage() {
+    let mut cluster = Cluster::new();
+    cluster.set_responding(0);
+    cluster.set_operation("restore_in_place", OperationState::Waiting);
+    assert!(cluster.wait(890).is_empty());
+    assert_eq!(cluster.wait(60), ["+operation_paused"]);
+}
+
+#[test]
+fn a_maintenance_window_delays_alerts_but_not_resolutions() {
+    let mut cluster = Cluster::new();
+    cluster.silenced = true;
+    cluster.set_responding(1);
+    assert!(cluster.wait(600).is_empty());
+    cluster.silenced = false;
+    assert_eq!(cluster.wait(10), ["+no_quorum"]);
+    cluster.silenced = true;
+    assert!(cluster.wait(600).is_empty());
+    cluster.set_responding(3);
+    assert_eq!(cluster.wait(10), ["-no_quorum"]);
+}
+
+#[test]
+fn missing_data_after_a_restart_resolves_nothing() {
+    let mut cluster = Cluster::new();
+    let disks = vec![Disk { member: "m1".into(), size: 100 * GIB, free: GIB }];
+    cluster.inspection = Some(Inspection { disks, ..Inspection::default() });
+    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 60.0), ..sample() }];
+    assert_eq!(cluster.wait(60), ["+quota_usage", "+low_disk"]);
+    cluster.restart_console();
+    assert!(cluster.wait(800).is_empty());
+    assert_eq!(cluster.wait(200), ["-quota_usage"]);
+}
+
+#[test]
+fn quota_alert_escalates_once_and_is_replaced_by_nospace() {
+    let mut cluster = Cluster::new();
+    cluster.set_size(76, 76);
+    cluster.recent.members = vec![RecentMemberMetrics { growth: Some(GIB as f64 / 3600.0), ..sample() }];
+    let evidence =
+        "The database on m2 uses 76% of its 100 GiB quota. At its current growth, it is full in about 24 hours.";
+    assert_eq!(cluster.only_finding().evidence, evidence);
+    let mut sent = Vec::new();
+    for size in [76, 86, 76, 86] {
+        cluster.set_size(size, size);
+        sent.extend(cluster.wait(100));
+    }
+    assert_eq!(sent, ["+quota_usage", "+quota_usage"]);
+    cluster.status().errors = vec!["memberID:2 alarm:NOSPACE ".into(), "memberID:3 alarm:NOSPACE ".into()];
+    let alarm = cluster.only_finding();
+    assert_eq!((alarm.code, alarm.fix.as_deref()), (Code::NoSpace, Some("reclaim_space")));
+    assert!(alarm.evidence.ends_with("Raised for m2, m3."), "{alarm:?}");
+}
+
+#[test]
+fn each_remaining_rule_reports_its_condition() {
+    use Severity::*;
+    let check = |code, severity, change: fn(&mut Cluster)| {
+        let mut cluster = Cluster::new();
+        change(&mut cluster);
+        let finding = cluster.only_finding();
+        assert_eq!((finding.code, finding.severity), (code, severity), "{finding:?}");
+    };
+    check(Code::Unreachable, Critical, |c| c.set_responding(0));
+    check(Code::MemberDown, Warning, |c| c.status().leader = None);
+    check(Code::Corrupt, Critical, |c| c.status().errors = vec!["memberID:0 alarm:CORRUPT".into()]);
+    check(Code::Unfenced, Critical, |c| c.view.unfenced = vec!["db3".into()]);
+    check(Code::Fragmentation, Advice, |c| c.set_size(10, 4));
+    check(Code::FrequentElections, Warning, |c| c.recent.elections = 4);
+    check(Code::SlowFsync, Critical, |c| {
+        c.recent.members.push(RecentMemberMetrics { fsync_micros: Some(1_100_000), ..sample() })
+    });
+    check(Code::SlowCommit, Warning, |c| {
+        c.recent.members.push(RecentMemberMetrics { commit_micros: Some(300_000), ..sample() })
+    });
+    check(Code::SlowPeers, Warning, |c| {
+        c.recent.members.push(RecentMemberMetrics { peer_rtt_micros: Some(200_000), ..sample() })
+    });
+    check(Code::BackupFailed, Warning, |c| c.backups.problem = "disk full".into());
+    check(Code::BackupOverdue, Critical, |c| c.backups.overdue_since = Some(Timestamp(0)));
+    check(Code::DrillFailed, Warning, |c| c.backups.drill_problem = "keys are missing".into());
+    check(Code::DrillOverdue, Warning, |c| c.backups.drill_overdue_since = Some(Timestamp(0)));
+    check(Code::NoBackup, Advice, |c| c.backups.scheduled = false);
+    check(Code::OperationPaused, Advice, |c| c.set_operation("restore_in_place", OperationState::Waiting));
+    check(Code::VersionIssues, Advice, |c| c.status().version = "3.5.16".into());
+    check(Code::VersionIssues, Warning, |c| c.status().version = "3.5.2".into());
+    check(Code::Drift, Advice, |c| {
+        c.inspection.get_or_insert_default().drift = vec![("m1".into(), vec!["name".into()])]
+    });
+    check(Code::NotRestorable, Advice, |c| {
+        let member = ClusterMemberRecord {
+            name: "m1".into(),
+            host: None,
+            client_url: String::new(),
+            peer_url: String::new(),
+            data_dir: String::new(),
+            layout: Default::default(),
+        };
+        let record = ClusterRecord { members: vec![member], ..fixtures::cluster_record() };
+        c.inspection.get_or_insert_default().check_restorable(&record);
+    });
+}
+
+#[test]
+fn names_the_certificate_that_expires_first() {
+    let ending = |label: &str, usage, day: i64| (label.to_owned(), usage, Timestamp(day * DAY));
+    let certificates = vec![ending("m1 peer port", CertificateUse::Peer, 50), ending("CA", CertificateUse::Ca, 40)];
+    let inspection = Inspection { certificates, ..Inspection::default() };
+    let finding_on_day = |day: i64| expiring_certificates(&inspection, 30, Timestamp(day * DAY));
+    assert_eq!(finding_on_day(9), None);
+    assert_eq!(
+        finding_on_day(10).map(|finding| (finding.severity, finding.fix)),
+        Some((Severity::Warning, Some("rotate_ca".into())))
+    );
+    let expired = finding_on_day(41).expect("a finding");
+    assert_eq!(expired.evidence, "A certificate expired on 1970-02-10: CA. Also due: 1 other certificate.");
+    assert_eq!(expired.severity, Severity::Critical);
+}
+
+#[test]
+fn settings_change_thresholds_and_dismiss_only_dismissible_codes() {
+    let mut cluster = Cluster::new();
+    cluster.recent.elections = 4;
+    cluster.status().version = "3.5.2".into();
+    cluster.settings.thresholds.elections_per_hour = 5;
+    cluster.settings.dismissed = vec![Code::VersionIssues];
+    assert!(cluster.wait(1000).is_empty() && cluster.settings.validate().is_empty());
+    assert_eq!(cluster.settings.summary(), "elections_per_hour=5, version_issues dismissed");
+    cluster.settings.thresholds.fsync_millis = 0;
+    cluster.settings.dismissed.push(Code::NoQuorum);
+    let fields: Vec<String> = cluster.settings.validate().into_iter().map(|error| error.field).collect();
+    assert_eq!(fields, ["thresholds.fsync_millis", "dismissed"]);
+}

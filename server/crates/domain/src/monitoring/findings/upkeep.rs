@@ -1,0 +1,182 @@
+//! Rules for backups, certificates, disks, configuration and versions.
+
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
+use crate::{
+    Timestamp,
+    backups::snapshots::BackupHealth,
+    clusters::{ClusterRecord, ClusterView, capability},
+    etcd::version::{self, Version},
+    operations::OperationKind,
+    pki::{CertificateStatus, CertificateUse, ClusterPki},
+    plural::{format_bytes, pluralize},
+};
+
+const DAY_MILLIS: i64 = 86_400_000;
+const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
+/// A large disk is not low if it has this many free bytes and space for two more copies of the database.
+const AMPLE_FREE_BYTES: u64 = 20 << 30;
+/// etcd preallocates WAL segments of 64 MB.
+const CRITICAL_FREE_BYTES: u64 = 256 << 20;
+
+/// The file system that holds a member's data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Disk {
+    /// The member's name.
+    pub member: String,
+    /// Size in bytes.
+    pub size: u64,
+    /// Free bytes.
+    pub free: u64,
+}
+
+/// The results of checks that need SSH, a TLS handshake or a query, and therefore run less often than polls.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inspection {
+    /// The members' data disks.
+    pub disks: Vec<Disk>,
+    /// The label, usage and expiry time of each certificate.
+    pub certificates: Vec<(String, CertificateUse, Timestamp)>,
+    /// Each member with drift, and the names of the settings that differ.
+    pub drift: Vec<(String, Vec<String>)>,
+    /// Whether `repair_drift` can repair any of the drift.
+    pub repairable: bool,
+    /// The result of [`Self::check_restorable`].
+    pub not_restorable: Option<Finding>,
+}
+
+impl Inspection {
+    /// Records whether the console could restore a snapshot into this cluster.
+    pub fn check_restorable(&mut self, record: &ClusterRecord) {
+        // Restoring needs no CA.
+        let restore = capability(record, &ClusterPki::default(), OperationKind::RestoreInPlace);
+        self.not_restorable = (!restore.possible).then(|| {
+            // A cluster without any registered host was adopted only to be monitored.
+            let managed = record.members.iter().any(|member| member.host.is_some());
+            let severity = if managed { Severity::Warning } else { Severity::Advice };
+            let evidence =
+                format!("A snapshot could not be restored into this cluster. {}. {}.", restore.reason, restore.remedy);
+            Finding::new(Code::NotRestorable, severity, evidence)
+        });
+    }
+
+    /// Keeps the expiry of the certificates that could be read, and the last known expiry of the others.
+    pub fn set_certificates(&mut self, all: &[CertificateStatus]) {
+        let expiry = |status: &CertificateStatus| {
+            let label = status.label();
+            match &status.certificate {
+                Some(certificate) => Some((label, status.usage, certificate.not_after)),
+                None => self.certificates.iter().find(|(known, ..)| *known == label).cloned(),
+            }
+        };
+        self.certificates = all.iter().filter_map(expiry).collect();
+    }
+}
+
+impl CertificateStatus {
+    /// Where the certificate is used, such as "db1 peer port".
+    pub fn label(&self) -> String {
+        match self.usage {
+            CertificateUse::Client => format!("{} client port", self.member),
+            CertificateUse::Peer => format!("{} peer port", self.member),
+            CertificateUse::Console => "Console".into(),
+            CertificateUse::Ca => "CA".into(),
+            CertificateUse::NextCa => "Next CA".into(),
+        }
+    }
+}
+
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    let mut findings = observed.backups.map(backups).unwrap_or_default();
+    if let Some(inspection) = observed.inspection {
+        findings.extend(low_disk(observed, &inspection.disks));
+        findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
+        findings.extend(inspection.not_restorable.clone());
+        findings.extend(drift(inspection));
+    }
+    findings.extend(version_issues(observed.view));
+    findings
+}
+
+/// A failed snapshot also becomes overdue, which is the same incident. The same applies to drills.
+fn backups(health: &BackupHealth) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let last = || match health.last_good {
+        Some(at) => format!("The last good snapshot is from {}.", at.to_utc_text()),
+        None => "No good snapshot exists.".to_owned(),
+    };
+    if !health.problem.is_empty() {
+        let severity = if health.overdue_since.is_some() { Severity::Critical } else { Severity::Warning };
+        let evidence = format!("The latest snapshot failed: {}. {}", health.problem.trim_end_matches('.'), last());
+        findings.push(Finding::new(Code::BackupFailed, severity, evidence));
+    } else if let Some(due) = health.overdue_since {
+        let evidence = format!("A snapshot was due at {}. {}", due.to_utc_text(), last());
+        findings.push(Finding::new(Code::BackupOverdue, Severity::Critical, evidence));
+    } else if !health.scheduled {
+        findings.push(Finding::new(Code::NoBackup, Severity::Advice, last()));
+    }
+    if !health.drill_problem.is_empty() {
+        let evidence = format!("The latest restore drill failed: {}", health.drill_problem);
+        findings.push(Finding::new(Code::DrillFailed, Severity::Warning, evidence));
+    } else if let Some(due) = health.drill_overdue_since {
+        let evidence = format!("A restore drill was due at {}.", due.to_utc_text());
+        findings.push(Finding::new(Code::DrillOverdue, Severity::Warning, evidence));
+    }
+    findings
+}
+
+fn low_disk(observed: &ClusterObservation<'_>, disks: &[Disk]) -> Option<Finding> {
+    let sizes = observed.view.members.iter().filter_map(|member| member.status.as_ref());
+    let database = sizes.map(|status| status.db_size.0).max().unwrap_or(0);
+    let low = |disk: &&Disk| {
+        disk.free < disk.size / 100 * u64::from(observed.thresholds.disk_free_percent)
+            && disk.free < AMPLE_FREE_BYTES.max(database.saturating_mul(2))
+    };
+    let Disk { member, size, free } = disks.iter().filter(low).min_by_key(|disk| disk.free)?;
+    let severity = if *free < CRITICAL_FREE_BYTES { Severity::Critical } else { Severity::Warning };
+    let evidence = format!("The data disk of {member} has {} of {} free.", format_bytes(*free), format_bytes(*size));
+    Some(Finding::new(Code::LowDisk, severity, evidence))
+}
+
+/// Reports the certificate that expires first, if it has expired or expires within `days`.
+pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp) -> Option<Finding> {
+    let within = |days: i64| now.plus_millis(days * DAY_MILLIS);
+    let due = || inspection.certificates.iter().filter(|(.., end)| *end <= within(days.into()));
+    let (label, usage, end) = due().min_by_key(|(.., end)| *end)?;
+    let verb = if *end < now { "expired" } else { "expires" };
+    let mut evidence = format!("A certificate {verb} on {}: {label}.", &end.to_utc_text()[..10]);
+    if let others @ 1.. = due().count() - 1 {
+        evidence += &format!(" Also due: {}.", pluralize(others as u64, "other certificate"));
+    }
+    let severity = if *end <= within(CERTIFICATE_CRITICAL_DAYS) { Severity::Critical } else { Severity::Warning };
+    let finding = Finding::new(Code::CertificateExpiry, severity, evidence);
+    Some(match usage {
+        CertificateUse::Ca => finding.fixed_by(OperationKind::RotateCa),
+        CertificateUse::NextCa => finding,
+        CertificateUse::Client | CertificateUse::Peer | CertificateUse::Console => {
+            finding.fixed_by(OperationKind::RenewCertificates)
+        }
+    })
+}
+
+/// Names only the settings: their values need the operator role.
+fn drift(inspection: &Inspection) -> Option<Finding> {
+    let members: Vec<String> =
+        inspection.drift.iter().map(|(member, settings)| format!("{member} ({})", settings.join(", "))).collect();
+    (!members.is_empty()).then(|| {
+        let evidence = format!("The configuration differs from the expected one on {}.", members.join(", "));
+        let finding = Finding::new(Code::Drift, Severity::Advice, evidence);
+        if inspection.repairable { finding.fixed_by(OperationKind::RepairDrift) } else { finding }
+    })
+}
+
+fn version_issues(view: &ClusterView) -> Option<Finding> {
+    let running = view.members.iter().filter_map(|member| member.status.as_ref()?.version.parse::<Version>().ok());
+    let issues = running.flat_map(|running| running.known_issues().into_iter().map(move |issue| (running, issue)));
+    let (running, worst) = issues
+        .filter(|(_, issue)| issue.severity > version::IssueSeverity::Note)
+        .max_by_key(|(_, issue)| issue.severity)?;
+    let severity =
+        if worst.severity == version::IssueSeverity::DataLoss { Severity::Warning } else { Severity::Advice };
+    let evidence = format!("etcd {running}: {}.", worst.text);
+    Some(Finding::new(Code::VersionIssues, severity, evidence).fixed_by(OperationKind::UpgradeCluster))
+}

@@ -1,0 +1,121 @@
+//! Parameters for adopting a cluster. Adoption changes nothing on the hosts or in the cluster, and reports its findings
+//! as plan checks. Credentials are stored encrypted and referenced by ID.
+
+use crate::{
+    clusters::{ConnectionMode, Scheme},
+    ids::{HostId, SecretId},
+    names,
+    problem::FieldError,
+};
+use serde::{Deserialize, Serialize};
+
+const MAX_ENDPOINTS: usize = 16;
+
+/// Parameters of `adopt_cluster`. Discovery starts from either `endpoint` or `host`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AdoptParams {
+    /// Cluster name in the console.
+    pub name: String,
+    /// Client URL of a member, or a comma-separated list. The scheme and port are optional. Discovered on `host` if
+    /// empty.
+    #[serde(default)]
+    pub endpoint: String,
+    /// A registered host that runs a member.
+    #[serde(default)]
+    pub host: Option<HostId>,
+    /// Connection mode.
+    #[serde(default)]
+    pub reach: ConnectionMode,
+    /// ID of the client credentials stored with `POST /credentials`.
+    #[serde(default)]
+    pub access: Option<SecretId>,
+}
+
+impl AdoptParams {
+    pub fn validate(&self) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        let mut check = |field: &str, result: Result<(), String>| {
+            if let Err(message) = result {
+                errors.push(FieldError { field: field.into(), message });
+            }
+        };
+        check("name", names::check_name(&self.name));
+        match (&self.host, self.endpoint.as_str()) {
+            (None, "") => {
+                check("endpoint", Err("Enter the client URL of a member, or select a host that runs a member".into()))
+            }
+            (Some(_), "") => {}
+            (_, url) => check("endpoint", client_urls(url, Scheme::Http).map(drop)),
+        }
+        errors
+    }
+}
+
+/// Converts endpoints, as etcdctl accepts them, to client URLs with a scheme and a port. The result is never empty.
+///
+/// # Errors
+/// A sentence for the field.
+pub fn client_urls(endpoints: &str, default_scheme: Scheme) -> Result<Vec<String>, String> {
+    let endpoints =
+        endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|endpoint| endpoint.trim_matches(['"', '\'']));
+    let endpoints: Vec<&str> = endpoints.filter(|endpoint| !endpoint.is_empty()).collect();
+    if !(1..=MAX_ENDPOINTS).contains(&endpoints.len()) {
+        return Err(format!("Enter 1 to {MAX_ENDPOINTS} endpoints, such as https://db1.example.net:2379"));
+    }
+    endpoints.into_iter().map(|endpoint| client_url(endpoint, default_scheme)).collect()
+}
+
+fn client_url(endpoint: &str, default_scheme: Scheme) -> Result<String, String> {
+    let (scheme, rest) = match endpoint.split_once("://") {
+        None => (if default_scheme == Scheme::Https { "https" } else { "http" }, endpoint),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => ("http", rest),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https", rest),
+        Some(_) => return Err("The scheme must be http or https".into()),
+    };
+    let authority = rest.trim_end_matches('/');
+    if authority.contains('/') {
+        return Err("Remove the path after the port".into());
+    }
+    if authority.contains('@') {
+        return Err("Remove the user and password from the endpoint, and enter them as credentials".into());
+    }
+    let (address, port) = names::split_port(authority)?;
+    names::check_address(address)?;
+    Ok(format!("{scheme}://{}:{}", names::url_host(address), port.unwrap_or(2379)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_are_completed_to_client_urls() {
+        let urls = |text: &str, scheme| client_urls(text, scheme).map(|urls| urls.join(" "));
+        let sample = include_str!("../../../../tests/cases/endpoints.txt").lines();
+        let sample: Vec<String> = sample.map(|line| urls(line, Scheme::Http).expect(line)).collect();
+        let first = "http://127.0.0.1:23790";
+        assert_eq!(sample, [first, first, "http://127.0.0.1:23790 http://127.0.0.1:23792"]);
+        assert_eq!(
+            urls("\"db1, HTTP://[fd00::1]:2479/\"", Scheme::Https).as_deref(),
+            Ok("https://db1:2379 http://[fd00::1]:2479")
+        );
+        for bad in ["", ",", "ftp://x:1", "http://x:2379/v3", "http://:2379", "x:0", "http://root:secret@x:2379"] {
+            assert!(urls(bad, Scheme::Http).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn adoption_requires_an_endpoint_or_a_host() {
+        let fields = |params: &AdoptParams| params.validate().into_iter().map(|e| e.field).collect::<Vec<_>>();
+        let params = AdoptParams { name: "orders".into(), ..AdoptParams::default() };
+        assert_eq!(fields(&params), ["endpoint"]);
+        let host = AdoptParams { host: Some(HostId::from_random([1; 10])), ..params.clone() };
+        assert!(fields(&host).is_empty());
+        assert_eq!(
+            fields(&AdoptParams { name: String::new(), endpoint: "x:y".into(), ..params }),
+            ["name", "endpoint"]
+        );
+    }
+}

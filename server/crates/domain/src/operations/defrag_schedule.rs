@@ -1,0 +1,69 @@
+//! Scheduled defragmentation: its settings, and the rule that selects members.
+
+use crate::{
+    clusters::{ClusterView, MemberRole, MemberView, space::fragmentation},
+    ids::{MemberId, OperationId},
+    json_u64::JsonU64,
+    time::Timestamp,
+};
+use serde::{Deserialize, Serialize};
+
+/// Settings of a defragmentation schedule. A member is defragmented only if it reaches both thresholds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, default)]
+pub struct DefragSettings {
+    /// Cron expression (minute, hour, day of month, month, day of week).
+    pub cron: String,
+    /// Time zone of the cron expression, such as `Europe/Berlin` or `UTC`.
+    pub time_zone: String,
+    /// Minimum share of the database file that is not in use, from 1 to 99 percent.
+    pub min_percent: u32,
+    /// Minimum number of bytes that are not in use.
+    pub min_bytes: JsonU64,
+}
+
+impl Default for DefragSettings {
+    fn default() -> Self {
+        Self { cron: "0 3 * * *".into(), time_zone: "UTC".into(), min_percent: 45, min_bytes: JsonU64(100 << 20) }
+    }
+}
+
+impl DefragSettings {
+    /// The voting members that reach both thresholds. Learners do not serve the request.
+    pub fn fragmented(&self, view: &ClusterView) -> Vec<MemberId> {
+        let exceeds_thresholds = |member: &&MemberView| {
+            member.role != MemberRole::Learner
+                && member.status.as_ref().is_some_and(|status| {
+                    let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
+                    u32::from(fragmentation(size, in_use)) >= self.min_percent
+                        && size.saturating_sub(in_use) >= self.min_bytes.0
+                })
+        };
+        view.members.iter().filter(exceeds_thresholds).map(|member| member.id).collect()
+    }
+}
+
+/// A cluster's defragmentation schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct DefragSchedule {
+    /// Schedule settings.
+    pub settings: DefragSettings,
+    /// Time of the next run.
+    pub next_at: Option<Timestamp>,
+    /// The last run; null before the first.
+    pub last_run: Option<DefragRun>,
+}
+
+/// The result of one scheduled run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct DefragRun {
+    /// Time of the run.
+    pub at: Timestamp,
+    /// The `defragment` operation that it started; null if it was skipped.
+    pub operation: Option<OperationId>,
+    /// Why the run was skipped; otherwise empty.
+    pub skipped: String,
+}

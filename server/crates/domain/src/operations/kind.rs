@@ -1,0 +1,249 @@
+//! The kinds of operations, with their parameter types and properties.
+//!
+//! The planner, authorization and the UI match on these enums without a wildcard, so a new kind does not compile until
+//! each of them handles it.
+
+use crate::{
+    backups::snapshots::{RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams},
+    clusters::space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams},
+    etcd::auth::AuthenticationParams,
+    hosts::{ssh_key::RotateSshKeyParams, task::FinishRemovalParams},
+    ids::{HostId, SnapshotId},
+    keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode},
+    operations::{
+        adopt::AdoptParams,
+        install::{InstallMember, InstallParams},
+        membership::{
+            AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
+            SettingsParams, ShrinkParams, UninstallParams, UpdateUrlsParams,
+        },
+        plan::OperationClass,
+        tls::{RenewParams, TlsParams},
+        upgrade::UpgradeParams,
+    },
+};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// The fixed properties of an operation kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KindProperties {
+    /// Determines the role and the confirmation needed to start the operation.
+    pub class: OperationClass,
+    /// Increases when the meaning of the kind's effects changes. A stored plan of another version is not run.
+    pub version: u32,
+    /// The operation changes keys, not members or hosts.
+    pub changes_keys: bool,
+    /// No other snapshot starts while the operation runs, because the data is being replaced.
+    pub blocks_snapshots: bool,
+    /// Starting the operation ends a paused operation on the same cluster, instead of being refused.
+    pub supersedes_paused: bool,
+}
+
+const DANGEROUS: KindProperties = KindProperties {
+    class: OperationClass::Dangerous,
+    version: 1,
+    changes_keys: false,
+    blocks_snapshots: false,
+    supersedes_paused: false,
+};
+const GUARDED: KindProperties = KindProperties { class: OperationClass::Guarded, ..DANGEROUS };
+const KEYS: KindProperties = KindProperties { changes_keys: true, ..GUARDED };
+const RESTORE: KindProperties = KindProperties { blocks_snapshots: true, ..DANGEROUS };
+
+macro_rules! kinds {
+    ($($kind:ident($params:ident) = $name:literal, $label:literal, $traits:expr;)+) => {
+        /// A kind of operation.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum OperationKind {
+            $(#[doc = $label] $kind,)+
+        }
+
+        /// A kind with its parameters.
+        #[derive(Clone, Debug)]
+        pub enum OperationParams {
+            $(#[doc = $label] $kind($params),)+
+        }
+
+        impl OperationKind {
+            pub const ALL: &[Self] = &[$(Self::$kind),+];
+
+            /// The name in the API and the database.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$kind => $name,)+ }
+            }
+
+            /// The heading in the UI.
+            pub fn label(self) -> &'static str {
+                match self { $(Self::$kind => $label,)+ }
+            }
+
+            pub fn traits(self) -> KindProperties {
+                match self { $(Self::$kind => $traits,)+ }
+            }
+
+            /// Deserializes the parameters for this kind.
+            pub fn params(self, json: &Value) -> Result<OperationParams, serde_json::Error> {
+                match self { $(Self::$kind => $params::deserialize(json).map(OperationParams::$kind),)+ }
+            }
+
+            /// The OpenAPI schemas of all parameter types, and a schema `OperationKind` that maps each name to its
+            /// type.
+            #[cfg(feature = "openapi")]
+            pub fn schemas() -> Vec<(String, utoipa::openapi::RefOr<utoipa::openapi::Schema>)> {
+                use utoipa::{PartialSchema, ToSchema, openapi::{ObjectBuilder, Type}};
+                let table = concat!($("- `", $name, "`: `", stringify!($params), "`\n",)+);
+                let kinds = ObjectBuilder::new().schema_type(Type::String).enum_values(Some([$($name),+]));
+                let kinds = kinds.description(Some(format!("The kinds of operations and their parameters:\n\n{table}")));
+                let mut schemas = vec![("OperationKind".to_owned(), kinds.into())];
+                $(
+                    schemas.push(($params::name().into_owned(), $params::schema()));
+                    $params::schemas(&mut schemas);
+                )+
+                schemas
+            }
+        }
+
+        impl OperationParams {
+            pub fn kind(&self) -> OperationKind {
+                match self { $(Self::$kind(_) => OperationKind::$kind,)+ }
+            }
+        }
+    };
+}
+
+kinds! {
+    AddMember(AddMemberParams) = "add_member", "Add members", DANGEROUS;
+    AdoptCluster(AdoptParams) = "adopt_cluster", "Adopt a cluster", DANGEROUS;
+    Compact(CompactParams) = "compact", "Compact history", GUARDED;
+    CopyKeys(CopyKeysParams) = "copy_keys", "Copy keys", KEYS;
+    Defragment(DefragmentParams) = "defragment", "Defragment", GUARDED;
+    DeleteKeys(DeleteKeysParams) = "delete_keys", "Delete keys", KEYS;
+    DowngradeCluster(UpgradeParams) = "downgrade_cluster", "Downgrade etcd", DANGEROUS;
+    EditSettings(SettingsParams) = "edit_settings", "Change settings", DANGEROUS;
+    EnableTls(TlsParams) = "enable_tls", "Enable TLS", DANGEROUS;
+    FinishRemoval(FinishRemovalParams) = "finish_removal", "Finish a removal", DANGEROUS;
+    ImportKeys(ImportKeysParams) = "import_keys", "Import keys", KEYS;
+    InstallCluster(InstallParams) = "install_cluster", "Install a cluster", KindProperties { version: 2, ..DANGEROUS };
+    MoveLeader(MemberParams) = "move_leader", "Transfer leadership", GUARDED;
+    PromoteMember(MemberParams) = "promote_member", "Promote a learner", GUARDED;
+    ReclaimSpace(ReclaimSpaceParams) = "reclaim_space", "Reclaim space", GUARDED;
+    RemoveMember(RemoveMemberParams) = "remove_member", "Remove a member", DANGEROUS;
+    RenewCertificates(RenewParams) = "renew_certificates", "Renew certificates", DANGEROUS;
+    RepairCorruption(RepairCorruptionParams) = "repair_corruption", "Repair corruption", DANGEROUS;
+    RepairDrift(RepairParams) = "repair_drift", "Repair the configuration", DANGEROUS;
+    ReplaceMember(ReplaceMemberParams) = "replace_member", "Replace a member", DANGEROUS;
+    RescueCluster(RescueParams) = "rescue_cluster", "Recover from quorum loss", KindProperties { supersedes_paused: true, ..RESTORE };
+    RestoreInPlace(RestoreInPlaceParams) = "restore_in_place", "Restore a snapshot", RESTORE;
+    RestoreNew(RestoreNewParams) = "restore_new", "Restore to a new cluster", RESTORE;
+    ReturnFromRestore(RevertRestoreParams) = "return_from_restore", "Revert a restore", RESTORE;
+    RollingRestart(RestartParams) = "rolling_restart", "Restart members", DANGEROUS;
+    RotateCa(TlsParams) = "rotate_ca", "Rotate the CA", DANGEROUS;
+    RotateSshKey(RotateSshKeyParams) = "rotate_ssh_key", "Rotate the SSH key", DANGEROUS;
+    SetAuthentication(AuthenticationParams) = "set_authentication", "Change etcd authentication", DANGEROUS;
+    ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
+    UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", KindProperties { version: 2, ..DANGEROUS };
+    UpdateMemberUrls(UpdateUrlsParams) = "update_member_urls", "Change the URLs of a member", DANGEROUS;
+    UpgradeCluster(UpgradeParams) = "upgrade_cluster", "Upgrade etcd", DANGEROUS;
+}
+
+impl OperationKind {
+    /// The kind with this name. Stored operations can have a kind that only a later release knows.
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.name() == name)
+    }
+}
+
+/// The hosts and the snapshot that parameters refer to. The caller must be authorized for them before planning contacts
+/// any of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct References<'a> {
+    pub hosts: Vec<&'a HostId>,
+    /// The snapshot to restore.
+    pub snapshot: Option<&'a SnapshotId>,
+}
+
+impl OperationParams {
+    /// The hosts and the snapshot that these parameters refer to.
+    pub fn references(&self) -> References<'_> {
+        fn hosts_of(members: &[InstallMember]) -> Vec<&HostId> {
+            members.iter().map(|member| &member.host).collect()
+        }
+        let (hosts, snapshot) = match self {
+            Self::AddMember(params) => (hosts_of(&params.members), None),
+            Self::AdoptCluster(params) => (params.host.iter().collect(), None),
+            Self::InstallCluster(params) => (hosts_of(&params.members), None),
+            Self::ReplaceMember(params) => (vec![&params.replacement.host], None),
+            Self::RestoreInPlace(params) => (Vec::new(), Some(&params.snapshot)),
+            Self::RestoreNew(params) => (hosts_of(&params.install.members), Some(&params.snapshot)),
+            Self::RescueCluster(params) => {
+                let (source, snapshot) = match &params.source {
+                    Some(RecoverySource::Survivor { host } | RecoverySource::Database { host }) => (Some(host), None),
+                    Some(RecoverySource::Snapshot { snapshot }) => (None, Some(snapshot)),
+                    None => (None, None),
+                };
+                (params.unfenced.iter().chain(&params.excluded).chain(source).collect(), snapshot)
+            }
+            Self::Compact(_)
+            | Self::CopyKeys(_)
+            | Self::Defragment(_)
+            | Self::DeleteKeys(_)
+            | Self::DowngradeCluster(_)
+            | Self::EditSettings(_)
+            | Self::EnableTls(_)
+            | Self::FinishRemoval(_)
+            | Self::ImportKeys(_)
+            | Self::MoveLeader(_)
+            | Self::PromoteMember(_)
+            | Self::ReclaimSpace(_)
+            | Self::RemoveMember(_)
+            | Self::RenewCertificates(_)
+            | Self::RepairCorruption(_)
+            | Self::RepairDrift(_)
+            | Self::ReturnFromRestore(_)
+            | Self::RollingRestart(_)
+            | Self::RotateCa(_)
+            | Self::RotateSshKey(_)
+            | Self::SetAuthentication(_)
+            | Self::ShrinkCluster(_)
+            | Self::UninstallCluster(_)
+            | Self::UpdateMemberUrls(_)
+            | Self::UpgradeCluster(_) => (Vec::new(), None),
+        };
+        References { hosts, snapshot }
+    }
+
+    /// Whether the operation deletes or overwrites keys in bulk. True for every kind that changes keys, except for a
+    /// copy or import that skips existing keys.
+    pub fn destroys_keys(&self) -> bool {
+        match self {
+            Self::CopyKeys(CopyKeysParams { mode, .. }) | Self::ImportKeys(ImportKeysParams { mode, .. }) => {
+                *mode != ImportMode::Skip
+            }
+            other => other.kind().traits().changes_keys,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ClusterId;
+    use serde_json::json;
+
+    #[test]
+    fn names_are_unique() {
+        for kind in OperationKind::ALL {
+            assert_eq!(OperationKind::parse(kind.name()), Some(*kind));
+        }
+    }
+
+    #[test]
+    fn recovery_references_its_hosts_but_not_a_token_that_looks_like_one() {
+        let [a, b, c, name] = [1, 2, 3, 4].map(|n| HostId::from_random([n; 10]));
+        let source = json!({"from": "database", "host": c});
+        let json = json!({"cluster": ClusterId::from_random([1; 10]), "unfenced": [a], "left_out": [b], "way": source, "token": name});
+        let params = OperationKind::RescueCluster.params(&json).expect("valid");
+        assert_eq!(params.references(), References { hosts: vec![&a, &b, &c], snapshot: None });
+    }
+}

@@ -1,0 +1,116 @@
+//! Users' roles in individual clusters. A user's roles are replaced as a set. They are deleted with the user, but
+//! outlive their cluster. `quorate_domain::access` defines their permissions.
+
+use crate::{
+    Result, Store, Tx,
+    database::{
+        cells::Cells,
+        tx::{Db, Query},
+    },
+};
+use quorate_domain::{ClusterId, RoleAssignment, UserId};
+use sqlx::sqlite::SqliteRow;
+use std::collections::BTreeMap;
+
+/// Which roles and key rules a cluster inherits from a predecessor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleInheritance {
+    /// All of them, because the cluster is known to hold the predecessor's keys.
+    All,
+    /// Only those that restrict a user's console role. A matching name alone must not grant access.
+    RestrictionsOnly,
+}
+
+const READING: &str = "reading cluster roles";
+const UPDATING: &str = "updating cluster roles";
+
+fn role_from_row(row: &SqliteRow) -> Result<RoleAssignment> {
+    Ok(RoleAssignment { cluster: row.parsed("cluster")?, role: row.parsed("role")? })
+}
+
+fn select_by_user(user: &UserId) -> Query {
+    sqlx::query("SELECT cluster, role FROM cluster_roles WHERE user = ? ORDER BY cluster").bind(user.as_str())
+}
+
+impl Store {
+    pub async fn cluster_roles(&self, user: &UserId) -> Result<Vec<RoleAssignment>> {
+        self.reader().all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
+    }
+
+    /// The cluster roles of all users who have any.
+    pub async fn all_cluster_roles(&self) -> Result<BTreeMap<UserId, Vec<RoleAssignment>>> {
+        let query = sqlx::query("SELECT user, cluster, role FROM cluster_roles ORDER BY user, cluster");
+        let mut all: BTreeMap<UserId, Vec<RoleAssignment>> = BTreeMap::new();
+        for row in self.reader().all(query, READING).await? {
+            all.entry(row.parsed("user")?).or_default().push(role_from_row(&row)?);
+        }
+        Ok(all)
+    }
+}
+
+impl Store {
+    /// The clusters that had this name and are no longer registered, newest first.
+    pub async fn former_clusters_named(&self, name: &str) -> Result<Vec<ClusterId>> {
+        let query = sqlx::query(
+            "SELECT cluster FROM operations
+             WHERE cluster_name = ? COLLATE NOCASE AND cluster IS NOT NULL AND cluster NOT IN (SELECT id FROM clusters)
+             GROUP BY cluster ORDER BY max(seq) DESC",
+        );
+        self.reader().all(query.bind(name.to_owned()), READING).await?.iter().map(|row| row.parsed("cluster")).collect()
+    }
+}
+
+impl Tx {
+    /// Copies the cluster roles, key rules and key settings of `from` to `successor`, without overwriting existing
+    /// entries. [`RoleInheritance::RestrictionsOnly`] omits anything that exceeds a user's console role.
+    pub async fn inherit_roles(
+        &mut self,
+        successor: &ClusterId,
+        from: &ClusterId,
+        inheritance: RoleInheritance,
+    ) -> Result<()> {
+        const STATEMENTS: [&str; 3] = [
+            "INSERT OR IGNORE INTO cluster_roles (user, cluster, role)
+                 SELECT c.user, ?1, c.role FROM cluster_roles c JOIN users u ON u.id = c.user WHERE c.cluster = ?2 AND
+                     (?3 OR instr('none viewer operator admin', c.role) <= instr('none viewer operator admin', u.role))",
+            "INSERT INTO key_rules (user, position, cluster, prefix, can_read, can_write, can_delete)
+                 SELECT user, position + (SELECT max(position) + 1 FROM key_rules own WHERE own.user = key_rules.user),
+                     ?1, prefix, can_read AND may, can_write AND may, can_delete AND may
+                 FROM key_rules JOIN (SELECT id, ?3 OR role != 'viewer' AS may FROM users) u ON u.id = user
+                 WHERE cluster = ?2
+                     AND user NOT IN (SELECT user FROM key_rules WHERE cluster = ?1)",
+            "INSERT OR IGNORE INTO key_settings (cluster, settings)
+                 SELECT ?1, settings FROM key_settings WHERE cluster = ?2",
+        ];
+        for statement in STATEMENTS {
+            let query = sqlx::query(statement).bind(successor.as_str().to_owned()).bind(from.as_str().to_owned());
+            self.execute(query.bind(inheritance == RoleInheritance::All), UPDATING).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn cluster_roles(&mut self, user: &UserId) -> Result<Vec<RoleAssignment>> {
+        self.all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
+    }
+
+    /// Replaces a user's cluster roles and increments the user's epoch, which ends all of the user's sessions.
+    pub async fn set_cluster_roles(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
+        self.savepoint().await?;
+        let result = self.set_cluster_roles_inner(user, roles).await;
+        self.end_savepoint(result).await
+    }
+
+    async fn set_cluster_roles_inner(&mut self, user: &UserId, roles: &[RoleAssignment]) -> Result<()> {
+        self.increment_epoch(user).await?;
+        let delete = sqlx::query("DELETE FROM cluster_roles WHERE user = ?").bind(user.as_str());
+        self.execute(delete, UPDATING).await?;
+        for assignment in roles {
+            let query = sqlx::query("INSERT INTO cluster_roles (user, cluster, role) VALUES (?, ?, ?)")
+                .bind(user.as_str())
+                .bind(assignment.cluster.as_str().to_owned())
+                .bind(assignment.role.as_str());
+            self.execute(query, UPDATING).await?;
+        }
+        Ok(())
+    }
+}

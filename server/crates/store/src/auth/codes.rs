@@ -1,0 +1,76 @@
+//! One-time codes. Only their hashes are stored. A single statement deletes and returns a code, so that only one of two
+//! concurrent attempts succeeds.
+
+use crate::{
+    Result, Tx,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
+};
+use quorate_domain::{Timestamp, UserId};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CodePurpose {
+    /// Creates the first admin.
+    Setup,
+    /// Lets the invited user choose a password.
+    Invite,
+}
+
+/// An issued one-time code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CodeRow {
+    pub hash: String,
+    pub purpose: CodePurpose,
+    /// `None` for a setup code.
+    pub user: Option<UserId>,
+    pub expires_at: Timestamp,
+}
+
+impl Tx {
+    pub async fn insert_code(&mut self, code: &CodeRow) -> Result<()> {
+        let query = sqlx::query("INSERT INTO codes (hash, purpose, user, expires_at) VALUES (?, ?, ?, ?)")
+            .bind(code.hash.as_str())
+            .bind(cells::variant_name("purpose", &code.purpose)?)
+            .bind(code.user.as_ref().map(UserId::as_str))
+            .bind(code.expires_at.0);
+        self.execute(query, "saving a one-time code").await?;
+        Ok(())
+    }
+
+    /// Consumes a code. Returns `None` if it is unknown, used, expired or for another purpose. The code counts as used
+    /// once the transaction commits.
+    pub async fn redeem_code(&mut self, hash: &str, purpose: CodePurpose, now: Timestamp) -> Result<Option<CodeRow>> {
+        let query = sqlx::query(
+            "DELETE FROM codes WHERE hash = ? AND purpose = ? AND expires_at > ? RETURNING hash, user, expires_at",
+        )
+        .bind(hash)
+        .bind(cells::variant_name("purpose", &purpose)?)
+        .bind(now.0);
+        let Some(row) = self.optional(query, "redeeming a one-time code").await? else { return Ok(None) };
+        Ok(Some(CodeRow {
+            hash: row.cell("hash")?,
+            purpose,
+            user: row.parsed_opt("user")?,
+            expires_at: row.timestamp("expires_at")?,
+        }))
+    }
+
+    pub async fn delete_codes_for_setup(&mut self) -> Result<u64> {
+        let query = sqlx::query("DELETE FROM codes WHERE purpose = ?")
+            .bind(cells::variant_name("purpose", &CodePurpose::Setup)?);
+        self.execute(query, "deleting one-time codes").await
+    }
+
+    pub async fn delete_all_codes(&mut self) -> Result<u64> {
+        self.execute(sqlx::query("DELETE FROM codes"), "deleting one-time codes").await
+    }
+
+    pub async fn delete_codes_of(&mut self, user: &UserId) -> Result<u64> {
+        self.execute(sqlx::query("DELETE FROM codes WHERE user = ?").bind(user.as_str()), "deleting one-time codes")
+            .await
+    }
+}

@@ -1,0 +1,159 @@
+//! TOTP second factors and recovery codes. The TOTP key is encrypted and bound to its user, and recovery codes are
+//! stored as hashes. A single statement consumes a code, so that only one of two concurrent attempts succeeds.
+
+use crate::{
+    Result, Store, Tx,
+    database::{
+        cells::Cells,
+        tx::{Db, Query},
+    },
+    secrets::{encrypted_from_row, encryption::EncryptionContext},
+};
+use quorate_domain::{Timestamp, UserId};
+use secrecy::SecretString;
+use sqlx::sqlite::SqliteRow;
+
+const READING: &str = "reading a second factor";
+const UPDATING: &str = "changing a second factor";
+const CONSUMING: &str = "marking a code as used";
+
+/// A user's second factor. Does not implement `Debug`, because it contains the key.
+pub struct SecondFactorRow {
+    /// The TOTP key in base32.
+    pub key: SecretString,
+    /// `None` until the user has confirmed it with a code.
+    pub confirmed_at: Option<Timestamp>,
+    /// The number of unused recovery codes.
+    pub recovery_codes: u32,
+}
+
+pub(crate) const PURPOSE: &str = "key";
+
+fn encryption_context(user: &UserId) -> EncryptionContext<'_> {
+    EncryptionContext { table: "second_factors", row: user.as_str(), purpose: PURPOSE }
+}
+
+fn select(user: &UserId) -> Query {
+    let query = sqlx::query(
+        "SELECT key_id, sealed, confirmed_at,
+             (SELECT count(*) FROM recovery_codes r WHERE r.user = second_factors.user) AS codes
+         FROM second_factors WHERE user = ?",
+    );
+    query.bind(user.as_str())
+}
+
+fn second_factor_from_row(row: &SqliteRow, key: SecretString) -> Result<SecondFactorRow> {
+    Ok(SecondFactorRow {
+        key,
+        confirmed_at: row.timestamp_opt("confirmed_at")?,
+        recovery_codes: row.unsigned("codes")?,
+    })
+}
+
+impl Store {
+    /// A user's second factor, even if it is unconfirmed.
+    pub async fn second_factor(&self, user: &UserId) -> Result<Option<SecondFactorRow>> {
+        match self.reader().optional(select(user), READING).await? {
+            Some(row) => Ok(Some(second_factor_from_row(
+                &row,
+                self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
+            )?)),
+            None => Ok(None),
+        }
+    }
+
+    /// Whether a user has a confirmed second factor. Does not decrypt the key.
+    pub async fn has_second_factor(&self, user: &UserId) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM second_factors WHERE user = ? AND confirmed_at IS NOT NULL");
+        Ok(self.reader().optional(query.bind(user.as_str()), READING).await?.is_some())
+    }
+
+    /// The users who have a confirmed second factor.
+    pub async fn users_with_second_factor(&self) -> Result<Vec<UserId>> {
+        let query = sqlx::query("SELECT user FROM second_factors WHERE confirmed_at IS NOT NULL");
+        self.reader().all(query, READING).await?.iter().map(|row| row.parsed("user")).collect()
+    }
+}
+
+impl Tx {
+    pub async fn second_factor(&mut self, user: &UserId) -> Result<Option<SecondFactorRow>> {
+        match self.optional(select(user), READING).await? {
+            Some(row) => Ok(Some(second_factor_from_row(
+                &row,
+                self.decrypt(encryption_context(user), &encrypted_from_row(&row)?)?,
+            )?)),
+            None => Ok(None),
+        }
+    }
+
+    /// Stores an unconfirmed second factor, replacing an earlier unconfirmed one. Returns `false` if the user already
+    /// has a confirmed one.
+    pub async fn propose_second_factor(&mut self, user: &UserId, key: &SecretString) -> Result<bool> {
+        let encrypted = self.encrypt(encryption_context(user), key)?;
+        let query = sqlx::query(
+            "INSERT INTO second_factors (user, key_id, sealed, last_step) VALUES (?, ?, ?, 0)
+             ON CONFLICT (user) DO UPDATE SET key_id = excluded.key_id, sealed = excluded.sealed, last_step = 0
+                 WHERE confirmed_at IS NULL",
+        )
+        .bind(user.as_str())
+        .bind(encrypted.key_id)
+        .bind(encrypted.bytes);
+        Ok(self.execute(query, UPDATING).await? > 0)
+    }
+
+    /// Confirms the second factor with the code of the TOTP time step `step`. Returns `false` if there is nothing to
+    /// confirm.
+    pub async fn confirm_second_factor(&mut self, user: &UserId, at: Timestamp, step: i64) -> Result<bool> {
+        let query = sqlx::query(
+            "UPDATE second_factors SET confirmed_at = ?, last_step = ? WHERE user = ? AND confirmed_at IS NULL",
+        );
+        let query = query.bind(at.0).bind(step).bind(user.as_str());
+        Ok(self.execute(query, UPDATING).await? > 0)
+    }
+
+    /// Consumes the code of the TOTP time step `step`. Returns `false` if a code of this or a later step was already
+    /// used.
+    pub async fn consume_totp_step(&mut self, user: &UserId, step: i64) -> Result<bool> {
+        let query = sqlx::query(
+            "UPDATE second_factors SET last_step = ?1 WHERE user = ?2 AND confirmed_at IS NOT NULL AND last_step < ?1",
+        );
+        Ok(self.execute(query.bind(step).bind(user.as_str()), CONSUMING).await? > 0)
+    }
+
+    /// Consumes a recovery code. Returns `false` if it is unknown or already used.
+    pub async fn consume_recovery_code(&mut self, user: &UserId, hash: &str) -> Result<bool> {
+        let query = sqlx::query("DELETE FROM recovery_codes WHERE user = ? AND hash = ?");
+        Ok(self.execute(query.bind(user.as_str()).bind(hash.to_owned()), CONSUMING).await? > 0)
+    }
+
+    pub async fn set_recovery_codes(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
+        self.savepoint().await?;
+        let result = self.set_recovery_codes_inner(user, hashes).await;
+        self.end_savepoint(result).await
+    }
+
+    async fn set_recovery_codes_inner(&mut self, user: &UserId, hashes: &[String]) -> Result<()> {
+        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATING).await?;
+        for hash in hashes {
+            let query = sqlx::query("INSERT INTO recovery_codes (user, hash) VALUES (?, ?)");
+            self.execute(query.bind(user.as_str()).bind(hash.clone()), UPDATING).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn delete_all_recovery_codes(&mut self) -> Result<()> {
+        self.execute(sqlx::query("DELETE FROM recovery_codes"), UPDATING).await?;
+        Ok(())
+    }
+
+    /// Deletes a user's second factor and recovery codes. Returns whether a confirmed second factor existed.
+    pub async fn delete_second_factor(&mut self, user: &UserId) -> Result<bool> {
+        let query = sqlx::query("DELETE FROM second_factors WHERE user = ? RETURNING confirmed_at");
+        let deleted = self.optional(query.bind(user.as_str()), UPDATING).await?;
+        self.execute(sqlx::query("DELETE FROM recovery_codes WHERE user = ?").bind(user.as_str()), UPDATING).await?;
+        match deleted {
+            Some(row) => Ok(row.timestamp_opt("confirmed_at")?.is_some()),
+            None => Ok(false),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Vaults (backup storage). A row holds only the IDs of encrypted secrets. A vault cannot be deleted while it has
+//! snapshots or schedules.
+
+use crate::{
+    Result, Store, StoreError, Tx,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
+};
+use quorate_domain::{SecretId, backups::snapshots::Vault, ids::VaultId, json_u64::JsonU64, plural::pluralize};
+use sqlx::sqlite::SqliteRow;
+
+/// The encryption purpose of a vault's secret access key.
+pub const VAULT_SECRET: &str = "access key of a vault";
+/// The encryption purpose of a vault's age identity.
+pub const VAULT_IDENTITY: &str = "identity of a vault";
+
+/// A vault with the ids of its secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VaultRow {
+    /// The fields `used`, `snapshots` and `has_identity` are derived when the row is read.
+    pub vault: Vault,
+    /// The secret access key.
+    pub secret: Option<SecretId>,
+    /// The age identity that decrypts the snapshots.
+    pub identity: Option<SecretId>,
+}
+
+const READING: &str = "reading backup storage";
+
+// A snapshot in progress counts with its expected size, so that concurrent snapshots cannot exceed the budget together.
+macro_rules! select {
+    ($tail:literal) => {
+        sqlx::query(concat!(
+            "SELECT v.id, v.name, v.place, v.budget, v.recipient, v.secret, v.identity, v.at, v.problem,
+                 (SELECT COALESCE(SUM(CASE s.state WHEN 'taking' THEN MAX(s.bytes, s.expected) ELSE s.bytes END), 0)
+                     FROM snapshots s WHERE s.vault = v.id AND s.state <> 'failed') AS used,
+                 (SELECT COUNT(*) FROM snapshots s WHERE s.vault = v.id AND s.state <> 'failed') AS snapshots
+             FROM vaults v ",
+            $tail
+        ))
+    };
+}
+
+fn vault_from_row(row: &SqliteRow) -> Result<VaultRow> {
+    let unsigned = |number: i64| JsonU64(u64::try_from(number).unwrap_or_default());
+    let identity: Option<SecretId> = row.parsed_opt("identity")?;
+    let vault = Vault {
+        id: row.parsed("id")?,
+        name: row.cell("name")?,
+        location: row.json("place")?,
+        budget: row.cell::<Option<i64>>("budget")?.map(unsigned),
+        used: unsigned(row.cell("used")?),
+        snapshots: row.unsigned("snapshots")?,
+        recipient: row.cell("recipient")?,
+        has_identity: identity.is_some(),
+        at: row.timestamp("at")?,
+        problem: row.cell("problem")?,
+    };
+    Ok(VaultRow { vault, secret: row.parsed_opt("secret")?, identity })
+}
+
+fn budget(vault: &Vault) -> Option<i64> {
+    vault.budget.map(|budget| i64::try_from(budget.0).unwrap_or(i64::MAX))
+}
+
+async fn fetch_by_id(db: &mut impl Db, id: &VaultId) -> Result<Option<VaultRow>> {
+    db.optional(select!("WHERE v.id = ?").bind(id.as_str()), READING).await?.as_ref().map(vault_from_row).transpose()
+}
+
+impl Store {
+    /// All vaults, oldest first.
+    pub async fn vaults(&self) -> Result<Vec<VaultRow>> {
+        self.reader().all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
+    }
+
+    /// Whether a user ever saved a vault with this directory, according to the audit log.
+    pub async fn vault_directory_was_entered(&self, directory: &str) -> Result<bool> {
+        let query =
+            sqlx::query("SELECT 1 FROM audit WHERE action IN ('vault.create', 'vault.edit') AND detail = ? LIMIT 1");
+        Ok(self.reader().optional(query.bind(directory.to_owned()), READING).await?.is_some())
+    }
+
+    pub async fn vault(&self, id: &VaultId) -> Result<Option<VaultRow>> {
+        fetch_by_id(&mut self.reader(), id).await
+    }
+}
+
+impl Tx {
+    pub async fn vaults(&mut self) -> Result<Vec<VaultRow>> {
+        self.all(select!("ORDER BY v.at, v.rowid"), READING).await?.iter().map(vault_from_row).collect()
+    }
+
+    pub async fn vault(&mut self, id: &VaultId) -> Result<Option<VaultRow>> {
+        fetch_by_id(self, id).await
+    }
+
+    /// Adds a vault. Fails with `Conflict` on `name`.
+    pub async fn insert_vault(&mut self, new: &VaultRow) -> Result<()> {
+        let query = sqlx::query(
+            "INSERT INTO vaults (id, name, place, budget, recipient, secret, identity, at, problem)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        )
+        .bind(new.vault.id.as_str())
+        .bind(new.vault.name.clone())
+        .bind(cells::json("place", &new.vault.location)?)
+        .bind(budget(&new.vault))
+        .bind(new.vault.recipient.clone())
+        .bind(new.secret.as_ref().map(SecretId::as_str))
+        .bind(new.identity.as_ref().map(SecretId::as_str))
+        .bind(new.vault.at.0)
+        .bind(new.vault.problem.clone());
+        self.execute(query, "saving backup storage").await?;
+        Ok(())
+    }
+
+    /// Updates a vault, keeping its creation time. Fails with `Conflict` on `name`.
+    pub async fn update_vault(&mut self, new: &VaultRow) -> Result<()> {
+        let query = sqlx::query(
+            "UPDATE vaults SET name = ?, place = ?, budget = ?, recipient = ?, secret = ?, identity = ?, problem = ?
+             WHERE id = ?",
+        )
+        .bind(new.vault.name.clone())
+        .bind(cells::json("place", &new.vault.location)?)
+        .bind(budget(&new.vault))
+        .bind(new.vault.recipient.clone())
+        .bind(new.secret.as_ref().map(SecretId::as_str))
+        .bind(new.identity.as_ref().map(SecretId::as_str))
+        .bind(new.vault.problem.clone())
+        .bind(new.vault.id.as_str());
+        self.execute_one(query, "updating backup storage", || StoreError::not_found("backup storage", &new.vault.id))
+            .await
+    }
+
+    /// Records why a vault is unusable. An empty text clears the problem.
+    pub async fn set_vault_problem(&mut self, id: &VaultId, problem: &str) -> Result<()> {
+        let query =
+            sqlx::query("UPDATE vaults SET problem = ? WHERE id = ?").bind(problem.to_owned()).bind(id.as_str());
+        self.execute_one(query, "recording a backup storage error", || StoreError::not_found("backup storage", id))
+            .await
+    }
+
+    /// Deletes a vault with its secrets and its records of failed snapshots and console backups. The stored files are
+    /// not deleted. Fails with `Conflict` while it has snapshots or schedules.
+    pub async fn delete_vault(&mut self, id: &VaultId) -> Result<()> {
+        let row = self.vault(id).await?.ok_or_else(|| StoreError::not_found("backup storage", id))?;
+        if row.vault.snapshots > 0 {
+            let snapshot_count = pluralize(row.vault.snapshots.into(), "snapshot");
+            let message = format!("backup storage {} still has {snapshot_count}", row.vault.name);
+            return Err(StoreError::Conflict { field: "", message });
+        }
+        let query = sqlx::query("SELECT 1 FROM snapshot_schedules WHERE vault = ? LIMIT 1").bind(id.as_str());
+        if self.optional(query, READING).await?.is_some() {
+            let message = format!("a snapshot schedule uses backup storage {}", row.vault.name);
+            return Err(StoreError::Conflict { field: "", message });
+        }
+        let query = sqlx::query("SELECT 1 FROM console_schedule WHERE vault = ?").bind(id.as_str());
+        if self.optional(query, READING).await?.is_some() {
+            let message = format!("the console backup schedule uses backup storage {}", row.vault.name);
+            return Err(StoreError::Conflict { field: "", message });
+        }
+        let query = sqlx::query("DELETE FROM snapshots WHERE vault = ?").bind(id.as_str());
+        self.execute(query, "deleting failed snapshot records").await?;
+        self.execute(sqlx::query("DELETE FROM vaults WHERE id = ?").bind(id.as_str()), "removing backup storage")
+            .await?;
+        for secret in [row.secret, row.identity].into_iter().flatten() {
+            self.delete_secret(&secret).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,88 @@
+//! The cluster timeline. Sequence numbers increase across all clusters and are never reused. Events are deleted with
+//! their cluster, or after 90 days (`prune`).
+
+use crate::{
+    Result, Store, StoreError, Tx,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
+};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    clusters::{ClusterEvent, ClusterEventKind},
+};
+use sqlx::sqlite::SqliteRow;
+
+/// An event that has no sequence number yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewClusterEvent {
+    pub cluster: ClusterId,
+    /// When the console noticed the event.
+    pub at: Timestamp,
+    pub kind: ClusterEventKind,
+    pub text: String,
+}
+
+fn event_from_row(row: &SqliteRow) -> Result<ClusterEvent> {
+    Ok(ClusterEvent {
+        seq: row.cell("seq")?,
+        cluster: row.parsed("cluster")?,
+        at: row.timestamp("at")?,
+        kind: row.variant("kind")?,
+        text: row.cell("text")?,
+    })
+}
+
+impl Store {
+    /// A page of a cluster's events before `before`, or the latest page, newest first.
+    pub async fn cluster_events(
+        &self,
+        cluster: &ClusterId,
+        before: Option<i64>,
+        limit: u32,
+    ) -> Result<Vec<ClusterEvent>> {
+        let query = sqlx::query(
+            "SELECT seq, cluster, at, kind, text FROM cluster_events WHERE cluster = ? AND seq < ?
+             ORDER BY seq DESC LIMIT ?",
+        )
+        .bind(cluster.as_str())
+        .bind(before.unwrap_or(i64::MAX))
+        .bind(limit);
+        self.reader().all(query, "reading events").await?.iter().map(event_from_row).collect()
+    }
+
+    /// Stores events in a transaction of their own. Skips the events of clusters that were removed in the meantime.
+    pub async fn append_cluster_events(&self, new: &[NewClusterEvent]) -> Result<Vec<ClusterEvent>> {
+        if new.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut tx = self.begin().await?;
+        let mut stored = Vec::with_capacity(new.len());
+        for event in new {
+            match tx.insert_cluster_event(event).await {
+                Ok(event) => stored.push(event),
+                Err(StoreError::NotFound { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        tx.commit().await?;
+        Ok(stored)
+    }
+}
+
+impl Tx {
+    /// Stores an event. Fails with `NotFound` if the cluster is not registered.
+    pub async fn insert_cluster_event(&mut self, new: &NewClusterEvent) -> Result<ClusterEvent> {
+        let query = sqlx::query(
+            "INSERT INTO cluster_events (cluster, at, kind, text) VALUES (?, ?, ?, ?)
+             RETURNING seq, cluster, at, kind, text",
+        )
+        .bind(new.cluster.as_str())
+        .bind(new.at.0)
+        .bind(cells::variant_name("kind", &new.kind)?)
+        .bind(new.text.as_str());
+        let row = self.optional(query, "saving an event").await?;
+        event_from_row(&row.ok_or_else(|| StoreError::not_found("cluster", &new.cluster))?)
+    }
+}

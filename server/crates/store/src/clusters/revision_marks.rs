@@ -1,0 +1,41 @@
+//! Revision marks: a cluster's revision over time, at most one per minute. They are used to calculate the revision bump
+//! of a restore. Marks are deleted with their cluster, or when they are old (`prune`).
+
+use crate::{
+    Result, Store, Tx,
+    database::{cells::Cells, tx::Db},
+};
+use quorate_domain::{ClusterId, Timestamp, json_u64::JsonU64};
+
+/// The retention of marks, in days.
+pub const MARK_DAYS: i64 = 90;
+/// After this many days, only the last mark of each hour is kept.
+pub const DENSE_MARK_DAYS: i64 = 2;
+
+impl Store {
+    /// All marks of a cluster, oldest first.
+    pub async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>> {
+        let query = sqlx::query("SELECT at, revision FROM revision_marks WHERE cluster = ? ORDER BY at");
+        let rows = self.reader().all(query.bind(cluster.as_str()), "reading revision timestamps").await?;
+        let mark = |row: &sqlx::sqlite::SqliteRow| {
+            let revision: i64 = row.cell("revision")?;
+            Ok((row.timestamp("at")?, JsonU64(u64::try_from(revision).unwrap_or_default())))
+        };
+        rows.iter().map(mark).collect()
+    }
+}
+
+impl Tx {
+    /// Records a cluster's revision, replacing any mark with the same time.
+    pub async fn mark_revision(&mut self, cluster: &ClusterId, at: Timestamp, revision: JsonU64) -> Result<()> {
+        let query = sqlx::query(
+            "INSERT INTO revision_marks (cluster, at, revision) VALUES (?, ?, ?)
+             ON CONFLICT (cluster, at) DO UPDATE SET revision = excluded.revision",
+        )
+        .bind(cluster.as_str())
+        .bind(at.0)
+        .bind(i64::try_from(revision.0).unwrap_or(i64::MAX));
+        self.execute(query, "recording a revision timestamp").await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,9 @@
+//! The SQLite file: transactions, migrations, backup, restore and pruning.
+
+pub(crate) mod backup;
+pub(crate) mod cells;
+pub(crate) mod data_dir;
+pub(crate) mod migrations;
+pub(crate) mod prune;
+pub(crate) mod restore;
+pub(crate) mod tx;

@@ -1,0 +1,95 @@
+//! Converts between database cells and domain types. A cell that does not parse causes a `Corrupt` error that names the
+//! column.
+
+use crate::{Result, StoreError, database::tx::Query};
+use quorate_domain::{ClusterVisibility, Timestamp};
+use serde::{Serialize, de::DeserializeOwned};
+use sqlx::{ColumnIndex, Decode, Row, Sqlite, Type, sqlite::SqliteRow};
+use std::{fmt::Display, str::FromStr};
+
+/// Typed access to one row.
+pub(crate) trait Cells {
+    fn cell<'r, T>(&'r self, column: &'static str) -> Result<T>
+    where
+        T: Decode<'r, Sqlite> + Type<Sqlite>;
+
+    fn timestamp(&self, column: &'static str) -> Result<Timestamp> {
+        self.cell(column).map(Timestamp)
+    }
+
+    fn timestamp_opt(&self, column: &'static str) -> Result<Option<Timestamp>> {
+        Ok(self.cell::<Option<i64>>(column)?.map(Timestamp))
+    }
+
+    /// Parses a text cell, such as an ID, a role or a version.
+    fn parsed<T: FromStr<Err: Display>>(&self, column: &'static str) -> Result<T> {
+        parse(column, &self.cell::<String>(column)?)
+    }
+
+    fn parsed_opt<T: FromStr<Err: Display>>(&self, column: &'static str) -> Result<Option<T>> {
+        self.cell::<Option<String>>(column)?.map(|text| parse(column, &text)).transpose()
+    }
+
+    fn json<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
+        from_json(column, &self.cell::<String>(column)?)
+    }
+
+    fn unsigned(&self, column: &'static str) -> Result<u32> {
+        let number: i64 = self.cell(column)?;
+        u32::try_from(number).map_err(|_| StoreError::Corrupt { detail: format!("{column} is {number}") })
+    }
+
+    /// Reads a unit enum variant from its serialized name.
+    fn variant<T: DeserializeOwned>(&self, column: &'static str) -> Result<T> {
+        let text: String = self.cell(column)?;
+        serde_json::from_value(serde_json::Value::String(text)).map_err(|error| corrupt(column, error))
+    }
+}
+
+impl Cells for SqliteRow
+where
+    &'static str: ColumnIndex<SqliteRow>,
+{
+    fn cell<'r, T>(&'r self, column: &'static str) -> Result<T>
+    where
+        T: Decode<'r, Sqlite> + Type<Sqlite>,
+    {
+        self.try_get(column).map_err(|error| corrupt(column, error))
+    }
+}
+
+fn corrupt(column: &str, error: impl Display) -> StoreError {
+    StoreError::Corrupt { detail: format!("{column}: {error}") }
+}
+
+fn parse<T: FromStr<Err: Display>>(column: &str, text: &str) -> Result<T> {
+    text.parse().map_err(|error| corrupt(column, error))
+}
+
+pub(crate) fn from_json<T: DeserializeOwned>(column: &str, text: &str) -> Result<T> {
+    serde_json::from_str(text).map_err(|error| corrupt(column, error))
+}
+
+/// Serializes a unit enum variant for [`Cells::variant`].
+pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<String> {
+    match serde_json::to_value(value) {
+        Ok(serde_json::Value::String(name)) => Ok(name),
+        Ok(other) => Err(corrupt(column, format!("{other} is not a string"))),
+        Err(error) => Err(corrupt(column, error)),
+    }
+}
+
+/// Serializes a value for [`Cells::json`].
+pub(crate) fn json<T: Serialize>(column: &str, value: &T) -> Result<String> {
+    serde_json::to_string(value).map_err(|error| corrupt(column, error))
+}
+
+/// Binds two parameters: a list of cluster IDs, and whether these are the visible or the hidden clusters. The statement
+/// must contain `(cluster IN (SELECT value FROM json_each(?n))) = ?n+1`.
+pub(crate) fn bind_visibility(query: Query, visibility: &ClusterVisibility) -> Result<Query> {
+    let (clusters, is_allowlist) = match visibility {
+        ClusterVisibility::AllExcept(clusters) => (clusters, false),
+        ClusterVisibility::Only(clusters) => (clusters, true),
+    };
+    Ok(query.bind(json("clusters", clusters)?).bind(is_allowlist))
+}

@@ -1,0 +1,197 @@
+//! Deletes old and expired data.
+//!
+//! Events, revision marks and failed snapshots are kept for 90 days, and the output of finished operations for 30.
+//! Audit entries, operations and their logs are never deleted. Deletes run in small transactions, so that other writers
+//! do not wait long.
+
+use crate::{
+    DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError,
+    database::tx::Query,
+    keys::{files::DELETE_EXPIRED_FILE, undo::UNDO_QUOTA_BYTES},
+};
+use quorate_domain::Timestamp;
+use sqlx::{Executor, Row};
+
+/// The retention of events, in days.
+pub const EVENT_DAYS: i64 = 90;
+/// The retention of the output of finished operations, in days.
+pub const OUTPUT_DAYS: i64 = 30;
+const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
+const BATCH_ROWS: i64 = 2000;
+/// Returns one batch of 4 KiB pages to the file system.
+const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
+
+/// The number of deleted rows of each kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct PruneCounts {
+    /// Cluster events.
+    pub events: u64,
+    pub host_events: u64,
+    pub output_lines: u64,
+    pub sessions: u64,
+    pub codes: u64,
+    /// Credentials that no cluster uses.
+    pub credentials: u64,
+    pub key_undos: u64,
+    pub key_files: u64,
+    /// Expired marks, and old marks that were thinned out to one per hour.
+    pub revision_marks: u64,
+    pub failed_snapshots: u64,
+}
+
+impl Store {
+    /// Deletes old data and returns the space to the file system. Safe to cancel: the next call continues the work.
+    pub async fn prune(&self, now: Timestamp) -> Result<PruneCounts> {
+        let days_ago = |days: i64| now.0.saturating_sub(days * DAY_MILLIS);
+        let events = self
+            .delete_in_batches(days_ago(EVENT_DAYS), || {
+                sqlx::query(
+                    "DELETE FROM cluster_events WHERE seq IN (SELECT seq FROM cluster_events WHERE at < ? LIMIT ?)",
+                )
+            })
+            .await?;
+        let host_events = self
+            .delete_in_batches(days_ago(EVENT_DAYS), || {
+                sqlx::query("DELETE FROM host_events WHERE seq IN (SELECT seq FROM host_events WHERE at < ? LIMIT ?)")
+            })
+            .await?;
+        let output_lines = self
+            .delete_in_batches(days_ago(OUTPUT_DAYS), || {
+                sqlx::query(
+                    "DELETE FROM operation_output WHERE rowid IN (
+                         SELECT o.rowid FROM operation_output o JOIN operations ON operations.id = o.operation
+                         WHERE o.at < ? AND operations.state IN ('done', 'unwound', 'handed_over') LIMIT ?)",
+                )
+            })
+            .await?;
+        let sessions = self
+            .delete_in_batches(now.0, || {
+                sqlx::query(
+                    "DELETE FROM sessions WHERE rowid IN (SELECT rowid FROM sessions WHERE expires_at <= ? LIMIT ?)",
+                )
+            })
+            .await?;
+        let codes = self
+            .delete_in_batches(now.0, || {
+                sqlx::query("DELETE FROM codes WHERE rowid IN (SELECT rowid FROM codes WHERE expires_at <= ? LIMIT ?)")
+            })
+            .await?;
+        let credentials = self
+            .delete_in_batches(now.0.saturating_sub(DAY_MILLIS), || {
+                // An unfinished operation may register a cluster again with its previous credentials.
+                sqlx::query(
+                    "DELETE FROM secrets WHERE id IN (SELECT s.id FROM secrets s
+                         WHERE s.purpose = 'access to a cluster' AND s.updated_at < ?
+                         AND NOT EXISTS (SELECT 1 FROM clusters WHERE access = s.id)
+                         AND NOT EXISTS (SELECT 1 FROM operations WHERE state NOT IN ('done', 'unwound', 'handed_over')
+                             AND instr(plan_json, s.id) > 0)
+                         LIMIT ?)",
+                )
+            })
+            .await?;
+        self.prune_alerts(Timestamp(days_ago(EVENT_DAYS))).await?;
+        self.delete_unused_certificates().await?;
+        let key_undos = self
+            .delete_in_batches(now.0, || {
+                sqlx::query("DELETE FROM key_undo WHERE rowid IN (SELECT rowid FROM key_undo WHERE until <= ? LIMIT ?)")
+            })
+            .await?;
+        let over_quota = self
+            .delete_in_batches(UNDO_QUOTA_BYTES, || {
+                sqlx::query(
+                    "DELETE FROM key_undo WHERE rowid IN (SELECT id FROM (
+                         SELECT rowid AS id,
+                             SUM(LENGTH(sealed)) OVER (PARTITION BY cluster ORDER BY at DESC, rowid DESC) AS kept
+                         FROM key_undo) WHERE kept > ? ORDER BY kept DESC LIMIT ?)",
+                )
+            })
+            .await?;
+        let key_undos = key_undos + over_quota;
+        // Deleted one at a time, because a file can be 256 MiB.
+        let key_files = self.delete_in_batches(now.0, || sqlx::query(DELETE_EXPIRED_FILE)).await?;
+        let old_marks = self
+            .delete_in_batches(days_ago(MARK_DAYS), || {
+                sqlx::query(
+                    "DELETE FROM revision_marks WHERE rowid IN (SELECT rowid FROM revision_marks WHERE at < ? LIMIT ?)",
+                )
+            })
+            .await?;
+        let dense_marks = self
+            .delete_in_batches(days_ago(DENSE_MARK_DAYS), || {
+                sqlx::query(
+                    "DELETE FROM revision_marks WHERE rowid IN (SELECT m.rowid FROM revision_marks m WHERE m.at < ?
+                         AND EXISTS (SELECT 1 FROM revision_marks l WHERE l.cluster = m.cluster AND l.at > m.at
+                             AND l.at / 3600000 = m.at / 3600000) LIMIT ?)",
+                )
+            })
+            .await?;
+        let revision_marks = old_marks + dense_marks;
+        // A snapshot that was once good has a digest and may still have a file in its vault, so only a user deletes it.
+        let failed_snapshots = self
+            .delete_in_batches(days_ago(EVENT_DAYS), || {
+                sqlx::query(
+                    "DELETE FROM snapshots WHERE rowid IN (SELECT rowid FROM snapshots
+                         WHERE state = 'failed' AND sha256 = '' AND at < ? LIMIT ?)",
+                )
+            })
+            .await?;
+        self.shrink().await?;
+        Ok(PruneCounts {
+            events,
+            host_events,
+            output_lines,
+            sessions,
+            codes,
+            credentials,
+            key_undos,
+            key_files,
+            revision_marks,
+            failed_snapshots,
+        })
+    }
+
+    /// Keeps the certificates of unfinished operations, which may still register their cluster or restore it in a
+    /// rollback.
+    async fn delete_unused_certificates(&self) -> Result<()> {
+        let query = sqlx::query(
+            "DELETE FROM cluster_certificates WHERE cluster NOT IN (SELECT id FROM clusters)
+                 AND NOT EXISTS (SELECT 1 FROM operations o WHERE o.cluster = cluster_certificates.cluster
+                     AND o.state NOT IN ('done', 'unwound', 'handed_over'))",
+        );
+        let mut tx = self.begin().await?;
+        tx.execute(query, "pruning").await?;
+        tx.commit().await
+    }
+
+    /// Releases free pages in batches, so that other writers can run in between.
+    async fn shrink(&self) -> Result<()> {
+        const ACTION: &str = "shrinking the database";
+        let to_error = |error| StoreError::driver(ACTION, error);
+        let mut previous_free_pages = i64::MAX;
+        loop {
+            let mut conn = self.writer().acquire().await.map_err(to_error)?;
+            conn.execute(VACUUM_BATCH).await.map_err(to_error)?;
+            let row = sqlx::query("PRAGMA freelist_count").fetch_one(&mut *conn).await.map_err(to_error)?;
+            let free_pages: i64 = row.try_get(0).map_err(to_error)?;
+            if free_pages == 0 || free_pages >= previous_free_pages {
+                // The file shrinks only at a checkpoint. A passive checkpoint does not block other connections.
+                conn.execute("PRAGMA wal_checkpoint(PASSIVE)").await.map_err(to_error)?;
+                return Ok(());
+            }
+            previous_free_pages = free_pages;
+        }
+    }
+
+    async fn delete_in_batches(&self, threshold: i64, query: impl Fn() -> Query) -> Result<u64> {
+        let mut deleted = 0;
+        loop {
+            let mut tx = self.begin().await?;
+            let rows = tx.execute(query().bind(threshold).bind(BATCH_ROWS), "pruning").await?;
+            tx.commit().await?;
+            deleted += rows;
+            if rows == 0 {
+                return Ok(deleted);
+            }
+        }
+    }
+}

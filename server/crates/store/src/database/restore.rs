@@ -1,0 +1,208 @@
+//! Restores a console backup.
+//!
+//! The backup stays in a staging directory until it is verified, opened with its master key and migrated. An existing
+//! database is never overwritten, only moved aside. The key is installed before the database.
+
+use crate::{
+    MasterKey, Result, Store, StoreError,
+    database::{
+        backup::{self, BackupStamp, STAMP_SETTING, check_integrity, standalone_options},
+        data_dir::{self, DATABASE_FILE, KEY_FILE},
+    },
+    store::{is_newer_schema, schema_version, single_connection_pool},
+};
+use quorate_domain::Timestamp;
+use sqlx::Row;
+use std::{
+    fs::{self, DirBuilder},
+    io::{self, Read},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+const STAGING_DIR: &str = "restoring";
+const DATABASE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
+
+/// A backup in the staging directory, which is deleted on drop.
+#[derive(Debug)]
+pub struct StagedBackup {
+    data_dir: PathBuf,
+    dir: PathBuf,
+    /// The size of the database.
+    pub bytes: u64,
+    /// The SHA-256 of the backup, including its checksum line.
+    pub sha256: String,
+}
+
+/// The directory that the previous files were moved to, if there were any.
+pub type ReplacedDir = Option<PathBuf>;
+
+impl StagedBackup {
+    /// Stages a backup and verifies its checksum. This blocks, and the caller must hold the data directory's lock. No
+    /// files remain after an error.
+    ///
+    /// Fails with `Conflict` if a database exists and `replace` is not set, and with `InvalidBackup` if the backup is
+    /// not intact.
+    pub fn read(data_dir: &Path, source: impl Read, allow_unverified: bool, replace: bool) -> Result<Self> {
+        check_conflicts(data_dir, None, replace)?;
+        let dir = data_dir.join(STAGING_DIR);
+        remove_dir(&dir)?;
+        DirBuilder::new().mode(0o700).create(&dir).map_err(StoreError::io("creating the directory", &dir))?;
+        let mut staged = Self { data_dir: data_dir.to_owned(), dir, bytes: 0, sha256: String::new() };
+        (staged.bytes, staged.sha256) = backup::extract_backup(source, &staged.database(), allow_unverified)?;
+        Ok(staged)
+    }
+
+    fn database(&self) -> PathBuf {
+        self.dir.join(DATABASE_FILE)
+    }
+
+    /// Checks the backup's integrity and master key, and migrates it. `now` is used as its creation time if it has
+    /// neither a stamp nor an audit entry.
+    ///
+    /// Fails with `InvalidBackup` if it is corrupt, is not a Quorate database, or comes from a later release.
+    pub async fn open(&self, key: MasterKey, now: Timestamp) -> Result<Store> {
+        self.check(now).await?;
+        Store::open(&self.dir, key).await.map_err(|error| match error {
+            StoreError::NewerSchema { .. } => later_release_error(),
+            other => other,
+        })
+    }
+
+    async fn check(&self, now: Timestamp) -> Result<()> {
+        let backup = single_connection_pool(standalone_options(&self.database()));
+        let result = async {
+            check_integrity(&backup).await.map_err(|error| match error {
+                StoreError::Corrupt { detail: message } => StoreError::InvalidBackup {
+                    message: format!("The backup is corrupt ({message}). Use another backup"),
+                },
+                other => other,
+            })?;
+            let tables = "SELECT COUNT(*) FROM sqlite_schema
+                 WHERE name IN ('master_key_check', 'settings', 'audit', '_sqlx_migrations')";
+            let to_error = |error| StoreError::driver("reading the backup", error);
+            let row = sqlx::query(tables).fetch_one(&backup).await.map_err(to_error)?;
+            if row.try_get::<i64, _>(0).map_err(to_error)? != 4 {
+                return Err(StoreError::InvalidBackup { message: "The file is not a Quorate database".into() });
+            }
+            if is_newer_schema(schema_version(&backup).await?) {
+                return Err(later_release_error());
+            }
+            ensure_stamp(&backup, now).await
+        };
+        let result = result.await;
+        backup.close().await;
+        result
+    }
+
+    /// Moves the closed database into the data directory, and installs `key` unless the key is stored elsewhere. With
+    /// `replace`, existing files are moved to a subdirectory; without it, they cause a `Conflict`. This blocks.
+    pub fn install(self, key: Option<&MasterKey>, replace: bool, now: Timestamp) -> Result<ReplacedDir> {
+        let data_dir = self.data_dir.clone();
+        // Prevents other processes from opening the old database or creating a new one.
+        let _open = data_dir::lock_for_open(&data_dir)?;
+        check_conflicts(&data_dir, key, replace)?;
+        let staged = self.database();
+        if DATABASE_SUFFIXES.iter().skip(1).any(|suffix| data_dir::with_suffix(&staged, suffix).exists()) {
+            let message = "The restored database was not closed cleanly; run the restore again".into();
+            return Err(StoreError::InvalidBackup { message });
+        }
+        fs::File::open(&staged).and_then(|file| file.sync_all()).map_err(StoreError::io("flushing", &staged))?;
+        let replaced = set_aside(&data_dir, key, now)?;
+        if let Some(key) = key {
+            key.install(&data_dir)?;
+        }
+        let database = data_dir.join(DATABASE_FILE);
+        fs::rename(&staged, &database).map_err(StoreError::io("placing", &database))?;
+        data_dir::sync(&data_dir)?;
+        Ok(replaced)
+    }
+}
+
+impl Drop for StagedBackup {
+    fn drop(&mut self) {
+        if let Err(error) = remove_dir(&self.dir) {
+            tracing::warn!(error = %error, "cannot delete the temporary restore files");
+        }
+    }
+}
+
+fn later_release_error() -> StoreError {
+    let message = "The backup was created by a later release of Quorate. Restore it with that release or a later one";
+    StoreError::InvalidBackup { message: message.into() }
+}
+
+/// A plain copy of the database file has no stamp, so its newest audit entry gives its age.
+async fn ensure_stamp(backup: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
+    let to_error = |error| StoreError::driver("reading the backup", error);
+    let row =
+        sqlx::query("SELECT COALESCE(MAX(at), ?) FROM audit").bind(now.0).fetch_one(backup).await.map_err(to_error)?;
+    let stamp = BackupStamp { at: Timestamp(row.try_get(0).map_err(to_error)?), release: String::new() };
+    sqlx::query("INSERT INTO settings (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING")
+        .bind(STAMP_SETTING)
+        .bind(crate::database::cells::json(STAMP_SETTING, &stamp)?)
+        .execute(backup)
+        .await
+        .map_err(to_error)?;
+    Ok(())
+}
+
+/// Fails if the restore would overwrite a database or a different key, unless `replace` is set.
+fn check_conflicts(data_dir: &Path, key: Option<&MasterKey>, replace: bool) -> Result<()> {
+    let conflict = |existing: &str| {
+        let dir = data_dir.display();
+        let message = format!(
+            "{dir} already contains {existing}; restore into another --data-dir, or move it aside with --replace"
+        );
+        Err(StoreError::Conflict { field: "data_dir", message })
+    };
+    if replace {
+        Ok(())
+    } else if data_dir.join(DATABASE_FILE).exists() {
+        conflict("a database")
+    } else if key.is_some_and(|key| has_different_key(data_dir, key)) {
+        conflict("a different master key")
+    } else {
+        Ok(())
+    }
+}
+
+fn has_different_key(data_dir: &Path, key: &MasterKey) -> bool {
+    let path = data_dir.join(KEY_FILE);
+    path.exists() && MasterKey::read(&path).map_or(true, |existing| existing.bytes() != key.bytes())
+}
+
+/// Moves the existing files to a new subdirectory. The database moves before its WAL: if it stayed behind without the
+/// WAL, it would open in an older state.
+fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result<ReplacedDir> {
+    let database = data_dir.join(DATABASE_FILE);
+    let mut existing: Vec<PathBuf> =
+        DATABASE_SUFFIXES.iter().map(|suffix| data_dir::with_suffix(&database, suffix)).collect();
+    existing.extend(key.filter(|key| has_different_key(data_dir, key)).map(|_| data_dir.join(KEY_FILE)));
+    existing.retain(|path| path.exists());
+    if existing.is_empty() {
+        return Ok(None);
+    }
+    let aside_dir = data_dir.join(format!("replaced-{}", now.to_compact()));
+    DirBuilder::new().mode(0o700).create(&aside_dir).map_err(StoreError::io("creating the directory", &aside_dir))?;
+    // If the key stays in place, copy it too, because the old database is unusable without it.
+    if !existing.contains(&data_dir.join(KEY_FILE)) && data_dir.join(KEY_FILE).exists() {
+        fs::copy(data_dir.join(KEY_FILE), aside_dir.join(KEY_FILE))
+            .map_err(StoreError::io("copying the key to", &aside_dir))?;
+    }
+    for path in existing {
+        let to = aside_dir.join(path.file_name().unwrap_or_default());
+        fs::rename(&path, &to).map_err(StoreError::io("moving aside", &path))?;
+    }
+    data_dir::sync(&aside_dir)?;
+    data_dir::sync(data_dir)?;
+    Ok(Some(aside_dir))
+}
+
+/// Removes a directory if it exists.
+fn remove_dir(dir: &Path) -> Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("removing", dir)(error)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,162 @@
+//! Pending cleanup tasks on hosts. There is one task per host and data directory. A task is deleted with its host, or
+//! in the transaction that gives the host a new member.
+
+use crate::{
+    Result, Store, StoreError, Tx,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
+};
+use quorate_domain::{ClusterId, HostId, HostTaskId, hosts::task::HostTask};
+use sqlx::sqlite::SqliteRow;
+
+// `fences_member` and `attempt` are derived from the operations table, so that they cannot disagree with it.
+macro_rules! select {
+    ($tail:literal) => {
+        sqlx::query(concat!(
+            "SELECT t.id, t.host, hosts.name AS host_name, t.cluster, t.cluster_name, t.member, t.peer_url, t.data_dir, t.layout,
+                 t.cluster_token,
+                 t.token, t.left_by, t.problem, t.created_at,
+                 EXISTS (SELECT 1 FROM operations o WHERE o.id = t.left_by AND o.kind = 'rescue_cluster') AS rescued,
+                 (SELECT o.id FROM operations o WHERE o.kind = 'finish_removal'
+                     AND json_extract(o.view_json, '$.params.task') = t.id ORDER BY o.seq DESC LIMIT 1) AS attempt
+             FROM host_tasks t JOIN hosts ON hosts.id = t.host ",
+            $tail
+        ))
+    };
+}
+
+const READING: &str = "reading host tasks";
+
+fn task_from_row(row: &SqliteRow) -> Result<HostTask> {
+    Ok(HostTask {
+        id: row.parsed("id")?,
+        host: row.parsed("host")?,
+        host_name: row.cell("host_name")?,
+        cluster: row.parsed("cluster")?,
+        cluster_name: row.cell("cluster_name")?,
+        member: row.cell("member")?,
+        peer_url: row.cell("peer_url")?,
+        data_dir: row.cell("data_dir")?,
+        layout: row.json("layout")?,
+        cluster_token: row.cell("cluster_token")?,
+        token: row.cell("token")?,
+        created_by_operation: row.parsed("left_by")?,
+        fences_member: row.cell("rescued")?,
+        attempt: row.parsed_opt("attempt")?,
+        problem: row.cell("problem")?,
+        created_at: row.timestamp("created_at")?,
+    })
+}
+
+async fn fetch_by_id(db: &mut impl Db, id: &HostTaskId) -> Result<Option<HostTask>> {
+    db.optional(select!("WHERE t.id = ?").bind(id.as_str()), READING).await?.as_ref().map(task_from_row).transpose()
+}
+
+impl Store {
+    /// All tasks, oldest first.
+    pub async fn host_tasks(&self) -> Result<Vec<HostTask>> {
+        self.reader().all(select!("ORDER BY t.created_at, t.id"), READING).await?.iter().map(task_from_row).collect()
+    }
+
+    /// The tasks of a host, oldest first.
+    pub async fn host_tasks_of(&self, host: &HostId) -> Result<Vec<HostTask>> {
+        let query = select!("WHERE t.host = ? ORDER BY t.created_at, t.id").bind(host.as_str());
+        self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
+    }
+
+    /// The tasks left by member removals from a cluster, oldest first.
+    pub async fn host_tasks_left_by(&self, cluster: &ClusterId) -> Result<Vec<HostTask>> {
+        let query = select!("WHERE t.cluster = ? ORDER BY t.created_at, t.id").bind(cluster.as_str());
+        self.reader().all(query, READING).await?.iter().map(task_from_row).collect()
+    }
+
+    /// The cluster tokens that operations assigned to the task's cluster before the task's own operation, oldest first.
+    pub async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>> {
+        let query = sqlx::query(
+            "SELECT given FROM (SELECT seq, cluster, coalesce(json_extract(view_json, '$.params.token'),
+                 json_extract(view_json, '$.params.install.token'), '') AS given FROM operations)
+             WHERE cluster = ? AND seq < (SELECT seq FROM operations WHERE id = ?) AND given <> '' ORDER BY seq",
+        )
+        .bind(task.cluster.as_str())
+        .bind(task.created_by_operation.as_str());
+        self.reader().all(query, "reading cluster tokens").await?.iter().map(|row| row.cell("given")).collect()
+    }
+
+    pub async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>> {
+        fetch_by_id(&mut self.reader(), id).await
+    }
+}
+
+impl Tx {
+    pub async fn host_task(&mut self, id: &HostTaskId) -> Result<Option<HostTask>> {
+        fetch_by_id(self, id).await
+    }
+
+    /// Stores a task. An existing task with the same host, data directory and token is kept; a task of an earlier
+    /// removal is replaced. The derived fields `host_name`, `fences_member` and `attempt` are ignored.
+    pub async fn insert_host_task(&mut self, new: &HostTask) -> Result<()> {
+        self.savepoint().await?;
+        let result = self.insert_host_task_inner(new).await;
+        self.end_savepoint(result).await
+    }
+
+    async fn insert_host_task_inner(&mut self, new: &HostTask) -> Result<()> {
+        let query = sqlx::query("DELETE FROM host_tasks WHERE host = ? AND data_dir = ? AND token <> ?")
+            .bind(new.host.as_str())
+            .bind(new.data_dir.as_str())
+            .bind(new.token.as_str());
+        self.execute(query, "replacing a host task").await?;
+        let query = sqlx::query(
+            "INSERT INTO host_tasks (id, host, cluster, cluster_name, member, peer_url, data_dir, layout, cluster_token, token,
+                 left_by, problem, created_at)
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+             ON CONFLICT (host, data_dir) DO NOTHING",
+        )
+        .bind(new.id.as_str())
+        .bind(new.host.as_str())
+        .bind(new.cluster.as_str())
+        .bind(new.cluster_name.as_str())
+        .bind(new.member.as_str())
+        .bind(new.peer_url.as_str())
+        .bind(new.data_dir.as_str())
+        .bind(cells::json("layout", &new.layout)?)
+        .bind(new.cluster_token.as_str())
+        .bind(new.token.as_str())
+        .bind(new.created_by_operation.as_str())
+        .bind(new.problem.as_str())
+        .bind(new.created_at.0);
+        self.execute(query, "saving a host task").await?;
+        Ok(())
+    }
+
+    /// Deletes the completed task of one removal, if it exists.
+    pub async fn close_host_task(&mut self, host: &HostId, data_dir: &str, token: &str) -> Result<()> {
+        let query = sqlx::query("DELETE FROM host_tasks WHERE host = ? AND data_dir = ? AND token = ?")
+            .bind(host.as_str())
+            .bind(data_dir)
+            .bind(token);
+        self.execute(query, "completing a host task").await?;
+        Ok(())
+    }
+
+    /// Discards a task without running it.
+    pub async fn delete_host_task(&mut self, id: &HostTaskId) -> Result<()> {
+        let query = sqlx::query("DELETE FROM host_tasks WHERE id = ?").bind(id.as_str());
+        self.execute_one(query, "deleting a host task", || StoreError::not_found("task", id)).await
+    }
+
+    /// Records why a task cannot run. An empty text clears the problem.
+    pub async fn set_host_task_problem(&mut self, id: &HostTaskId, problem: &str) -> Result<()> {
+        let query = sqlx::query("UPDATE host_tasks SET problem = ? WHERE id = ?").bind(problem).bind(id.as_str());
+        self.execute_one(query, "recording a host task error", || StoreError::not_found("task", id)).await
+    }
+
+    /// Deletes the tasks of a host that has a member again.
+    pub(crate) async fn delete_tasks_of_host(&mut self, host: &HostId) -> Result<()> {
+        let query = sqlx::query("DELETE FROM host_tasks WHERE host = ?").bind(host.as_str());
+        self.execute(query, "deleting host tasks").await?;
+        Ok(())
+    }
+}

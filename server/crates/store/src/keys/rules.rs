@@ -1,0 +1,101 @@
+//! Users' key rules and clusters' key settings. A user's rules are ordered, and are replaced as a set. They are deleted
+//! with the user, or with the cluster that they name. `quorate_domain::access` evaluates them.
+
+use crate::{
+    Result, Store, Tx,
+    database::{
+        cells::{self, Cells},
+        tx::{Db, Query},
+    },
+};
+use quorate_domain::{
+    ClusterId, UserId,
+    keys::{Key, KeyRule, KeySettings},
+};
+use sqlx::sqlite::SqliteRow;
+
+const READING: &str = "reading key rules";
+const UPDATING: &str = "updating key rules";
+
+fn rule_from_row(row: &SqliteRow) -> Result<KeyRule> {
+    Ok(KeyRule {
+        cluster: row.parsed_opt("cluster")?,
+        prefix: Key(row.cell("prefix")?),
+        read: row.cell("can_read")?,
+        write: row.cell("can_write")?,
+        delete: row.cell("can_delete")?,
+    })
+}
+
+async fn fetch_rules(db: &mut impl Db, user: &UserId) -> Result<Vec<KeyRule>> {
+    let query = sqlx::query(
+        "SELECT cluster, prefix, can_read, can_write, can_delete FROM key_rules WHERE user = ? ORDER BY position",
+    );
+    db.all(query.bind(user.as_str()), READING).await?.iter().map(rule_from_row).collect()
+}
+
+fn select_settings(cluster: &ClusterId) -> Query {
+    sqlx::query("SELECT settings FROM key_settings WHERE cluster = ?").bind(cluster.as_str())
+}
+
+impl Store {
+    /// A user's rules, in order. Empty if the user has none or does not exist.
+    pub async fn key_rules(&self, user: &UserId) -> Result<Vec<KeyRule>> {
+        fetch_rules(&mut self.reader(), user).await
+    }
+
+    /// A cluster's key settings, or `None` if they were never set.
+    pub async fn key_settings(&self, cluster: &ClusterId) -> Result<Option<KeySettings>> {
+        let row = self.reader().optional(select_settings(cluster), "reading key settings").await?;
+        row.map(|row| row.json("settings")).transpose()
+    }
+}
+
+impl Tx {
+    pub async fn key_rules(&mut self, user: &UserId) -> Result<Vec<KeyRule>> {
+        fetch_rules(self, user).await
+    }
+
+    pub async fn set_key_rules(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
+        self.savepoint().await?;
+        let result = self.set_key_rules_inner(user, rules).await;
+        self.end_savepoint(result).await
+    }
+
+    async fn set_key_rules_inner(&mut self, user: &UserId, rules: &[KeyRule]) -> Result<()> {
+        let delete = sqlx::query("DELETE FROM key_rules WHERE user = ?").bind(user.as_str());
+        self.execute(delete, UPDATING).await?;
+        for (position, rule) in (0_i64..).zip(rules) {
+            let query = sqlx::query(
+                "INSERT INTO key_rules (user, position, cluster, prefix, can_read, can_write, can_delete)
+                 VALUES (?, ?, ?, ?, ?, ?, ?)",
+            )
+            .bind(user.as_str())
+            .bind(position)
+            .bind(rule.cluster.as_ref().map(|cluster| cluster.as_str().to_owned()))
+            .bind(rule.prefix.0.clone())
+            .bind(rule.read)
+            .bind(rule.write)
+            .bind(rule.delete);
+            self.execute(query, UPDATING).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes all users' rules for one cluster. Rules that apply to every cluster are kept, in order.
+    pub(crate) async fn delete_key_rules_of(&mut self, cluster: &ClusterId) -> Result<()> {
+        let query = sqlx::query("DELETE FROM key_rules WHERE cluster = ?").bind(cluster.as_str());
+        self.execute(query, UPDATING).await?;
+        Ok(())
+    }
+
+    pub async fn set_key_settings(&mut self, cluster: &ClusterId, settings: &KeySettings) -> Result<()> {
+        let query = sqlx::query(
+            "INSERT INTO key_settings (cluster, settings) VALUES (?, ?)
+             ON CONFLICT (cluster) DO UPDATE SET settings = excluded.settings",
+        );
+        let query = query.bind(cluster.as_str()).bind(cells::json("settings", settings)?);
+        self.execute(query, "updating key settings").await?;
+        Ok(())
+    }
+}

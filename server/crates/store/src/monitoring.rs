@@ -1,0 +1,4 @@
+//! Alerts and metric history.
+
+pub(crate) mod alerts;
+pub(crate) mod history;

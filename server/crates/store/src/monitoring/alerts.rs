@@ -1,0 +1,111 @@
+//! Alerts, and each cluster's settings for findings.
+
+use crate::{
+    Result, Store, StoreError, Tx,
+    database::{
+        cells::{self, Cells},
+        tx::Db,
+    },
+};
+use quorate_domain::{
+    ClusterId, ClusterVisibility, Timestamp,
+    monitoring::findings::{Alert, AlertState, FindingSettings},
+};
+use sqlx::sqlite::SqliteRow;
+
+const READING: &str = "reading alerts";
+const WRITING: &str = "saving an alert";
+
+fn alert_from_row(row: &SqliteRow) -> Result<Alert> {
+    Ok(Alert {
+        id: row.cell("id")?,
+        cluster: row.parsed_opt("cluster")?,
+        cluster_name: row.cell("cluster_name")?,
+        labels: row.json("labels")?,
+        finding: row.json("finding")?,
+        started_at: row.timestamp("started_at")?,
+        resolved_at: row.timestamp_opt("resolved_at")?,
+    })
+}
+
+impl Store {
+    /// All alerts that have not resolved, oldest first.
+    pub async fn firing_alerts(&self) -> Result<Vec<Alert>> {
+        let query = sqlx::query("SELECT * FROM alerts WHERE resolved_at IS NULL ORDER BY id");
+        self.reader().all(query, READING).await?.iter().map(alert_from_row).collect()
+    }
+
+    /// A page of the alerts of the console and of the visible clusters, newest first.
+    pub async fn alerts(
+        &self,
+        state: AlertState,
+        cluster: Option<&ClusterId>,
+        before: Option<i64>,
+        limit: u32,
+        visibility: &ClusterVisibility,
+    ) -> Result<Vec<Alert>> {
+        let query = sqlx::query(
+            "SELECT * FROM alerts WHERE id < ?1 AND (?2 IS NULL OR cluster = ?2) AND (?3 IS NULL OR (resolved_at IS NULL) = ?3)
+                 AND (cluster IS NULL OR (cluster IN (SELECT value FROM json_each(?5))) = ?6)
+             ORDER BY id DESC LIMIT ?4",
+        );
+        let firing = (state != AlertState::All).then_some(state == AlertState::Firing);
+        let query =
+            query.bind(before.unwrap_or(i64::MAX)).bind(cluster.map(ClusterId::as_str)).bind(firing).bind(limit);
+        self.reader()
+            .all(cells::bind_visibility(query, visibility)?, READING)
+            .await?
+            .iter()
+            .map(alert_from_row)
+            .collect()
+    }
+
+    /// The settings of all clusters that have any.
+    pub async fn finding_settings(&self) -> Result<Vec<(ClusterId, FindingSettings)>> {
+        let query = sqlx::query("SELECT cluster, settings FROM finding_settings");
+        let rows = self.reader().all(query, "reading finding settings").await?;
+        rows.iter().map(|row| Ok((row.parsed("cluster")?, row.json("settings")?))).collect()
+    }
+
+    /// Deletes the alerts that resolved before `before`, and the settings of removed clusters that no rollback can
+    /// restore.
+    pub(crate) async fn prune_alerts(&self, before: Timestamp) -> Result<()> {
+        let settings = sqlx::query(
+            "DELETE FROM finding_settings WHERE cluster NOT IN (SELECT id FROM clusters)
+                 AND NOT EXISTS (SELECT 1 FROM operations o WHERE o.cluster = finding_settings.cluster
+                     AND o.state NOT IN ('done', 'unwound', 'handed_over'))",
+        );
+        let mut tx = self.begin().await?;
+        tx.execute(sqlx::query("DELETE FROM alerts WHERE resolved_at < ?").bind(before.0), "pruning").await?;
+        tx.execute(settings, "pruning").await?;
+        tx.commit().await
+    }
+}
+
+impl Tx {
+    /// Inserts the alert if its ID is 0, and otherwise updates its finding and resolution. Returns the ID.
+    pub async fn save_alert(&mut self, alert: &Alert) -> Result<i64> {
+        let query = sqlx::query(
+            "INSERT INTO alerts (id, cluster, cluster_name, labels, finding, started_at, resolved_at)
+             VALUES (nullif(?, 0), ?, ?, ?, ?, ?, ?)
+             ON CONFLICT (id) DO UPDATE SET finding = excluded.finding, resolved_at = excluded.resolved_at
+             RETURNING id",
+        )
+        .bind(alert.id)
+        .bind(alert.cluster.as_ref().map(ClusterId::as_str))
+        .bind(alert.cluster_name.as_str())
+        .bind(cells::json("labels", &alert.labels)?)
+        .bind(cells::json("finding", &alert.finding)?)
+        .bind(alert.started_at.0)
+        .bind(alert.resolved_at.map(|at| at.0));
+        let rows = self.all(query, WRITING).await?;
+        rows.first().ok_or_else(|| StoreError::Corrupt { detail: "a saved alert has no ID".into() })?.cell("id")
+    }
+
+    /// Replaces a cluster's settings.
+    pub async fn set_finding_settings(&mut self, cluster: &ClusterId, settings: &FindingSettings) -> Result<()> {
+        let query = sqlx::query("INSERT OR REPLACE INTO finding_settings (cluster, settings) VALUES (?, ?)");
+        let query = query.bind(cluster.as_str()).bind(cells::json("settings", settings)?);
+        self.execute(query, "saving finding settings").await.map(drop)
+    }
+}

@@ -1,0 +1,194 @@
+//! Metric history. It has a database file of its own, so that it is absent from console backups and its writes never
+//! delay an operation. Samples are kept per minute for a day and per hour for 30 days.
+
+use crate::{
+    Result, Store, StoreError,
+    database::{
+        cells::{self, Cells},
+        data_dir,
+        tx::{Db, Query},
+    },
+    store::{base_options, single_connection_pool},
+};
+use quorate_domain::{
+    ClusterId, Timestamp,
+    monitoring::history::{Metric, MetricMark, MetricRange, Sample},
+};
+use sqlx::{
+    Executor, Row, SqlitePool,
+    sqlite::{SqliteJournalMode, SqliteRow},
+};
+use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path};
+
+/// Name of the history database in the data directory.
+pub const HISTORY_FILE: &str = "metrics.db";
+
+const MINUTE: i64 = 60;
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+const READING: &str = "reading the metric history";
+const WRITING: &str = "writing the metric history";
+
+/// `step` and `at` are seconds. The value columns follow `Metric::ALL`.
+const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS samples (
+    cluster TEXT NOT NULL, step INTEGER NOT NULL, at INTEGER NOT NULL, member TEXT NOT NULL,
+    db_size REAL, db_in_use REAL, quota REAL, requests REAL, wal_fsync REAL, backend_commit REAL, peer_rtt REAL,
+    watchers REAL, memory REAL,
+    PRIMARY KEY (cluster, step, at, member)
+) STRICT, WITHOUT ROWID";
+
+/// Summarizes the rows of cluster `?1` and step `?2`, from time `?3`, in intervals of `?4` seconds. Maxima keep short
+/// peaks visible.
+macro_rules! downsample {
+    ($head:literal) => {
+        sqlx::query(concat!(
+            $head,
+            " at / ?4 * ?4, member, max(db_size), max(db_in_use), max(quota), round(avg(requests), 3), max(wal_fsync),
+                 max(backend_commit), max(peer_rtt), max(watchers), max(memory)
+             FROM samples WHERE cluster = ?1 AND step = ?2 AND at >= ?3 GROUP BY at / ?4, member"
+        ))
+    };
+}
+
+/// The open history database.
+#[derive(Debug)]
+pub struct MetricStore(SqlitePool);
+
+impl MetricStore {
+    /// Opens or creates the file.
+    pub async fn open(data_dir: &Path) -> Result<Self> {
+        data_dir::prepare(data_dir)?;
+        let path = data_dir.join(HISTORY_FILE);
+        // SQLite would create a file that everybody can read.
+        OpenOptions::new()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(&path)
+            .map_err(StoreError::io("opening", &path))?;
+        let pool = single_connection_pool(base_options(&path).journal_mode(SqliteJournalMode::Wal));
+        pool.execute(SCHEMA).await.map_err(|error| StoreError::driver("opening metrics.db", error))?;
+        Ok(Self(pool))
+    }
+
+    /// Stores samples, oldest first, and updates their hours. A sample replaces an earlier one of the same member and
+    /// minute.
+    pub async fn save(&self, cluster: &ClusterId, samples: &[Sample]) -> Result<()> {
+        let minute = |sample: &Sample| sample.at.0 / 1000 / MINUTE * MINUTE;
+        let Some(first) = samples.iter().map(minute).min() else { return Ok(()) };
+        let rows: Vec<_> = samples.iter().map(|sample| (minute(sample), &sample.member, sample.values)).collect();
+        let insert = sqlx::query(
+            "INSERT OR REPLACE INTO samples SELECT ?1, ?2, value ->> 0, value ->> 1, value ->> '$[2][0]', value ->> '$[2][1]',
+                 value ->> '$[2][2]', value ->> '$[2][3]', value ->> '$[2][4]', value ->> '$[2][5]', value ->> '$[2][6]',
+                 value ->> '$[2][7]', value ->> '$[2][8]'
+             FROM json_each(?3)",
+        );
+        self.write(insert.bind(cluster.as_str()).bind(MINUTE).bind(cells::json("samples", &rows)?)).await?;
+        let hours = downsample!("INSERT OR REPLACE INTO samples SELECT ?1, ?4,");
+        self.write(hours.bind(cluster.as_str()).bind(MINUTE).bind(first / HOUR * HOUR).bind(HOUR)).await
+    }
+
+    /// One sample for each member and interval of the range that has data.
+    pub async fn samples(&self, cluster: &ClusterId, range: MetricRange, now: Timestamp) -> Result<Vec<Sample>> {
+        let interval = i64::from(range.resolution().0);
+        let step = if interval < HOUR { MINUTE } else { HOUR };
+        let query =
+            downsample!("SELECT").bind(cluster.as_str()).bind(step).bind(range.start(now).0 / 1000).bind(interval);
+        let rows = query.fetch_all(&self.0).await;
+        rows.and_then(|rows| rows.iter().map(sample_from_row).collect())
+            .map_err(|error| StoreError::driver(READING, error))
+    }
+
+    /// Deletes expired samples, also those of removed clusters. Works on one cluster at a time, so that charts need not
+    /// wait.
+    pub async fn prune(&self, now: Timestamp) -> Result<()> {
+        let mut cluster = String::new();
+        loop {
+            let next = sqlx::query_scalar::<_, String>(
+                "SELECT cluster FROM samples WHERE cluster > ? ORDER BY cluster LIMIT 1",
+            );
+            let next = next.bind(cluster).fetch_optional(&self.0).await;
+            let Some(next) = next.map_err(|error| StoreError::driver(READING, error))? else { return Ok(()) };
+            cluster = next;
+            for (step, retention) in [(MINUTE, DAY), (HOUR, 30 * DAY)] {
+                let delete = sqlx::query("DELETE FROM samples WHERE cluster = ? AND step = ? AND at < ?");
+                self.write(delete.bind(cluster.as_str()).bind(step).bind(now.0 / 1000 - retention)).await?;
+            }
+        }
+    }
+
+    /// Waits for running statements and closes the file.
+    pub async fn close(&self) {
+        self.0.close().await;
+    }
+
+    async fn write(&self, query: Query) -> Result<()> {
+        query.execute(&self.0).await.map(drop).map_err(|error| StoreError::driver(WRITING, error))
+    }
+}
+
+fn sample_from_row(row: &SqliteRow) -> sqlx::Result<Sample> {
+    let mut values = [None; Metric::ALL.len()];
+    for (index, value) in values.iter_mut().enumerate() {
+        *value = row.try_get(index + 2)?;
+    }
+    Ok(Sample { at: Timestamp(row.try_get::<i64, _>(0)? * 1000), member: row.try_get(1)?, values })
+}
+
+impl Store {
+    /// The latest 200 elections and operations of a cluster since `from`, newest first.
+    pub async fn metric_marks(&self, cluster: &ClusterId, from: Timestamp) -> Result<Vec<MetricMark>> {
+        let query = sqlx::query(
+            "SELECT at, text, NULL AS operation FROM cluster_events WHERE cluster = ?1 AND at >= ?2 AND kind = 'leader_changed'
+             UNION ALL SELECT started_at, title, id FROM operations WHERE cluster = ?1 AND started_at >= ?2
+             ORDER BY 1 DESC LIMIT 200",
+        );
+        let rows = self.reader().all(query.bind(cluster.as_str()).bind(from.0), READING).await?;
+        let mark = |row: &SqliteRow| {
+            Ok(MetricMark {
+                at: row.timestamp("at")?,
+                text: row.cell("text")?,
+                operation: row.parsed_opt("operation")?,
+            })
+        };
+        rows.iter().map(mark).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at_minute(minute: i64, value: Option<f64>) -> Sample {
+        Sample { at: Timestamp(minute * 60_000), member: "it's m1".into(), values: [value; 9] }
+    }
+
+    #[tokio::test]
+    async fn samples_are_downsampled_survive_a_restart_and_expire() {
+        let (dir, cluster) = (tempfile::tempdir().expect("a directory"), ClusterId::from_random([1; 10]));
+        let store = MetricStore::open(dir.path()).await.expect("open");
+        let distinct = Sample { values: std::array::from_fn(|index| Some(index as f64 + 0.5)), ..at_minute(120, None) };
+        store
+            .save(&cluster, &[at_minute(60, Some(9.0)), at_minute(60, Some(4.0)), at_minute(61, None)])
+            .await
+            .expect("save");
+        store.save(&cluster, &[at_minute(62, Some(2.0)), distinct.clone()]).await.expect("save");
+        store.close().await;
+
+        let store = MetricStore::open(dir.path()).await.expect("open again");
+        let now = Timestamp(120 * 60_000);
+        let read = async |range| store.samples(&cluster, range, now).await.expect("read");
+        assert_eq!(read(MetricRange::Hour).await, [at_minute(61, None), at_minute(62, Some(2.0)), distinct.clone()]);
+        let mut summary = at_minute(60, Some(4.0));
+        summary.values[Metric::RequestsPerSecond as usize] = Some(3.0);
+        let summaries = [summary, distinct];
+        assert_eq!(read(MetricRange::Day).await, summaries);
+        assert_eq!(store.samples(&ClusterId::from_random([2; 10]), MetricRange::Day, now).await.expect("read"), []);
+
+        store.prune(now.plus_millis(2 * DAY * 1000)).await.expect("prune");
+        assert_eq!(read(MetricRange::Day).await, []);
+        assert_eq!(read(MetricRange::Month).await, summaries);
+        store.prune(now.plus_millis(31 * DAY * 1000)).await.expect("prune");
+        assert_eq!(read(MetricRange::Month).await, []);
+    }
+}
