@@ -15,7 +15,7 @@ use crate::{
         conf::{LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
         version::{Arch, Version},
     },
-    hosts::{packages::Packages, preflight},
+    hosts::packages::Packages,
     ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId},
     json_u64::JsonU64,
     operations::plan::Check,

@@ -17,7 +17,10 @@ mod unit;
 mod write;
 mod yaml;
 
-use crate::steps::{accounts, files::Ownership};
+use crate::{
+    service::{Service, systemd::Systemd},
+    steps::{accounts, files::Ownership},
+};
 use quorate_domain::{
     clusters::DEFAULT_UNIT,
     etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH},
@@ -96,6 +99,10 @@ pub struct MemberConfig {
 }
 
 impl MemberConfig {
+    pub fn service(&self) -> Service {
+        Systemd::service(&self.unit)
+    }
+
     /// The layout that the console installs, with this YAML file. Invalid YAML has no settings.
     pub fn from_yaml(text: &str) -> Self {
         let files = vec![

@@ -222,10 +222,11 @@ async fn read_service(
 
 async fn read_adopted(host: &Host, member: &ClusterMember) -> Result<ServiceState, String> {
     let binary = member.config.as_ref().map_or("true", |config| config.binary.as_str());
-    let script = r#"[ -z "$1" ] || systemctl is-enabled -- "$1"; "$2" --version"#;
-    let command = Command::script(script, &[&member.layout().unit, binary]).root().deadline(Duration::from_secs(10));
+    let command = Command::script(r#""$1" --version"#, &[binary]).root().deadline(Duration::from_secs(10));
     let output = host.run(command).await.map_err(|error| error.to_string())?;
+    let disabled = member.layout().check_controllable().is_ok()
+        && member.service().status(host).await.map_err(|error| error.to_string())?.disabled;
     let text = output.text();
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok());
-    Ok(ServiceState { enabled: !text.starts_with("disabled"), version, installed: Vec::new() })
+    Ok(ServiceState { enabled: !disabled, version, installed: Vec::new() })
 }

@@ -28,6 +28,7 @@ pub mod render;
 mod restoring;
 pub mod route;
 pub mod runbook;
+pub mod service;
 pub mod shell;
 mod space;
 pub mod steps;

@@ -21,9 +21,9 @@ pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, q
 pub(crate) use reconfigure::{guarded_restart, while_running, write_and_restart};
 
 use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall, Run},
+    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall},
     plan::{Lane, Step},
-    steps::{ReversibleActions, service},
+    steps::ReversibleActions,
 };
 use quorate_domain::{
     clusters::{MemberRole, quorum::MembershipChange},
@@ -38,7 +38,6 @@ const CATCH_UP_SECONDS: u32 = 3600;
 /// etcd rejects membership changes until the voters have been connected for five seconds.
 const CALL_SECONDS: u32 = 30;
 const AGREE_SECONDS: u32 = 60;
-const RESTART_SECONDS: u32 = 180;
 
 /// A step with one membership request and its optional rollback.
 pub(crate) fn call_step(
@@ -110,9 +109,8 @@ pub(crate) fn restart_step(
 
 /// A restart step with the given actions.
 pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, actions: Vec<Action>) -> Step {
-    let unit = member.layout().unit;
     let lane = Lane {
-        diagnose: vec![service::journal(&unit)],
+        diagnose: vec![member.service().log_tail()],
         ..Lane::new(host, ReversibleActions { actions, undo: Vec::new() })
     };
     Step::new(format!("restart_{}", member.name()), format!("Restart {}", member.name()), vec![lane])
@@ -141,10 +139,7 @@ pub(crate) fn before_restart(target: &ClusterTarget, member: &ClusterMember, out
 
 /// Restarts the member and waits until all members except `down` agree on a leader.
 pub(crate) fn restart_actions(target: &ClusterTarget, down: &[String], member: &ClusterMember) -> Vec<Action> {
-    vec![
-        Run::new(["systemctl", "restart", &member.layout().unit]).with_timeout(RESTART_SECONDS).into(),
-        wait_for_agreement(target, down),
-    ]
+    vec![member.service().restart(), wait_for_agreement(target, down)]
 }
 
 /// Waits until exactly the members of `target` are in the cluster and all except `down` follow the same leader.

@@ -4,6 +4,7 @@
 use crate::{
     effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork},
     plan::{Lane, Login, Plan, Step},
+    service,
     shell::{command_line, quote},
     steps::retire::Retirement,
 };
@@ -244,7 +245,8 @@ fn console_only_notice(work: SshKeyWork, host: &str) -> String {
 
 /// Prints the cleanup commands to run on an unreachable host when it is back online.
 fn host_cleanup_notice(task: &HostCleanup) -> String {
-    let actions = Retirement { unit: &task.layout.unit, data_dir: &task.data_dir, wal_dir: None, token: &task.token };
+    let actions =
+        Retirement { service: service::of(&task.layout), data_dir: &task.data_dir, wal_dir: None, token: &task.token };
     let actions = actions.manual_actions();
     let commands: Vec<String> = actions
         .iter()

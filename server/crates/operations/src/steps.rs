@@ -4,12 +4,10 @@
 pub mod accounts;
 pub mod binaries;
 pub mod files;
-pub mod hold;
 pub mod packages;
 pub mod rescue;
 pub mod restore;
 pub mod retire;
-pub mod service;
 pub mod staging;
 
 use crate::effect::{Action, Condition, Run};

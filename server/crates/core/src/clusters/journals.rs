@@ -17,6 +17,7 @@ use quorate_domain::{
     },
 };
 use quorate_etcd::LogLine;
+use quorate_operations::service;
 use quorate_remote::{JournalEntry, JournalStart};
 use std::time::Duration;
 use tokio::{sync::mpsc, time::sleep};
@@ -106,7 +107,7 @@ impl Clusters {
             let host = member.host.as_ref().ok_or("no host is registered for this member")?;
             member.layout.check_controllable()?;
             let host = self.hosts.connected(host).await?;
-            let entries = host.journal(&member.layout.unit, from).await.map_err(|error| error.to_string())?;
+            let entries = service::of(&member.layout).logs(&host, from).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(entries)
         };
         let (entries, problem) = match read.await {

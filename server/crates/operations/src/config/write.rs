@@ -3,7 +3,8 @@
 use super::{ConfigFile, FileRole, MemberConfig, text};
 use crate::{
     effect::{Action, Condition, Effect, Run},
-    steps::{ReversibleActions, files, service, undo_dir},
+    service::systemd,
+    steps::{ReversibleActions, files, undo_dir},
 };
 
 /// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the
@@ -51,7 +52,7 @@ impl MemberConfig {
             actions = actions.then(back_up(old)).then(ReversibleActions::run(Run::new(["rm", "-f", &old.path])));
             reload |= old.is_unit();
         }
-        if reload { service::with_daemon_reload(actions) } else { actions }
+        if reload { systemd::with_daemon_reload(actions) } else { actions }
     }
 
     fn put(&self, file: &ConfigFile, before: Option<String>) -> ReversibleActions {

@@ -11,13 +11,12 @@ use crate::{
     error::PlanError,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{
-        ReversibleActions, hold,
-        retire::{Retirement, no_unit},
-        service,
-    },
+    service,
+    steps::{ReversibleActions, retire::Retirement},
 };
 use quorate_domain::{
+    backups::snapshots::SurvivorState,
+    clusters::Layout,
     hosts::{
         HostSummary,
         task::{FinishRemovalParams, HostTask},
@@ -27,7 +26,7 @@ use quorate_domain::{
         plan::{Check, Verdict},
     },
 };
-use quorate_remote::{Command, Host};
+use quorate_remote::Command;
 use sha2::{Digest, Sha256};
 use std::{path::Path, time::Duration};
 
@@ -93,15 +92,15 @@ fn build_plan(
     let location = LaneLocation::for_host(host);
     let cleanup = ReversibleActions { actions: vec![Effect::CloseHostTask(cleanup).into()], undo: Vec::new() };
     let wal_dir = state.as_ref().ok().and_then(|state| settings::wal_dir(state.config.as_ref()?));
-    let (unit, data_dir) = (&task.layout.unit, &task.data_dir);
-    let mut retirement = Retirement { unit, data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.actions();
+    let (service, data_dir) = (|| service::of(&task.layout), &task.data_dir);
+    let mut retirement =
+        Retirement { service: service(), data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.actions();
     if let Ok(state) = state {
-        retirement.actions = [unchanged_config_guards(unit, state), retirement.actions].concat();
+        retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
         // The unit is now disabled and has no data, so the hold would only block a new member.
-        retirement.actions.extend(state.held.then(|| hold::lift(&task.layout.unit)).into_iter().flatten());
+        retirement.actions.extend(state.held.then(|| service().lift_hold()).into_iter().flatten());
     }
-    let retirement =
-        Lane { diagnose: vec![service::journal(&task.layout.unit)], ..Lane::new(location.clone(), retirement) };
+    let retirement = Lane { diagnose: vec![service().log_tail()], ..Lane::new(location.clone(), retirement) };
     let host_suffix = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
     Ok(Plan {
         kind: KIND.name().into(),
@@ -148,27 +147,14 @@ async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: Hos
 
 async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<LeftoverState, String> {
     let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
-    let load = run(&connection, &["systemctl", "show", "--property=LoadState", &task.layout.unit]).await?;
-    let data = run(&connection, &["test", "-e", &format!("{}/member", task.data_dir)]).await?;
-    let active = run(&connection, &["systemctl", "is-active", "--quiet", "--", &task.layout.unit]).await?;
-    let held = run(&connection, &["test", "-e", &hold::hold_path(&task.layout.unit)]).await?;
-    let config = match load.1.contains("LoadState=not-found") {
-        true => None,
-        false => Some(MemberConfig::read(&connection, &task.layout.unit).await?),
+    let status = service::of(&task.layout).status(&connection).await.map_err(|error| error.to_string())?;
+    let test_data = Command::new(["test", "-e", &format!("{}/member", task.data_dir)]).root().deadline(DEADLINE);
+    let has_data = connection.run(test_data).await.map_err(|error| error.to_string())?.status == 0;
+    let config = match status.presence {
+        SurvivorState::Absent => None,
+        _ => Some(MemberConfig::read(&connection, &task.layout.unit).await?),
     };
-    Ok(LeftoverState {
-        config,
-        has_data: data.0 == 0,
-        serving: active.0 == 0,
-        held: held.0 == 0,
-        earlier_tokens: Vec::new(),
-    })
-}
-
-async fn run(host: &Host, argv: &[&str]) -> Result<(i32, String), String> {
-    let command = Command::new(argv.iter().copied()).root().deadline(DEADLINE);
-    let output = host.run(command).await.map_err(|error| error.to_string())?;
-    Ok((output.status, output.text().into_owned()))
+    Ok(LeftoverState { config, has_data, serving: status.ready, held: status.held, earlier_tokens: Vec::new() })
 }
 
 /// Checks whether the member has rejoined the cluster outside the console.
@@ -277,7 +263,7 @@ fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverSt
 }
 
 /// Guards that the configuration is unchanged since the review, because a retry can happen days later.
-fn unchanged_config_guards(unit: &str, state: &LeftoverState) -> Vec<Action> {
+fn unchanged_config_guards(layout: &Layout, state: &LeftoverState) -> Vec<Action> {
     let guard = |subject: &str, condition: Condition| {
         let otherwise = format!(
             "{subject} has changed since the review. Choose Finish manually and check which cluster this etcd belongs to"
@@ -291,7 +277,7 @@ fn unchanged_config_guards(unit: &str, state: &LeftoverState) -> Vec<Action> {
     };
     match &state.config {
         Some(config) => config.files().iter().map(checksum_guard).collect(),
-        None => vec![guard(unit, no_unit(unit))],
+        None => vec![guard(&layout.unit, service::of(layout).is_absent())],
     }
 }
 

@@ -21,19 +21,21 @@ use crate::{
     plan::Plan,
     provision::login,
     restoring::{self, InheritedAlarms, smallest_quota},
+    service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS},
     steps::{
         binaries::Release,
-        hold::PriorUnitState,
         rescue::RecoveryEtcd,
-        restore::{RestoreSpec, STOP_WITHOUT_QUORUM_SECONDS, processing_seconds},
+        restore::{RestoreSpec, processing_seconds},
     },
 };
+use inspect::SurvivorReport;
 use quorate_domain::{
     HostId,
     backups::snapshots::{RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState},
     clusters::{ClusterMemberRecord, ClusterRecord},
     operations::OperationKind,
 };
+use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
 
 mod checks;
 mod inspect;
@@ -41,9 +43,6 @@ mod steps;
 mod voters;
 
 pub use inspect::survivors;
-
-use inspect::SurvivorReport;
-use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
 
 const KIND: OperationKind = OperationKind::RescueCluster;
 
@@ -358,7 +357,7 @@ fn excluded_member<'a>(
     (survivor.state != SurvivorState::Absent).then_some(ExcludedMember {
         member,
         host: &member_host.host,
-        prior_state: PriorUnitState::new(
+        prior_state: PriorState::new(
             report.held.contains(&member_host.host.id),
             // Without its disk, the member has lost the entries that it acknowledged, so a rollback must not start it.
             matches!(survivor.state, SurvivorState::Running | SurvivorState::Failed) && survivor.unmounted.is_empty(),

@@ -8,7 +8,8 @@ use crate::{
     error::PlanError,
     membership::{self, ClusterMember, PlanningContext},
     plan::{Lane, Plan, Step},
-    steps::{ReversibleActions, retire::Retirement, service},
+    shell::command_line,
+    steps::{ReversibleActions, retire::Retirement},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -167,11 +168,12 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
 /// A removed member exits by itself, but its unit would restart it indefinitely.
 fn retire_lane(context: &PlanningContext, member: &ClusterMember, token: &str) -> Option<Lane> {
     let record = member.retirable_record()?;
-    let unit = &record.layout.unit;
     let wal_dir = member.config.as_ref().ok().and_then(wal_dir);
-    let mut work = Retirement { unit, data_dir: &record.data_dir, wal_dir: wal_dir.as_deref(), token }.actions();
+    let mut work =
+        Retirement { service: member.service(), data_dir: &record.data_dir, wal_dir: wal_dir.as_deref(), token }
+            .actions();
     work.actions.push(Effect::CloseHostTask(host_cleanup(context, member, token)?).into());
-    Some(Lane { diagnose: vec![service::journal(unit)], ..Lane::new(member.location()?, work) })
+    Some(Lane { diagnose: vec![member.service().log_tail()], ..Lane::new(member.location()?, work) })
 }
 
 /// The cleanup for a member's host. `None` if the host is unknown or the member cannot be retired.
@@ -207,8 +209,8 @@ fn host_check(member: &ClusterMember) -> Option<Check> {
             (Err(reason), _) => (
                 reason.clone(),
                 format!(
-                    "{still_removed}. When its host is back online, run this command on it: systemctl disable --now {}",
-                    member.layout().unit
+                    "{still_removed}. When its host is back online, run this command on it: {}",
+                    command_line(&member.service().retire_command().argv)
                 ),
             ),
             (Ok(()), _) => return None,

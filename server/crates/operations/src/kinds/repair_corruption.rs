@@ -11,7 +11,7 @@ use crate::{
     membership::{self, ClusterMember, PlanningContext, alarms},
     plan::{Lane, Plan, Step},
     space::{self, FreeDiskSpace},
-    steps::{ReversibleActions, retire::Retirement, service},
+    steps::{ReversibleActions, retire::Retirement},
 };
 use quorate_domain::{
     MemberId,
@@ -176,19 +176,19 @@ fn rebuild(
     let request = |verb: &str, title: String, call| membership::call_step(&key(verb), &title, target, call, None);
     let on_host = |verb: &str, title: String, actions| {
         let lane = Lane::new(location.clone(), ReversibleActions { actions, undo: Vec::new() });
-        Step::new(key(verb), title, vec![Lane { diagnose: vec![service::journal(&config.unit)], ..lane }])
+        Step::new(key(verb), title, vec![Lane { diagnose: vec![config.service().log_tail()], ..lane }])
     };
     if let Some(lane) = membership::settings_lane(member, &join_settings(context, &old, config), "configure", token)? {
         plan.steps.push(Step::new(key("configure"), format!("Configure {name} to join the cluster"), vec![lane]));
     }
     plan.point_of_no_return.get_or_insert(u32::try_from(plan.steps.len()).unwrap_or(0));
     let (data_dir, wal_dir) = (data_dir(config), wal_dir(config));
-    let retirement = Retirement { unit: &config.unit, data_dir: &data_dir, wal_dir: wal_dir.as_deref(), token };
+    let retirement = Retirement { service: config.service(), data_dir: &data_dir, wal_dir: wal_dir.as_deref(), token };
     plan.steps.extend([
         request("remove", format!("Remove {name} from the cluster"), MemberCall::Remove(old)),
         on_host("set_aside", format!("Stop {name} and move its data aside"), retirement.actions().actions),
         request("add", format!("Add {name} as a learner"), MemberCall::AddLearner(new.clone())),
-        on_host("start", format!("Start {name}"), service::enable_and_start(&config.unit, true).actions),
+        on_host("start", format!("Start {name}"), config.service().enable_and_start(true).actions),
         membership::catch_up_step(target, &new),
         request("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);

@@ -4,11 +4,16 @@
 use crate::{
     context::Planner,
     drift::DriftInspection,
-    effect::{Condition, Run},
+    effect::Run,
     error::PlanError,
     membership::{self, ClusterMember},
     plan::{Lane, Plan, Step},
-    steps::{ReversibleActions, files, files::Ownership, service, start_marker},
+    service::systemd,
+    steps::{
+        ReversibleActions,
+        files::{self, Ownership},
+        start_marker,
+    },
 };
 use quorate_domain::operations::{
     OperationKind,
@@ -78,14 +83,10 @@ fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &
         unit = unit.then(files::put(file.path, &root, file.expected, file.text.as_deref(), token));
     }
     if unit != ReversibleActions::default() {
-        work = work.then(service::with_daemon_reload(unit));
+        work = work.then(systemd::with_daemon_reload(unit));
     }
     if !service_state.enabled {
-        let name = member.layout().unit;
-        let enable = crate::effect::Action::from(Run::new(["systemctl", "enable", &name]))
-            .unless(Condition::succeeds(["systemctl", "is-enabled", "--quiet", &name]));
-        let undo = Run::new(["systemctl", "disable", &name]);
-        work = work.then(ReversibleActions { actions: vec![enable], undo: vec![undo.into()] });
+        work = work.then(member.service().enable());
     }
     if work == ReversibleActions::default() {
         return Ok(None);

@@ -11,8 +11,10 @@ use crate::{
     plan::Plan,
     provision::login,
     restoring::{self, InheritedAlarms, smallest_quota},
-    steps::restore::{RestoreSpec, STOP_SECONDS},
+    service::STOP_SECONDS,
+    steps::restore::RestoreSpec,
 };
+use inspect::{HostInspection, LiveStatus, MemberHost};
 use quorate_domain::{
     backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot},
     clusters::{ClusterRecord, quorum::Tolerance},
@@ -28,8 +30,6 @@ pub(super) mod settings;
 mod steps;
 
 pub(super) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
-
-use inspect::{HostInspection, LiveStatus, MemberHost};
 
 const KIND: OperationKind = OperationKind::RestoreInPlace;
 

@@ -13,8 +13,11 @@ use crate::{
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
+    service::{self, Service},
     steps::{
-        ReversibleActions, current_and_legacy, hold, restore, restore::RestoreSpec, restored_revision_path, service,
+        ReversibleActions, current_and_legacy,
+        restore::{self, RestoreSpec},
+        restored_revision_path,
     },
 };
 use futures::future::join_all;
@@ -209,7 +212,7 @@ fn steps(
     let target = ClusterTarget::from(record);
     let step_per_member = |key: &str, title: &str, actions: &dyn Fn(&MemberRevert<'_>) -> ReversibleActions| {
         let lane = |revert: &MemberRevert<'_>| Lane {
-            diagnose: vec![service::journal(&revert.member_host.member.layout.unit)],
+            diagnose: vec![revert.service().log_tail()],
             ..Lane::new(LaneLocation::for_host(&revert.member_host.host), actions(revert))
         };
         Step::new(key, title, reverts.iter().map(lane).collect())
@@ -233,7 +236,7 @@ fn steps(
         steps.push(step);
     }
     steps.push(step_per_member("hold", "Block etcd from starting on every host, even after a reboot", &|revert| {
-        hold::reversible_hold(revert.unit(), revert.inspection.prior_state())
+        revert.service().reversible_hold(revert.inspection.prior_state())
     }));
     if live.responding_voters.len() > 1 {
         steps.push(step_per_member("stop_followers", "Stop the followers before the leader", &|revert| {
@@ -251,8 +254,8 @@ fn steps(
         revert.config.write(&revert.inspection.config, &params.token)
     }));
     steps.push(step_per_member("start", "Unblock etcd and start all members", &|revert| ReversibleActions {
-        actions: [hold::lift(revert.unit()), hold::start(revert.unit())].concat(),
-        undo: [hold::hold(revert.unit()), revert.stop()].concat(),
+        actions: [revert.service().lift_hold(), revert.service().start()].concat(),
+        undo: [revert.service().hold(), revert.stop()].concat(),
     }));
     steps.push(membership::verify_step(&target, &[], &[], &params.token));
     let previous_token =
@@ -264,16 +267,15 @@ fn steps(
 }
 
 impl MemberRevert<'_> {
-    fn unit(&self) -> &str {
-        &self.member_host.member.layout.unit
+    fn service(&self) -> Service {
+        service::of(&self.member_host.member.layout)
     }
 
     fn stop(&self) -> Vec<Action> {
-        restore::stop(
-            self.unit(),
+        self.service().stop_and_verify(
             &self.member_host.member.data_dir,
             ports(&self.member_host.member),
-            restore::STOP_SECONDS,
+            service::STOP_SECONDS,
         )
     }
 }

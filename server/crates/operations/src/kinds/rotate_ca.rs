@@ -6,7 +6,7 @@ use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair
 use crate::{
     certificates::{Side, TrustFile, credentials_id},
     context::Planner,
-    effect::{Action, ClusterTarget, Issuer, PkiWork, Run},
+    effect::{Action, ClusterTarget, Issuer, PkiWork},
     error::PlanError,
     membership,
     plan::{Lane, Plan, Step},
@@ -129,14 +129,9 @@ impl Rotation<'_> {
                 .fold(self.certificates(node), |actions, file| actions.then(self.trust_next(file, "")))
         });
         // A member reports readiness only once there is a quorum.
-        let restart = lane_per_node(&|node: &Node| {
-            let reset = Run::new(["systemctl", "reset-failed", &node.config.unit]).allow_status(1);
-            ReversibleActions::run(reset).then(ReversibleActions::run(Run::new([
-                "systemctl",
-                "restart",
-                "--no-block",
-                &node.config.unit,
-            ])))
+        let restart = lane_per_node(&|node: &Node| ReversibleActions {
+            actions: node.config.service().restart_without_waiting(),
+            undo: Vec::new(),
         });
         let agree =
             ReversibleActions { actions: vec![membership::wait_for_agreement(&self.target, &[])], undo: Vec::new() };

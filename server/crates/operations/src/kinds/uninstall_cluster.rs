@@ -14,7 +14,9 @@ use crate::{
     membership,
     plan::{Lane, Plan, Step},
     provision::login,
-    steps::{ReversibleActions, retire::Retirement, service},
+    service,
+    shell::command_line,
+    steps::{ReversibleActions, retire::Retirement},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -171,10 +173,10 @@ fn foreign_cluster_members(
 
 /// Retires the member. The rollback moves the data back and starts it.
 fn retire_lane(member_host: &UninstallHost, token: &str) -> Lane {
-    let (unit, wal_dir) = (&member_host.member.layout.unit, member_host.config.as_ref().and_then(wal_dir));
-    let retirement = Retirement { unit, data_dir: &member_host.member.data_dir, wal_dir: wal_dir.as_deref(), token };
-    let actions = ReversibleActions { undo: retirement.undo(), ..retirement.actions() };
-    Lane { diagnose: vec![service::journal(unit)], ..Lane::new(LaneLocation::for_host(&member_host.host), actions) }
+    let (service, wal_dir) = (service::of(&member_host.member.layout), member_host.config.as_ref().and_then(wal_dir));
+    let retirement = Retirement { service, data_dir: &member_host.member.data_dir, wal_dir: wal_dir.as_deref(), token };
+    let lane = Lane::new(LaneLocation::for_host(&member_host.host), retirement.reversible());
+    Lane { diagnose: vec![retirement.service.log_tail()], ..lane }
 }
 
 /// Deletes the private key that the console wrote, if the member uses it.
@@ -200,9 +202,11 @@ fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hos
         let advice = "This etcd keeps running. Stop it manually if it is no longer needed";
         return Check::new("contact", &member_host.host.name, Verdict::Warn, message, advice);
     }
-    let advice = match member_host.member.layout.unit.as_str() {
-        "" => "This member is not stopped. Stop its etcd manually".to_owned(),
-        unit => format!("This member is not stopped. Run this command on its host: systemctl disable --now {unit}"),
+    let layout = &member_host.member.layout;
+    let command = command_line(&service::of(layout).retire_command().argv);
+    let advice = match layout.check_controllable() {
+        Ok(()) => format!("This member is not stopped. Run this command on its host: {command}"),
+        Err(_) => "This member is not stopped. Stop its etcd manually".to_owned(),
     };
     let (verdict, message) = match &member_host.host_access {
         Ok(()) => (Verdict::Pass, "reachable"),

@@ -14,10 +14,11 @@ pub(crate) use inspect::inspect_hosts;
 use super::{ClusterMember, PlanningContext, initial_cluster};
 use crate::{
     config::MemberConfig,
-    effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget, Run},
+    effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget},
     plan::{Lane, Step},
     provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey},
-    steps::{ReversibleActions, service},
+    service::systemd,
+    steps::ReversibleActions,
 };
 use copy::{NewFile, UnitSource};
 use identity::Translation;
@@ -214,9 +215,9 @@ impl JoinPlan {
         actions.actions.extend(new.files.iter().map(|file| file.put(None)));
         if new.unit == UnitSource::Package {
             // The package was installed with its unit masked, so that it could not start a cluster of its own.
-            actions.actions.push(Run::new(["systemctl", "unmask", "--no-reload", &new.config.unit]).into());
+            actions.actions.push(systemd::unmask(&new.config.unit));
         }
-        provision.write_files(member_host, service::with_daemon_reload(actions))
+        provision.write_files(member_host, systemd::with_daemon_reload(actions))
     }
 
     /// Adds the members that joined later to each new member's `initial-cluster`.
@@ -225,7 +226,7 @@ impl JoinPlan {
             let new = &self.new_members[member_host.index];
             let changed = new.files.iter().zip(&new.final_files).filter(|(initial, updated)| initial != updated);
             let mut actions: Vec<_> = changed.map(|(initial, updated)| updated.put(Some(&initial.text))).collect();
-            actions.push(Run::new(["systemctl", "daemon-reload"]).into());
+            actions.push(systemd::daemon_reload());
             // The rollback of `write_files` also undoes this.
             member_host.lane(ReversibleActions { actions, undo: Vec::new() })
         };

@@ -10,6 +10,7 @@ use crate::{
     observe::Observation,
     plan::Plan,
     provision::login,
+    service::{self, Service},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -59,6 +60,10 @@ pub(crate) struct ClusterMember {
 }
 
 impl ClusterMember {
+    pub fn service(&self) -> Service {
+        service::of(&self.layout())
+    }
+
     /// The listed name. For a member that has not started, the recorded name or else the ID.
     pub fn name(&self) -> String {
         match (&self.record, self.listed.name.as_str()) {

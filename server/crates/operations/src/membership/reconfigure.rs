@@ -3,24 +3,26 @@
 
 use super::{ClusterMember, PlanningContext};
 use crate::{
-    effect::{Action, Condition, Run},
+    effect::Action,
     plan::{Lane, Step},
-    steps::{ReversibleActions, service, start_marker},
+    steps::{ReversibleActions, start_marker},
 };
 
 /// Returns the actions that must precede a restart of `member`, and the restart with its health check.
 pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember) -> (Vec<Action>, Vec<Action>) {
     let target = context.target();
     let guard = super::before_restart(&target, member, super::restart_is_an_outage(context, 0));
-    let reset = Run::new(["systemctl", "reset-failed", &member.layout().unit]).allow_status(1);
-    (guard, [vec![reset.into()], super::restart_actions(&target, &context.down_names(), member)].concat())
+    (
+        guard,
+        [vec![member.service().reset_failure()], super::restart_actions(&target, &context.down_names(), member)]
+            .concat(),
+    )
 }
 
 /// Skips `guard` for a member that is down. The guard needs quorum, and a cluster of two has none until that member is
 /// back.
 pub(crate) fn while_running(guard: &[Action], member: &ClusterMember) -> Vec<Action> {
-    let down =
-        Condition::succeeds(["/bin/sh", "-c", "! systemctl is-active --quiet \"$1\"", "sh", &member.layout().unit]);
+    let down = member.service().is_not_ready();
     guard.iter().map(|action| action.clone().unless(down.clone())).collect()
 }
 
@@ -45,7 +47,7 @@ pub(crate) fn write_and_restart(
         undo: [files.undo, while_running(&guard, member), restart, marker.undo].concat(),
         rolls_back: true,
         undo_unless: Some(not_started),
-        diagnose: vec![service::journal(&member.layout().unit)],
+        diagnose: vec![member.service().log_tail()],
     };
     Ok(Step::new(format!("{key}_{}", member.name()), title, vec![lane]))
 }

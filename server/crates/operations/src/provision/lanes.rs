@@ -10,8 +10,14 @@ use super::{
 use crate::{
     effect::{Action, Condition, Effect, LaneLocation, Run},
     plan::{Lane, Step},
+    service::{
+        Service,
+        systemd::{self, Systemd},
+    },
     steps::{
-        ReversibleActions, accounts, binaries, files, files::Ownership, packages, service, start_marker, undo_dir,
+        ReversibleActions, accounts, binaries,
+        files::{self, Ownership},
+        packages, retire, start_marker, undo_dir,
     },
 };
 use quorate_domain::{
@@ -229,12 +235,12 @@ impl<'a> Provision<'a> {
         let unit = files::put(unit_path, &root, UNIT, unit, token)
             .then(files::directory(drop_in_dir, &root_dir, member_host.surveyed.ownership.get(drop_in_dir)))
             .then(files::put(DROP_IN_PATH, &root, DROP_IN, etcd.and_then(|e| e.drop_in.as_deref()), token));
-        conf.then(service::with_daemon_reload(unit))
+        conf.then(systemd::with_daemon_reload(unit))
     }
 
     /// Enables and starts etcd, and waits until the unit is active.
     pub fn start(&self, member_host: &ProvisionHost<'_>) -> Lane {
-        self.start_lane(member_host, service::wait_active(START_SECONDS))
+        self.start_lane(member_host, wait_until_ready(member_host))
     }
 
     /// Enables and starts etcd, and waits until it has created its WAL, which happens after it has contacted its peers.
@@ -253,32 +259,32 @@ impl<'a> Provision<'a> {
 
     /// Enables and starts etcd on restored data, and waits until the unit is active.
     pub fn start_restored(&self, member_host: &ProvisionHost<'_>) -> Lane {
-        let work =
-            service::enable_and_start(&member_host.footprint.unit, member_host.etcd().is_some_and(|e| e.unit_enabled))
-                .then(service::wait_active(START_SECONDS));
+        let work = member_host
+            .service()
+            .enable_and_start(member_host.etcd().is_some_and(|e| e.unit_enabled))
+            .then(wait_until_ready(member_host));
         let lane = self.guarded_lane(member_host, "start", ReversibleActions::default(), work);
-        Lane { diagnose: vec![service::journal(&member_host.footprint.unit)], ..lane }
+        Lane { diagnose: vec![member_host.service().log_tail()], ..lane }
     }
 
     /// Waits until the unit that `start_until_wal_exists` started is active. Starts it again if it was stopped in the
     /// meantime.
     pub fn wait_until_active(&self, member_host: &ProvisionHost<'_>) -> Lane {
-        let work = service::start().then(service::wait_active(START_SECONDS));
-        Lane { diagnose: vec![service::journal(&member_host.footprint.unit)], ..member_host.lane(work) }
+        // The step that enabled the service provides the rollback.
+        let start = ReversibleActions { actions: member_host.service().start(), undo: Vec::new() };
+        let work = start.then(wait_until_ready(member_host));
+        Lane { diagnose: vec![member_host.service().log_tail()], ..member_host.lane(work) }
     }
 
     fn start_lane(&self, member_host: &ProvisionHost<'_>, wait: ReversibleActions) -> Lane {
         let params = self.params;
-        let work = service::set_aside_on_rollback(&member_host.footprint.data_dir, &params.token)
-            .then(service::enable_and_start(
-                &member_host.footprint.unit,
-                member_host.etcd().is_some_and(|e| e.unit_enabled),
-            ))
+        let work = retire::set_aside_on_rollback(&member_host.footprint.data_dir, &params.token)
+            .then(member_host.service().enable_and_start(member_host.etcd().is_some_and(|e| e.unit_enabled)))
             .then(wait);
         // After this step has started, a running etcd and an existing `member/` are its own.
         let guard = self.guard_unless_started(member_host, "start");
         Lane {
-            diagnose: vec![service::journal(&member_host.footprint.unit)],
+            diagnose: vec![member_host.service().log_tail()],
             ..self.guarded_lane(member_host, "start", guard, work)
         }
     }
@@ -295,6 +301,10 @@ impl<'a> Provision<'a> {
 }
 
 impl ProvisionHost<'_> {
+    pub fn service(&self) -> Service {
+        Systemd::service(&self.footprint.unit)
+    }
+
     pub fn lane(&self, work: ReversibleActions) -> Lane {
         Lane::new(LaneLocation::for_host(self.host), work)
     }
@@ -329,4 +339,9 @@ impl ProvisionHost<'_> {
 
 fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("/", |(dir, _)| dir)
+}
+
+fn wait_until_ready(member_host: &ProvisionHost<'_>) -> ReversibleActions {
+    let wait = Effect::Wait { condition: member_host.service().is_ready(), deadline_seconds: START_SECONDS };
+    ReversibleActions { actions: vec![wait.into()], undo: Vec::new() }
 }

@@ -4,8 +4,11 @@
 //! - Packages are held, because an automatic upgrade would restart all members at once.
 //! - The rollback never purges, because that would delete /var/lib/etcd.
 
-use super::{ReversibleActions, binaries::BIN_DIR, files, service};
-use crate::effect::{Action, Condition, Run};
+use super::{ReversibleActions, binaries::BIN_DIR, files};
+use crate::{
+    effect::{Action, Condition, Run},
+    service::systemd,
+};
 use quorate_domain::{
     etcd::{
         conf::{LOCAL_UNIT_PATH, UNIT_PATH},
@@ -113,7 +116,7 @@ fn back_up_and_mask(etcd: &EtcdFacts, token: &str) -> ReversibleActions {
         undo: vec![Run::new(["rm", "-f", LOCAL_UNIT_PATH]).into()],
     };
     let units = back_up(&etcd.unit, UNIT_PATH).then(back_up(&etcd.local_unit, LOCAL_UNIT_PATH)).then(mask);
-    binaries.fold(ReversibleActions::default(), ReversibleActions::then).then(service::with_daemon_reload(units))
+    binaries.fold(ReversibleActions::default(), ReversibleActions::then).then(systemd::with_daemon_reload(units))
 }
 
 fn names<'a>(pins: &'a [&PinnedPackage]) -> impl Iterator<Item = String> + 'a {

@@ -4,7 +4,10 @@
 //! complete and synced before it is renamed.
 
 use super::{ReversibleActions, files};
-use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
+use crate::{
+    effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork},
+    service::{self, STOP_SECONDS},
+};
 use quorate_domain::clusters::ClusterMemberRecord;
 
 /// The parameters for restoring one member.
@@ -230,39 +233,6 @@ fn move_wal(from: &str, to: &str) -> ReversibleActions {
     }
 }
 
-/// $1 unit, $2 data directory, $3 and $4 ports. Processes are found by their open files, regardless of how they were
-/// started.
-const IS_STOPPED_SCRIPT: &str = "case $(systemctl show --property=ActiveState --value \"$1\") in inactive|failed) ;; *) exit 1 ;; esac; \
-                       d=$(readlink -f -- \"$2\") || d=$2; \
-                       ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF -- \"-> $d/member/\" && exit 1; \
-                       sockets=$(cat /proc/net/tcp*) || exit 1; \
-                       ! printf '%s\\n' \"$sockets\" | grep -qE \":($(printf '%04X|%04X' \"$3\" \"$4\")) 0+:0000 0A \"";
-
-/// Holds if the unit is inactive, no process has the data open, and nothing listens on the ports.
-pub fn is_stopped(unit: &str, data_dir: &str, ports: [u16; 2]) -> Condition {
-    let [client, peer] = ports.map(|port| port.to_string());
-    Condition::succeeds(["/bin/sh", "-c", IS_STOPPED_SCRIPT, "sh", unit, data_dir, &client, &peer])
-}
-
-/// How long a member may take to stop: etcd gives a leadership transfer or open requests seven seconds.
-pub const STOP_SECONDS: u32 = 15;
-/// The same without quorum, when no open request can succeed.
-pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
-
-/// $1 unit, $2 seconds. A former leader can hang in its shutdown, waiting without a timeout for the version of a peer
-/// that lost power. SIGKILL loses nothing, because the WAL is synced.
-const STOP_SCRIPT: &str = r#"timeout "$2" systemctl stop "$1" && exit
-[ $? = 124 ] || exit 1
-echo "etcd did not stop within $2 s; sending SIGKILL"
-systemctl kill --signal=SIGKILL "$1"
-exec systemctl stop "$1"
-"#;
-
-/// Stops the unit, and kills it after `seconds`.
-pub fn stop_unit(unit: &str, seconds: u32) -> Action {
-    Run::new(["/bin/sh", "-c", STOP_SCRIPT, "stop", unit, &seconds.to_string()]).with_timeout(120).into()
-}
-
 /// Stops a member unless it is the leader.
 ///
 /// A stopping leader first transfers leadership, and waits seven seconds if the follower is stopping too. With no
@@ -271,18 +241,9 @@ pub fn stop_unit(unit: &str, seconds: u32) -> Action {
 pub fn stop_follower(cluster: &ClusterTarget, member: &ClusterMemberRecord) -> ReversibleActions {
     let is_leader = Condition::Leads { cluster: cluster.clone(), member: member.into() };
     ReversibleActions {
-        actions: vec![stop_unit(&member.layout.unit, STOP_SECONDS).unless(is_leader)],
+        actions: vec![service::of(&member.layout).stop(STOP_SECONDS).unless(is_leader)],
         undo: Vec::new(),
     }
-}
-
-/// Stops the unit, killing it after `seconds`, and waits until [`is_stopped`] holds.
-pub fn stop(unit: &str, data_dir: &str, ports: [u16; 2], seconds: u32) -> Vec<Action> {
-    vec![
-        stop_unit(unit, seconds),
-        Run::new(["systemctl", "reset-failed", unit]).allow_status(1).into(),
-        Effect::Wait { condition: is_stopped(unit, data_dir, ports), deadline_seconds: 60 }.into(),
-    ]
 }
 
 #[cfg(test)]

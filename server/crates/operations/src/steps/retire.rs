@@ -1,18 +1,18 @@
 //! Takes a member off its host. Nothing is deleted: the data moves aside within the data directory, which can be a
 //! mount point.
 
-use super::{
-    ReversibleActions,
-    restore::{self, STOP_SECONDS},
+use super::{ReversibleActions, restore};
+use crate::{
+    effect::{Action, Run},
+    service::Service,
 };
-use crate::effect::{Action, Condition, Run};
 
 /// $1 from, $2 to. `aside-*` holds the WAL from before a restore.
 const MOVE_WAL_SCRIPT: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$1"/aside-*; do [ ! -e "$f" ] || { mkdir -p -- "$2" && mv -t "$2" -- "$f"; } || exit; done"#;
 
 /// A member that must not run again.
 pub struct Retirement<'a> {
-    pub unit: &'a str,
+    pub service: Service,
     pub data_dir: &'a str,
     /// Its WAL directory, if that is separate. A WAL that stays would keep a new member from starting on this host.
     pub wal_dir: Option<&'a str>,
@@ -21,32 +21,19 @@ pub struct Retirement<'a> {
 }
 
 impl Retirement<'_> {
-    /// Disables and stops the unit, and moves the data aside. There is no undo.
+    /// Retires the service and moves the data aside. There is no undo.
     pub fn actions(&self) -> ReversibleActions {
-        let mut actions = vec![
-            Action::from(Run::new(["systemctl", "disable", self.unit])).unless(no_unit(self.unit)),
-            restore::stop_unit(self.unit, STOP_SECONDS).unless(no_unit(self.unit)),
-            self.reset_failed(),
-        ];
-        actions.extend(self.move_aside().actions);
-        ReversibleActions { actions, undo: Vec::new() }
+        ReversibleActions { actions: self.reversible().actions, undo: Vec::new() }
     }
 
-    /// Moves the data back, and enables and starts the unit.
-    pub fn undo(&self) -> Vec<Action> {
-        let mut actions = self.move_aside().undo;
-        actions.extend([
-            self.reset_failed(),
-            Action::from(Run::new(["systemctl", "enable", self.unit])).unless(no_unit(self.unit)),
-            // The members wait for each other at their start.
-            Action::from(Run::new(["systemctl", "start", "--no-block", self.unit])).unless(no_unit(self.unit)),
-        ]);
-        actions
+    /// The same with a rollback, which moves the data back and starts the service.
+    pub fn reversible(&self) -> ReversibleActions {
+        self.service.retire().then(self.move_aside())
     }
 
     /// The short form of [`Self::actions`], for an operator to type.
     pub fn manual_actions(&self) -> Vec<Action> {
-        [vec![Run::new(["systemctl", "disable", "--now", self.unit]).into()], self.move_aside().actions].concat()
+        [vec![self.service.retire_command().into()], self.move_aside().actions].concat()
     }
 
     fn move_aside(&self) -> ReversibleActions {
@@ -60,14 +47,10 @@ impl Retirement<'_> {
         };
         data.then(ReversibleActions { actions: move_files(wal, &aside), undo: move_files(&aside, wal) })
     }
-
-    fn reset_failed(&self) -> Action {
-        Run::new(["systemctl", "reset-failed", self.unit]).allow_status(1).into()
-    }
 }
 
-/// Holds if systemd does not know the unit.
-pub fn no_unit(unit: &str) -> Condition {
-    let argv = ["systemctl", "show", "--property=LoadState", unit].map(str::to_owned).to_vec();
-    Condition::Prints { argv, text: "LoadState=not-found".into() }
+/// Moves `member/` of a stopped etcd aside on rollback.
+pub fn set_aside_on_rollback(data_dir: &str, token: &str) -> ReversibleActions {
+    let (member, aside) = (format!("{data_dir}/member"), format!("{data_dir}/aside-{token}"));
+    ReversibleActions { actions: Vec::new(), undo: restore::move_into(&member, &aside, "member").actions }
 }

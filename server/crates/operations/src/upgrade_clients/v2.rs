@@ -7,7 +7,7 @@ use crate::{
     effect::{Action, Condition, Effect, Run},
     membership::{self, ClusterMember, PlanningContext},
     plan::{Lane, Step},
-    steps::{service, undo_dir},
+    steps::undo_dir,
 };
 use quorate_domain::{
     etcd::{settings, version::Version},
@@ -176,7 +176,7 @@ impl V2Data {
             undo: restore,
             rolls_back: true,
             undo_unless: Some(Condition::absent(&marker)),
-            diagnose: vec![Run::new(check), service::journal(&config.unit)],
+            diagnose: vec![Run::new(check), config.service().log_tail()],
         };
         let title = format!("Check {name} for v2 data, and remove deleted v2 keys from its WAL");
         Ok(Step::new(format!("check_v2_{name}"), title, vec![lane]))

@@ -3,10 +3,10 @@
 use crate::{
     certificates,
     config::MemberConfig,
-    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork, Run},
+    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork},
     plan::{Lane, Step},
     provision::{Provision, ProvisionHost},
-    steps::{ReversibleActions, accounts, service},
+    steps::{ReversibleActions, accounts},
 };
 use quorate_domain::{
     clusters::Scheme,
@@ -180,8 +180,8 @@ pub(in crate::kinds) fn verify_step(
     params: &InstallParams,
     target: &ClusterTarget,
 ) -> Step {
-    let enabled = || ReversibleActions::run(Run::new(["systemctl", "is-enabled", "--quiet", service::UNIT]));
-    let mut lanes: Vec<Lane> = member_hosts.iter().map(|s| s.lane(enabled())).collect();
+    let mut lanes: Vec<Lane> =
+        member_hosts.iter().map(|host| host.lane(ReversibleActions::run(host.service().check_enabled()))).collect();
     let canary = Effect::Canary { cluster: target.clone(), key: format!("quorate/canary/{}", params.token) };
     lanes.push(Lane::new(target.location(), ReversibleActions { actions: vec![canary.into()], undo: Vec::new() }));
     Step::new("verify", "Write a test key, read it from every member, and verify that the units are enabled", lanes)

@@ -9,8 +9,8 @@ use crate::{
     kinds::restore_in_place::inspect::{MemberHost, inspect_hosts_except},
     membership::{self, host_of},
     quorum_probe::DECLARED_OFF_TIMEOUT,
-    restoring,
-    steps::{binaries::Release, hold},
+    restoring, service,
+    steps::binaries::Release,
     survivor::{self, DataDirState},
 };
 use futures::future::join_all;
@@ -179,12 +179,6 @@ async fn hosts_registered_later(planner: &Planner, record: &ClusterRecord) -> Re
     Ok(record.members.iter().filter(|member| member.host.is_none()).filter_map(member_host).collect())
 }
 
-/// $1 unit, $2 the hold.
-const UNIT_STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState --property=SubState --property=Result --property=LoadState "$1"
-echo "machine=$(uname -m)"
-[ ! -e "$2" ] || echo held=yes
-"#;
-
 async fn inspect_survivor(
     planner: &Planner,
     member: &ClusterMemberRecord,
@@ -249,32 +243,16 @@ async fn read_status_and_data(
 ) -> Result<(UnitStatus, Result<DataDirState, String>), String> {
     let host =
         planner.connect(&member_host.host.id, &member_host.host.name).await.map_err(|error| error.to_string())?;
-    let hold = hold::hold_path(&member.layout.unit);
-    let command = Command::script(UNIT_STATUS_SCRIPT, &[&member.layout.unit, &hold]).root().deadline(DEADLINE);
-    let status = parse(&host.run(command).await.map_err(|error| error.to_string())?.text());
+    let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).deadline(DEADLINE));
+    let (status, machine) =
+        tokio::try_join!(service.status(&host), host.run(uname)).map_err(|error| error.to_string())?;
+    let status =
+        UnitStatus { presence: status.presence, arch: Arch::from_uname(machine.text().trim()), held: status.held };
     if member.data_dir.is_empty() {
         return Ok((status, Err("data directory unknown".into())));
     }
     let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
     Ok((status, survivor::inspect_data_dir(&host, &member.data_dir, wal).await))
-}
-
-/// Parses the `name=value` lines of `UNIT_STATUS_SCRIPT`.
-fn parse(text: &str) -> UnitStatus {
-    let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('=')).collect();
-    let field = |name: &str| fields.get(name).copied().unwrap_or_default();
-    let held = field("held") == "yes";
-    let presence = match (field("ActiveState"), field("SubState"), field("Result")) {
-        _ if field("LoadState") == "not-found" => SurvivorState::Absent,
-        ("active" | "reloading", ..) | ("activating", "start", _) => SurvivorState::Running,
-        // Without quorum, etcd never reports readiness, so systemd restarts it if the unit has a start timeout.
-        (_, _, "timeout") => SurvivorState::Running,
-        // The unit cannot start until the hold is lifted.
-        ("inactive" | "failed", ..) if held => SurvivorState::Held,
-        ("inactive", ..) => SurvivorState::Stopped,
-        _ => SurvivorState::Failed,
-    };
-    UnitStatus { presence, arch: Arch::from_uname(field("machine")), held }
 }
 
 /// The newest patch release of `version`'s minor version that is available at `base`. `None` if there is none.
@@ -327,29 +305,5 @@ mod tests {
         assert_eq!(newest(AVAILABLE[0]).await, Some((AVAILABLE[1], "ab".repeat(32))));
         assert_eq!(newest(Version::new(3, 5, 33)).await, None, "nothing older opens it");
         assert_eq!(newest(Version::new(3, 4, 23)).await, None, "and nothing of another line");
-    }
-
-    #[test]
-    fn maps_systemd_states_to_presence() {
-        let output = |active: &str, sub: &str, result: &str| {
-            format!("ActiveState={active}\nSubState={sub}\nResult={result}\nmachine=x86_64\n")
-        };
-        let presence = |active: &str, sub: &str, result: &str| parse(&output(active, sub, result)).presence;
-        assert_eq!(presence("active", "running", "success"), SurvivorState::Running);
-        assert_eq!(presence("activating", "start", "success"), SurvivorState::Running);
-        assert_eq!(presence("activating", "auto-restart", "timeout"), SurvivorState::Running);
-        assert_eq!(presence("activating", "auto-restart", "exit-code"), SurvivorState::Failed);
-        assert_eq!(presence("failed", "failed", "core-dump"), SurvivorState::Failed);
-        assert_eq!(presence("inactive", "dead", "success"), SurvivorState::Stopped);
-        assert_eq!(parse("ActiveState=inactive\nLoadState=not-found\n").presence, SurvivorState::Absent);
-        let held = |active: &str| parse(&format!("{}held=yes\n", output(active, "dead", "success")));
-        assert_eq!((held("inactive").presence, held("inactive").arch), (SurvivorState::Held, Some(Arch::Amd64)));
-        assert_eq!(
-            (held("active").presence, held("active").held),
-            (SurvivorState::Running, true),
-            "it was not stopped yet"
-        );
-        let check = std::process::Command::new("sh").args(["-n", "-c", UNIT_STATUS_SCRIPT]).status().expect("sh runs");
-        assert!(check.success());
     }
 }

@@ -14,13 +14,12 @@ use crate::{
     kinds::restore_in_place::{MemberRestore, RestorePlanBuilder, ports},
     membership,
     plan::{Lane, Step},
+    service::{self, PriorState, Service},
     steps::{
         ReversibleActions,
-        hold::{self, PriorUnitState},
         rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path},
-        restore::{self, RestoreSpec, processing_seconds, transfer_seconds},
+        restore::{RestoreSpec, processing_seconds, transfer_seconds},
         retire::Retirement,
-        service,
     },
 };
 use quorate_domain::{
@@ -53,7 +52,7 @@ impl DataSource<'_> {
 pub(super) struct ExcludedMember<'a> {
     pub member: &'a ClusterMemberRecord,
     pub host: &'a HostSummary,
-    pub prior_state: PriorUnitState,
+    pub prior_state: PriorState,
     pub has_data: bool,
     pub wal_dir: Option<&'a str>,
     pub bytes: u64,
@@ -83,7 +82,7 @@ impl RecoveryPlanBuilder<'_> {
         let [mut hold, mut stop] =
             <[Step; 2]>::try_from(self.restore.stop_steps()).map_err(|_| "internal error: expected two steps")?;
         hold.lanes.extend(
-            self.excluded.iter().map(|member| member.lane(hold::reversible_hold(member.unit(), member.prior_state))),
+            self.excluded.iter().map(|member| member.lane(member.service().reversible_hold(member.prior_state))),
         );
         stop.lanes.extend(
             self.excluded
@@ -272,23 +271,24 @@ impl RecoveryPlanBuilder<'_> {
 }
 
 impl ExcludedMember<'_> {
-    fn unit(&self) -> &str {
-        &self.member.layout.unit
+    fn service(&self) -> Service {
+        service::of(&self.member.layout)
     }
 
     fn lane(&self, work: ReversibleActions) -> Lane {
-        Lane { diagnose: vec![service::journal(self.unit())], ..Lane::new(LaneLocation::for_host(self.host), work) }
+        Lane { diagnose: vec![self.service().log_tail()], ..Lane::new(LaneLocation::for_host(self.host), work) }
     }
 
     /// Stops the member and verifies it, so that old data is never served alongside the recovered cluster.
     fn stop(&self) -> Vec<Action> {
-        restore::stop(self.unit(), &self.member.data_dir, ports(self.member), restore::STOP_WITHOUT_QUORUM_SECONDS)
+        self.service().stop_and_verify(&self.member.data_dir, ports(self.member), service::STOP_WITHOUT_QUORUM_SECONDS)
     }
 
     /// Moves the data aside and disables the unit, after which the hold can be lifted.
     fn retire(&self, token: &str) -> ReversibleActions {
         let retirement =
-            Retirement { unit: self.unit(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }.actions();
-        retirement.then(ReversibleActions { actions: hold::lift(self.unit()), undo: Vec::new() })
+            Retirement { service: self.service(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }
+                .actions();
+        retirement.then(ReversibleActions { actions: self.service().lift_hold(), undo: Vec::new() })
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     membership::is_loopback_url,
     observe::Observation,
     restoring,
-    steps::hold::{self, PriorUnitState},
+    service::{self, PriorState},
 };
 use futures::future::join_all;
 use quorate_domain::{
@@ -66,8 +66,8 @@ pub(in crate::kinds) struct HostInspection {
 }
 
 impl HostInspection {
-    pub fn prior_state(&self) -> PriorUnitState {
-        PriorUnitState::new(self.held, self.running)
+    pub fn prior_state(&self) -> PriorState {
+        PriorState::new(self.held, self.running)
     }
 
     /// A warning if the member serves the v2 API.
@@ -147,13 +147,12 @@ pub(in crate::kinds) async fn inspect_hosts_except(
     Ok((member_hosts.await, unregistered))
 }
 
-/// $1 unit, $2 data directory, $3 token, $4 the hold, $5 etcd. Before 3.6, etcdctl restores snapshots too, and some
+/// $1 data directory, $2 token, $3 etcd binary. Before 3.6, etcdctl restores snapshots too, and some
 /// packages have no etcdutl.
 const INSPECT_SCRIPT: &str = r#"say() { printf '%s\t%s\n' "$1" "$2"; }
-say state "$(systemctl show --property=ActiveState --value "$1")"
-version=$("$5" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
+version=$("$3" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
 say etcd "$version"
-for tool in "${5%/*}/etcdutl" "$(command -v etcdutl)" "${5%/*}/etcdctl" "$(command -v etcdctl)"; do
+for tool in "${3%/*}/etcdutl" "$(command -v etcdutl)" "${3%/*}/etcdctl" "$(command -v etcdctl)"; do
   case $tool:$version in *utl:* | *ctl:3.[45].*) ;; *) continue ;; esac
   found=$(ETCDCTL_API=3 "$tool" version 2>/dev/null | sed -n 's/^etcd[uc]tl version: //p')
   [ -n "$found" ] || continue
@@ -161,11 +160,10 @@ for tool in "${5%/*}/etcdutl" "$(command -v etcdutl)" "${5%/*}/etcdctl" "$(comma
   say etcdutl_version "$found"
   [ "$found" != "$version" ] || break
 done
-say free "$(df --output=avail --block-size=1 -- "$2" 2>/dev/null | tail -n 1 | tr -d ' ')"
-say owner "$(stat -L -c %U:%G -- "$2/member" 2>/dev/null || stat -L -c %U:%G -- "$2" 2>/dev/null)"
-[ ! -e "$2/aside-$3" ] || say used yes
-[ ! -e "$2/aside-$3/member" ] || say kept yes
-[ ! -e "$4" ] || say held yes
+say free "$(df --output=avail --block-size=1 -- "$1" 2>/dev/null | tail -n 1 | tr -d ' ')"
+say owner "$(stat -L -c %U:%G -- "$1/member" 2>/dev/null || stat -L -c %U:%G -- "$1" 2>/dev/null)"
+[ ! -e "$1/aside-$2" ] || say used yes
+[ ! -e "$1/aside-$2/member" ] || say kept yes
 "#;
 
 async fn inspect_host(
@@ -184,11 +182,16 @@ async fn inspect_host(
         true => config_before(&connection, &config).await?,
         false => None,
     };
-    let output = run_inspect_script(&connection, member, token, &config.binary).await?;
-    let (fields, running) = parse(&output);
+    let (service, command) =
+        (service::of(&member.layout), Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]));
+    let (status, output) =
+        tokio::try_join!(service.status(&connection), connection.run(command.root().deadline(DEADLINE)))
+            .map_err(|error| error.to_string())?;
+    let output = output.text();
+    let fields = parse(&output);
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();
     Ok(HostInspection {
-        running,
+        running: status.active,
         etcd_version: field("etcd").parse().ok(),
         etcdutl: field("etcdutl").to_owned(),
         etcdutl_version: field("etcdutl_version").parse().ok(),
@@ -197,7 +200,7 @@ async fn inspect_host(
         owner: field("owner").to_owned(),
         token_used: fields.contains_key("used"),
         has_aside_data: fields.contains_key("kept"),
-        held: fields.contains_key("held"),
+        held: status.held,
         wal_dir: settings::wal_dir(&config),
         config,
         config_before,
@@ -219,26 +222,9 @@ async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<Memb
     }
 }
 
-async fn run_inspect_script(
-    host: &Host,
-    member: &ClusterMemberRecord,
-    token: &str,
-    etcd: &str,
-) -> Result<String, String> {
-    let hold = hold::hold_path(&member.layout.unit);
-    let command = Command::script(INSPECT_SCRIPT, &[&member.layout.unit, &member.data_dir, token, &hold, etcd])
-        .root()
-        .deadline(DEADLINE);
-    let output = host.run(command).await.map_err(|error| error.to_string())?;
-    Ok(output.text().into_owned())
-}
-
-/// Parses `name<tab>value` lines. Also returns whether the unit is running or starting.
-fn parse(text: &str) -> (BTreeMap<&str, &str>, bool) {
-    let fields: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.split_once('\t')).collect();
-    let state = fields.get("state").copied().unwrap_or_default();
-    let running = !matches!(state, "inactive" | "failed" | "");
-    (fields, running)
+/// Parses `name<tab>value` lines.
+fn parse(text: &str) -> BTreeMap<&str, &str> {
+    text.lines().filter_map(|line| line.split_once('\t')).collect()
 }
 
 #[cfg(test)]
@@ -284,23 +270,14 @@ mod tests {
                 program(name, format!("{name} version: {version}"));
             }
             let mut command = std::process::Command::new("sh");
-            command.args(["-c", INSPECT_SCRIPT, "sh", "none.service", "/none", "token", "/none"]).arg(binary);
+            command.args(["-c", INSPECT_SCRIPT, "sh", "/none", "token"]).arg(binary);
             let output = String::from_utf8(command.output().expect("sh runs").stdout).expect("text");
-            let tool = std::path::PathBuf::from(*parse(&output).0.get("etcdutl")?);
+            let tool = std::path::PathBuf::from(*parse(&output).get("etcdutl")?);
             Some(tool.strip_prefix(dir.path()).ok()?.to_str()?.to_owned())
         };
         assert_eq!(chosen("3.5.99", &[("etcdutl", "3.5.99"), ("etcdctl", "3.5.99")]).as_deref(), Some("etcdutl"));
         assert_eq!(chosen("3.5.99", &[("etcdutl", "3.5.98"), ("etcdctl", "3.5.99")]).as_deref(), Some("etcdctl"));
         assert_eq!(chosen("3.4.99", &[("etcdctl", "3.4.99")]).as_deref(), Some("etcdctl"));
         assert_eq!(chosen("3.6.99", &[("etcdctl", "3.6.99")]), None);
-    }
-
-    #[test]
-    fn parses_the_inspection_output() {
-        let (fields, running) = parse("state\tactivating\netcd\t3.5.16\nfree\t5\n");
-        assert!(running && fields.get("etcd") == Some(&"3.5.16"));
-        assert!(!parse("state\tfailed\n").1 && !parse("").1);
-        let check = std::process::Command::new("sh").args(["-n", "-c", INSPECT_SCRIPT]).status().expect("sh runs");
-        assert!(check.success());
     }
 }

@@ -8,14 +8,17 @@ use crate::{
     config::MemberConfig,
     effect::{
         Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, MemberCall, MemberRef, MemberTarget,
-        Run, SnapshotRef, SnapshotWork,
+        SnapshotRef, SnapshotWork,
     },
     membership,
     plan::{Lane, Step},
     restoring::InheritedAlarms,
+    service::{self, Service},
     steps::{
-        ReversibleActions, files, files::Ownership, hold, restore, restore::RestoreSpec, restored_revision_path,
-        service,
+        ReversibleActions,
+        files::{self, Ownership},
+        restore::{self, RestoreSpec},
+        restored_revision_path,
     },
 };
 use quorate_domain::{
@@ -25,7 +28,6 @@ use quorate_domain::{
 
 /// Restored members must load their database before they elect a leader.
 const AGREE_SECONDS: u32 = 180;
-const RESTART_SECONDS: u32 = 180;
 
 /// The inputs for one member's lanes.
 pub(in crate::kinds) struct MemberRestore<'a> {
@@ -83,7 +85,7 @@ impl RestorePlanBuilder<'_> {
     pub fn stop_steps(&self) -> Vec<Step> {
         let hold =
             self.step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
-                restore.lane(hold::reversible_hold(restore.unit(), restore.inspection.prior_state()))
+                restore.lane(restore.service().reversible_hold(restore.inspection.prior_state()))
             });
         let stop = self.step_per_member("stop", "Stop all members and verify that they have stopped", |restore| {
             restore.lane(ReversibleActions { actions: restore.stop(self.stop_seconds), undo: Vec::new() })
@@ -118,9 +120,9 @@ impl RestorePlanBuilder<'_> {
             },
         ));
         steps.push(self.step_per_member("start", "Unblock etcd and start all members", |restore| {
-            let undo = [hold::hold(restore.unit()), restore.stop(self.stop_seconds)].concat();
+            let undo = [restore.service().hold(), restore.stop(self.stop_seconds)].concat();
             restore.lane(ReversibleActions {
-                actions: [hold::lift(restore.unit()), hold::start(restore.unit())].concat(),
+                actions: [restore.service().lift_hold(), restore.service().start()].concat(),
                 undo,
             })
         }));
@@ -220,7 +222,7 @@ impl RestorePlanBuilder<'_> {
                 };
                 actions.push(guard.into());
             }
-            actions.push(Run::new(["systemctl", "restart", restore.unit()]).with_timeout(RESTART_SECONDS).into());
+            actions.push(restore.service().restart());
             actions.push(membership::wait_for_agreement(&self.partly_open_target(i + 1), &[]));
             let lane = restore.lane(ReversibleActions { actions, undo: Vec::new() });
             let step = Step::new(format!("open_{name}"), format!("Open {name} to clients"), vec![lane]);
@@ -281,19 +283,19 @@ pub(in crate::kinds) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
 }
 
 impl MemberRestore<'_> {
-    pub fn unit(&self) -> &str {
-        &self.member_host.member.layout.unit
+    pub fn service(&self) -> Service {
+        service::of(&self.member_host.member.layout)
     }
 
     pub fn lane(&self, work: ReversibleActions) -> Lane {
         Lane {
-            diagnose: vec![service::journal(self.unit())],
+            diagnose: vec![self.service().log_tail()],
             ..Lane::new(LaneLocation::for_host(&self.member_host.host), work)
         }
     }
 
     fn stop(&self, seconds: u32) -> Vec<Action> {
-        restore::stop(self.unit(), &self.member_host.member.data_dir, ports(&self.member_host.member), seconds)
+        self.service().stop_and_verify(&self.member_host.member.data_dir, ports(&self.member_host.member), seconds)
     }
 
     /// The ID is unknown, because a restored member derives it from the new token.

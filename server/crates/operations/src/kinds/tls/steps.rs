@@ -3,14 +3,13 @@
 use super::{Node, TlsSurvey};
 use crate::{
     certificates::KeyPairFiles,
-    effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork, Run},
+    effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork},
     membership::{self, ClusterMember},
     plan::{Lane, Step},
-    steps::{ReversibleActions, files, service, start_marker},
+    steps::{ReversibleActions, files, start_marker},
 };
 use quorate_domain::pki::CaSlot;
 
-const RESTART_SECONDS: u32 = 180;
 /// Includes the start of a member that was not running.
 const SERVE_SECONDS: u32 = 60;
 
@@ -47,8 +46,8 @@ pub fn replace_pair(node: &Node, pair: &KeyPairFiles, issuer: Issuer, token: &st
 /// A running member is not restarted. A stopped one is started, because a power failure between the writes of a
 /// certificate and its key leaves a pair that etcd refuses.
 pub fn write_and_verify_lane(node: &Node, cluster: &ClusterTarget, mut files: ReversibleActions) -> Lane {
-    let unit = &node.config.unit;
-    let start = [reset_failed(unit), Run::new(["systemctl", "start", "--no-block", unit]).into()];
+    let service = node.config.service();
+    let start = service.start();
     files.actions.extend(start.clone());
     files.undo.extend(start);
     for (peer, setting, url) in
@@ -58,11 +57,7 @@ pub fn write_and_verify_lane(node: &Node, cluster: &ClusterTarget, mut files: Re
         let condition = Condition::Serves { cluster: cluster.clone(), member: node.member.clone(), peer, path };
         files.actions.push(Effect::Wait { condition, deadline_seconds: SERVE_SECONDS }.into());
     }
-    Lane { diagnose: vec![service::journal(unit)], ..Lane::new(node.location(), files) }
-}
-
-fn reset_failed(unit: &str) -> Action {
-    Run::new(["systemctl", "reset-failed", unit]).allow_status(1).into()
+    Lane { diagnose: vec![service.log_tail()], ..Lane::new(node.location(), files) }
 }
 
 /// The restart of one member in a rolling change.
@@ -89,11 +84,10 @@ impl Restart<'_> {
         etcd_changes: ReversibleActions,
         host_changes: ReversibleActions,
     ) -> Step {
-        let (key, unit) = (format!("{stage}_{}", self.node.name()), &self.node.config.unit);
+        let (key, service) = (format!("{stage}_{}", self.node.name()), self.node.config.service());
         let (marker, not_started) = start_marker(self.token, stage);
         let prepare = membership::before_restart(self.before, self.member, self.outage);
-        let restart = Run::new(["systemctl", "restart", unit]).with_timeout(RESTART_SECONDS);
-        let restart = vec![reset_failed(unit), restart.into()];
+        let restart = vec![service.reset_failure(), service.restart()];
         let agree = |target: &ClusterTarget| vec![membership::wait_for_agreement(target, &[])];
         // Without a spare voter, a member that did not start leaves no quorum for a leadership transfer.
         let prepare_undo = if self.outage { Vec::new() } else { prepare.clone() };
@@ -111,10 +105,6 @@ impl Restart<'_> {
                 .concat(),
         };
         let lane = Lane::new(self.node.location(), actions);
-        Step::new(
-            key,
-            title,
-            vec![Lane { undo_unless: Some(not_started), diagnose: vec![service::journal(unit)], ..lane }],
-        )
+        Step::new(key, title, vec![Lane { undo_unless: Some(not_started), diagnose: vec![service.log_tail()], ..lane }])
     }
 }

@@ -6,10 +6,10 @@ use super::{
 };
 use crate::{
     config::{MemberConfig, SettingChange},
-    effect::{Action, ClusterTarget, ClusterUpdate, Condition, Effect, SnapshotWork, VersionState, minor_version},
+    effect::{Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, VersionState, minor_version},
     membership::{self, PlanningContext},
     plan::{Lane, Plan, Step},
-    steps::{ReversibleActions, packages, service, staging::StagingDir, start_marker},
+    steps::{ReversibleActions, packages, staging::StagingDir, start_marker},
     upgrade_clients::V2Data,
 };
 use quorate_domain::{
@@ -261,7 +261,7 @@ impl StepBuilder<'_> {
             undo: vec![planned.stage.activate(planned.release)],
         });
 
-        let unit = &config.unit;
+        let (unit, service) = (&config.unit, config.service());
         let (before, restart) = membership::guarded_restart(self.context, member);
         let mut verify = vec![self.guard(
             VersionState::Runs { member: name.clone(), version: to },
@@ -280,7 +280,7 @@ impl StepBuilder<'_> {
             )
         });
         // Stopping a member that is down costs no vote, and a cluster of two cannot respond without it.
-        let down = Condition::succeeds(["/bin/sh", "-c", "! systemctl is-active --quiet \"$1\"", "sh", unit]);
+        let down = service.is_not_ready();
         let before_undo = before.iter().map(|action| action.clone().unless(down.clone()));
         let before_undo: Vec<Action> = before_undo.chain(reversible).collect();
         let actions = ReversibleActions {
@@ -289,7 +289,7 @@ impl StepBuilder<'_> {
         };
         let lane = Lane {
             undo_unless: Some(not_started),
-            diagnose: vec![service::journal(unit)],
+            diagnose: vec![service.log_tail()],
             rolls_back: true,
             ..Lane::new(planned.node.location.clone(), actions)
         };

@@ -69,7 +69,7 @@ fn uploaded_snapshot_is_verified_before_the_restore() {
 
 #[test]
 fn every_script_is_valid_shell() {
-    for script in [RESTORE_SCRIPT, MOVE_WAL_SCRIPT, STOP_SCRIPT, IS_STOPPED_SCRIPT] {
+    for script in [RESTORE_SCRIPT, MOVE_WAL_SCRIPT] {
         let check = std::process::Command::new("sh").args(["-n", "-c", script]).status().expect("sh runs");
         assert!(check.success(), "{script}");
     }
@@ -88,7 +88,8 @@ fn stopped_check_requires_inactive_unit_free_ports_and_closed_files() {
     program("ss", "exit 127");
     let is_down = |systemctl: &str, port: u16| {
         program("systemctl", systemctl);
-        let Condition::Succeeds { argv } = is_stopped("etcd.service", data.path().to_str().expect("text"), [1, port])
+        let Condition::Succeeds { argv } =
+            service::of(&Default::default()).is_stopped(data.path().to_str().expect("text"), [1, port])
         else {
             panic!("a command")
         };

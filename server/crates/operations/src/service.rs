@@ -1,0 +1,149 @@
+//! Starts, stops and inspects a member's etcd, whichever service manager runs it.
+//!
+//! A manager returns actions and conditions instead of running them, so plans stay data.
+
+pub mod systemd;
+
+use crate::{
+    effect::{Action, Condition, Effect, Run},
+    steps::ReversibleActions,
+};
+use async_trait::async_trait;
+use quorate_domain::{
+    Timestamp,
+    backups::snapshots::SurvivorState,
+    clusters::{Layout, UnitState},
+};
+use quorate_remote::{Host, JournalEntry, JournalStart, RemoteError};
+use systemd::Systemd;
+
+/// How long a member may take to stop: etcd gives a leadership transfer or open requests seven seconds.
+pub const STOP_SECONDS: u32 = 15;
+/// The same without quorum, when no open request can succeed.
+pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
+
+pub type Service = Box<dyn ServiceManager>;
+
+/// The manager of the member with this layout.
+pub fn of(layout: &Layout) -> Service {
+    Systemd::service(&layout.unit)
+}
+
+/// One member's etcd service. All actions are safe to repeat.
+#[async_trait]
+pub trait ServiceManager: Send + Sync {
+    /// Starts etcd without waiting, because members wait for each other until they have quorum.
+    fn start(&self) -> Vec<Action>;
+
+    /// Clears the failure count, which could make the manager refuse the next start.
+    fn reset_failure(&self) -> Action;
+
+    /// Restarts etcd and waits until it is ready, which needs quorum.
+    fn restart(&self) -> Action;
+
+    fn restart_without_waiting(&self) -> Vec<Action>;
+
+    /// Stops etcd, and kills it after `seconds`.
+    fn stop(&self, seconds: u32) -> Action;
+
+    /// Makes etcd start at boot. The rollback disables it.
+    fn enable(&self) -> ReversibleActions;
+
+    /// Enables and starts etcd without waiting. The rollback stops it, and disables it unless it `was_enabled`.
+    fn enable_and_start(&self, was_enabled: bool) -> ReversibleActions;
+
+    /// Stops etcd and keeps it from starting at boot. The rollback enables and starts it.
+    fn retire(&self) -> ReversibleActions;
+
+    /// The short form of [`Self::retire`], for an operator to type.
+    fn retire_command(&self) -> Run;
+
+    /// Prevents any start of etcd, also a manual one. Does not stop a running process.
+    fn hold(&self) -> Vec<Action>;
+
+    /// Lifts the hold without starting etcd.
+    fn lift_hold(&self) -> Vec<Action>;
+
+    /// The file that exists while etcd is held.
+    fn hold_path(&self) -> String;
+
+    /// The manager has begun to start etcd, so a new hold no longer prevents that.
+    fn has_started(&self) -> Condition;
+
+    fn is_ready(&self) -> Condition;
+
+    fn is_not_ready(&self) -> Condition;
+
+    /// The service is inactive, no process has the data open, and nothing listens on the client and peer port.
+    fn is_stopped(&self, data_dir: &str, ports: [u16; 2]) -> Condition;
+
+    /// The manager does not know the service.
+    fn is_absent(&self) -> Condition;
+
+    /// A command that fails unless etcd starts at boot.
+    fn check_enabled(&self) -> Run;
+
+    /// A command that prints the last log lines, to diagnose a failed step.
+    fn log_tail(&self) -> Run;
+
+    async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError>;
+
+    /// The state for the live view. It needs no root, so frequent polls do not fill sudo's log.
+    async fn poll(&self, host: &Host, now: Timestamp) -> Result<UnitState, RemoteError>;
+
+    async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError>;
+
+    /// Stops etcd, killing it after `seconds`, and waits until [`Self::is_stopped`] holds.
+    fn stop_and_verify(&self, data_dir: &str, ports: [u16; 2], seconds: u32) -> Vec<Action> {
+        let verify = Effect::Wait { condition: self.is_stopped(data_dir, ports), deadline_seconds: 60 };
+        vec![self.stop(seconds), self.reset_failure(), verify.into()]
+    }
+
+    /// Holds etcd. The rollback restores the prior state, including another operation's hold.
+    fn reversible_hold(&self, prior: PriorState) -> ReversibleActions {
+        let undo = match prior {
+            PriorState::Running => [self.lift_hold(), self.start()].concat(),
+            PriorState::Stopped => self.lift_hold(),
+            PriorState::Held => Vec::new(),
+            PriorState::HeldAndRunning => {
+                let started = Effect::Wait { condition: self.has_started(), deadline_seconds: 60 };
+                [self.lift_hold(), self.start(), vec![started.into()], self.hold()].concat()
+            }
+        };
+        ReversibleActions { actions: self.hold(), undo }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ServiceStatus {
+    pub presence: SurvivorState,
+    /// Running, or being started, restarted or stopped.
+    pub active: bool,
+    pub ready: bool,
+    pub held: bool,
+    /// Will not start at boot.
+    pub disabled: bool,
+}
+
+/// The state of a service before it is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PriorState {
+    /// Running or starting.
+    Running,
+    Stopped,
+    /// Already held by an unfinished operation.
+    Held,
+    /// Already held by an unfinished operation that had not stopped it yet.
+    HeldAndRunning,
+}
+
+impl PriorState {
+    pub fn new(held: bool, running: bool) -> Self {
+        match (held, running) {
+            (true, false) => Self::Held,
+            (true, true) => Self::HeldAndRunning,
+            (false, true) => Self::Running,
+            (false, false) => Self::Stopped,
+        }
+    }
+}

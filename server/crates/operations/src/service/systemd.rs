@@ -1,0 +1,302 @@
+//! etcd as a systemd unit.
+//!
+//! A hold is a file and a drop-in that tests for it. Both are in one directory, so a missing or late mount cannot expose
+//! one without the other. The unit file is not changed.
+
+use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
+use crate::{
+    effect::{Action, Condition, Effect, Run},
+    steps::ReversibleActions,
+};
+use async_trait::async_trait;
+use quorate_domain::{Timestamp, backups::snapshots::SurvivorState, clusters::UnitState};
+use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
+use std::time::Duration;
+
+/// A `Type=notify` restart blocks until the member has loaded its data and rejoined.
+const RESTART_SECONDS: u32 = 180;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The content of the hold file, for an operator who finds it.
+const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
+                     The operation that wrote this removes it. By hand: remove it, then start the unit.\n";
+
+/// $1 unit, $2 data directory, $3 and $4 ports. Processes are found by their open files, regardless of how they were
+/// started.
+const IS_STOPPED_SCRIPT: &str = "case $(systemctl show --property=ActiveState --value \"$1\") in inactive|failed) ;; *) exit 1 ;; esac; \
+                       d=$(readlink -f -- \"$2\") || d=$2; \
+                       ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF -- \"-> $d/member/\" && exit 1; \
+                       sockets=$(cat /proc/net/tcp*) || exit 1; \
+                       ! printf '%s\\n' \"$sockets\" | grep -qE \":($(printf '%04X|%04X' \"$3\" \"$4\")) 0+:0000 0A \"";
+
+/// $1 unit, $2 seconds. A former leader can hang in its shutdown, waiting without a timeout for the version of a peer
+/// that lost power. SIGKILL loses nothing, because the WAL is synced.
+const STOP_SCRIPT: &str = r#"timeout "$2" systemctl stop "$1" && exit
+[ $? = 124 ] || exit 1
+echo "etcd did not stop within $2 s; sending SIGKILL"
+systemctl kill --signal=SIGKILL "$1"
+exec systemctl stop "$1"
+"#;
+
+/// $1 unit, $2 hold file.
+const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState -- "$1"
+[ ! -e "$2" ] || echo held=yes
+"#;
+
+pub fn daemon_reload() -> Action {
+    Run::new(["systemctl", "daemon-reload"]).into()
+}
+
+/// Reloads systemd after the unit files are written, and again after their rollback.
+pub fn with_daemon_reload(mut files: ReversibleActions) -> ReversibleActions {
+    files.actions.push(daemon_reload());
+    files.undo.push(daemon_reload());
+    files
+}
+
+pub fn unmask(unit: &str) -> Action {
+    Run::new(["systemctl", "unmask", "--no-reload", unit]).into()
+}
+
+pub struct Systemd {
+    unit: String,
+}
+
+impl Systemd {
+    pub fn service(unit: &str) -> Service {
+        Box::new(Self { unit: unit.to_owned() })
+    }
+
+    fn argv<'a>(&'a self, arguments: &[&'a str]) -> Vec<&'a str> {
+        [&["systemctl"], arguments, &[&self.unit]].concat()
+    }
+
+    fn systemctl(&self, arguments: &[&str]) -> Run {
+        Run::new(self.argv(arguments))
+    }
+
+    fn unless_absent(&self, action: impl Into<Action>) -> Action {
+        action.into().unless(self.is_absent())
+    }
+
+    fn prints(&self, arguments: &[&str], text: String) -> Condition {
+        Condition::Prints { argv: self.systemctl(arguments).argv, text }
+    }
+
+    fn drop_in_dir(&self) -> String {
+        format!("/etc/systemd/system/{}.d", self.unit)
+    }
+}
+
+#[async_trait]
+impl ServiceManager for Systemd {
+    fn start(&self) -> Vec<Action> {
+        vec![self.reset_failure(), self.systemctl(&["start", "--no-block"]).into()]
+    }
+
+    fn reset_failure(&self) -> Action {
+        self.systemctl(&["reset-failed"]).allow_status(1).into()
+    }
+
+    fn restart(&self) -> Action {
+        self.systemctl(&["restart"]).with_timeout(RESTART_SECONDS).into()
+    }
+
+    fn restart_without_waiting(&self) -> Vec<Action> {
+        vec![self.reset_failure(), self.systemctl(&["restart", "--no-block"]).into()]
+    }
+
+    fn stop(&self, seconds: u32) -> Action {
+        Run::new(["/bin/sh", "-c", STOP_SCRIPT, "stop", &self.unit, &seconds.to_string()]).with_timeout(120).into()
+    }
+
+    fn enable(&self) -> ReversibleActions {
+        let is_enabled = Condition::Succeeds { argv: self.check_enabled().argv };
+        ReversibleActions {
+            actions: vec![Action::from(self.systemctl(&["enable"])).unless(is_enabled)],
+            undo: vec![self.systemctl(&["disable"]).into()],
+        }
+    }
+
+    fn enable_and_start(&self, was_enabled: bool) -> ReversibleActions {
+        let stop = if was_enabled { self.systemctl(&["stop"]) } else { self.retire_command() };
+        ReversibleActions {
+            actions: vec![
+                self.reset_failure(),
+                // The unit was loaded after its files were written, and the link matters only at boot.
+                self.systemctl(&["enable", "--no-reload"]).into(),
+                self.systemctl(&["start", "--no-block"]).into(),
+            ],
+            // A failed stop must end the rollback, so that `member/` is not moved under a running etcd.
+            undo: vec![self.unless_absent(stop.with_timeout(120)), self.reset_failure()],
+        }
+    }
+
+    fn retire(&self) -> ReversibleActions {
+        let systemctl = |arguments| self.unless_absent(self.systemctl(arguments));
+        ReversibleActions {
+            actions: vec![systemctl(&["disable"]), self.unless_absent(self.stop(STOP_SECONDS)), self.reset_failure()],
+            undo: vec![self.reset_failure(), systemctl(&["enable"]), systemctl(&["start", "--no-block"])],
+        }
+    }
+
+    fn retire_command(&self) -> Run {
+        self.systemctl(&["disable", "--now"])
+    }
+
+    fn hold(&self) -> Vec<Action> {
+        let (unit, directory, hold_file) = (&self.unit, self.drop_in_dir(), self.hold_path());
+        let (drop_in, condition) = (format!("{hold_file}.conf"), format!("ConditionPathExists=!{hold_file}\n"));
+        let put = |path: &str, content: String| Effect::PutFile {
+            path: path.into(),
+            owner: "root".into(),
+            group: "root".into(),
+            mode: 0o644,
+            content,
+            before: None,
+        };
+        let otherwise = format!("systemd does not load {drop_in} for {unit}. Roll back and check the unit name");
+        vec![
+            Run::new(["mkdir", "--parents", &directory]).into(),
+            put(&hold_file, HOLD_NOTICE.into()).into(),
+            put(&drop_in, format!("[Unit]\n{condition}")).into(),
+            // Sync the directory entries too, so that the hold survives a power failure.
+            Run::new(["sync", &directory]).into(),
+            daemon_reload(),
+            Effect::Guard { condition: self.prints(&["cat"], condition), otherwise }.into(),
+        ]
+    }
+
+    fn lift_hold(&self) -> Vec<Action> {
+        let (directory, hold_file) = (self.drop_in_dir(), self.hold_path());
+        let remove_directory = Run::new(["rmdir", "--ignore-fail-on-non-empty", &directory]);
+        vec![
+            Run::new(["rm", "-f", &hold_file, &format!("{hold_file}.conf")]).into(),
+            Action::from(remove_directory).unless(Condition::absent(&directory)),
+            daemon_reload(),
+        ]
+    }
+
+    /// Removing this file lifts the hold without a reload.
+    fn hold_path(&self) -> String {
+        format!("{}/quorate-hold", self.drop_in_dir())
+    }
+
+    /// systemd tests for the hold file when the start job runs, not when it is queued.
+    fn has_started(&self) -> Condition {
+        let script = r#"[ "$(systemctl show --property=ActiveState --value "$1")" != inactive ]"#;
+        Condition::succeeds(["/bin/sh", "-c", script, "sh", &self.unit])
+    }
+
+    fn is_ready(&self) -> Condition {
+        Condition::succeeds(self.argv(&["is-active", "--quiet"]))
+    }
+
+    fn is_not_ready(&self) -> Condition {
+        Condition::succeeds(["/bin/sh", "-c", "! systemctl is-active --quiet \"$1\"", "sh", &self.unit])
+    }
+
+    fn is_stopped(&self, data_dir: &str, ports: [u16; 2]) -> Condition {
+        let [client, peer] = ports.map(|port| port.to_string());
+        Condition::succeeds(["/bin/sh", "-c", IS_STOPPED_SCRIPT, "sh", &self.unit, data_dir, &client, &peer])
+    }
+
+    fn is_absent(&self) -> Condition {
+        self.prints(&["show", "--property=LoadState"], "LoadState=not-found".into())
+    }
+
+    fn check_enabled(&self) -> Run {
+        self.systemctl(&["is-enabled", "--quiet"])
+    }
+
+    fn log_tail(&self) -> Run {
+        Run::new(["journalctl", "--unit", &self.unit, "--lines", "25", "--no-pager", "--output", "cat"])
+    }
+
+    async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError> {
+        let command = Command::script(STATUS_SCRIPT, &[&self.unit, &self.hold_path()]);
+        Ok(parse_status(&host.run(command.root().deadline(STATUS_TIMEOUT)).await?.text()))
+    }
+
+    async fn poll(&self, host: &Host, now: Timestamp) -> Result<UnitState, RemoteError> {
+        let command = Command::new(self.argv(&["show", "--property=ActiveState,UnitFileState"]));
+        let output = host.run(command.deadline(POLL_TIMEOUT)).await?;
+        let text = output.text();
+        let enabled = property(&text, "UnitFileState").starts_with("enabled");
+        Ok(UnitState { active: property(&text, "ActiveState").to_owned(), enabled, taken_at: now })
+    }
+
+    async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
+        host.journal(&self.unit, from).await
+    }
+}
+
+/// The value of a `name=value` line; empty if there is none.
+fn property<'a>(text: &'a str, name: &str) -> &'a str {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
+}
+
+fn parse_status(text: &str) -> ServiceStatus {
+    let (state, held) = (property(text, "ActiveState"), property(text, "held") == "yes");
+    let ready = matches!(state, "active" | "reloading");
+    let presence = match (state, property(text, "SubState"), property(text, "Result")) {
+        _ if property(text, "LoadState") == "not-found" => SurvivorState::Absent,
+        _ if ready => SurvivorState::Running,
+        // Without quorum, etcd never reports readiness. A unit with a start timeout then keeps restarting it.
+        ("activating", "start", _) | (_, _, "timeout") => SurvivorState::Running,
+        ("inactive" | "failed", ..) if held => SurvivorState::Held,
+        ("inactive", ..) => SurvivorState::Stopped,
+        _ => SurvivorState::Failed,
+    };
+    let active = !matches!(state, "inactive" | "failed" | "");
+    ServiceStatus { presence, active, ready, held, disabled: property(text, "UnitFileState") == "disabled" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::PriorState;
+
+    #[test]
+    fn hold_file_is_written_before_its_drop_in() {
+        let json = serde_json::to_string(&Systemd::service("etcd.service").hold()).expect("JSON");
+        assert!(json.contains("ConditionPathExists=!/etc/systemd/system/etcd.service.d/quorate-hold\\n"), "{json}");
+        let position = |text: &str| json.find(text).expect(text);
+        assert!(position("must not start") < position("[Unit]"));
+        assert!(position("sync") < position("daemon-reload"));
+    }
+
+    #[test]
+    fn rollback_lifts_the_hold_and_starts_only_a_running_unit() {
+        let service = Systemd::service("etcd.service");
+        let undo = |prior| service.reversible_hold(prior).undo;
+        assert_eq!(undo(PriorState::Running), [service.lift_hold(), service.start()].concat());
+        assert_eq!(undo(PriorState::Stopped), service.lift_hold());
+        assert_eq!(undo(PriorState::Held), [], "another operation's hold stays");
+    }
+
+    #[test]
+    fn maps_systemd_states_to_presence() {
+        for (state, sub_state, result, extra, presence, active) in [
+            ("active", "running", "success", "", SurvivorState::Running, true),
+            ("active", "running", "success", "held=yes", SurvivorState::Running, true),
+            ("activating", "start", "success", "", SurvivorState::Running, true),
+            ("activating", "auto-restart", "timeout", "", SurvivorState::Running, true),
+            ("activating", "auto-restart", "exit-code", "", SurvivorState::Failed, true),
+            ("failed", "failed", "core-dump", "", SurvivorState::Failed, false),
+            ("inactive", "dead", "success", "", SurvivorState::Stopped, false),
+            ("inactive", "dead", "success", "held=yes", SurvivorState::Held, false),
+            ("inactive", "dead", "success", "LoadState=not-found", SurvivorState::Absent, false),
+            ("", "", "", "", SurvivorState::Failed, false),
+        ] {
+            let text = format!("ActiveState={state}\nSubState={sub_state}\nResult={result}\n{extra}\n");
+            let status = parse_status(&text);
+            assert_eq!(
+                (status.presence, status.active, status.held),
+                (presence, active, extra == "held=yes"),
+                "{text}"
+            );
+        }
+    }
+}
