@@ -3,11 +3,9 @@
 //! In a checkout, `make build` has written it to `target/site`. `cargo install --git` runs no such step and ignores
 //! `.cargo/config.toml`, so this script builds the site then.
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
 
 const WASM: &str = "wasm32-unknown-unknown";
 

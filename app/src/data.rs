@@ -3,10 +3,18 @@
 //! All pages share one type-erased resource type (`Payload`), because Leptos compiles its resource code again for each
 //! type.
 
-use crate::{error::AppError, json, rpc::decode_error};
-use leptos::{prelude::*, tachys::view::any_view::IntoAny};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
-use std::{any::Any, future::Future, marker::PhantomData, pin::Pin, sync::Arc};
+use crate::error::AppError;
+use crate::json;
+use crate::rpc::decode_error;
+use leptos::prelude::*;
+use leptos::tachys::view::any_view::IntoAny;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::any::Any;
+use std::future::Future;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::Arc;
 
 /// A server function's result: the value itself where it was fetched, or its JSON if it was embedded in the HTML.
 #[derive(Clone)]

@@ -5,12 +5,11 @@
 //! serde_json generates those for every type, which would add 150 KiB of wasm.
 
 use leptos::server_fn::{Bytes, ContentType, Decodes, Encodes, Format, FormatType};
-use serde::{
-    Serialize,
-    de::{
-        DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error, Expected, MapAccess, SeqAccess, Unexpected,
-        VariantAccess, Visitor, value::StrDeserializer,
-    },
+use serde::Serialize;
+use serde::de::value::StrDeserializer;
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error, Expected, MapAccess, SeqAccess, Unexpected,
+    VariantAccess, Visitor,
 };
 use serde_json::{Map, Value, map};
 use std::{fmt, slice};
@@ -317,15 +316,11 @@ impl<'de> VariantAccess<'de> for Reader<'_> {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{
-        clusters::ClusterView,
-        hosts::HostSummary,
-        operations::{
-            OperationSummary,
-            install::{BinarySource, InstallParams},
-            plan::{DiffChange, DiffLine, EffectView, PlanView},
-        },
-    };
+    use quorate_domain::clusters::ClusterView;
+    use quorate_domain::hosts::HostSummary;
+    use quorate_domain::operations::OperationSummary;
+    use quorate_domain::operations::install::{BinarySource, InstallParams};
+    use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanView};
     use serde::Serialize;
     use std::fmt::Debug;
 

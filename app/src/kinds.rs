@@ -1,7 +1,9 @@
 //! Where the UI starts each kind of operation.
 
 use crate::routes;
-use quorate_domain::{Action, ClusterId, MemberId, keys::Key, operations::OperationKind};
+use quorate_domain::keys::Key;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{Action, ClusterId, MemberId};
 
 /// How a kind gets its parameters.
 pub(crate) enum EntryPoint {

@@ -30,20 +30,15 @@ pub use parts::PartFiles;
 pub use parts::hydrate;
 pub use routes::{after_login, safe_next};
 
-use components::layout::{shell::AppShell, toast::Toasts};
+use components::layout::shell::AppShell;
+use components::layout::toast::Toasts;
 use leptos::prelude::*;
 use leptos_meta::{MetaTags, Title, provide_meta_context};
-use leptos_router::{
-    SsrMode,
-    components::{FlatRoutes, Route, Router},
-    path,
-};
-use pages::{
-    NotFound,
-    auth::login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup},
-    cluster,
-    fleet::Fleet,
-};
+use leptos_router::components::{FlatRoutes, Route, Router};
+use leptos_router::{SsrMode, path};
+use pages::auth::login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup};
+use pages::fleet::Fleet;
+use pages::{NotFound, cluster};
 use parts::{AdminPage as A, ChangePage as C, KeyPage as K, Page};
 
 /// The HTML document around every page.

@@ -8,20 +8,18 @@ mod backups;
 mod message;
 mod stream;
 
-use crate::{clock::Clock, session::Session};
+use crate::clock::Clock;
+use crate::session::Session;
 use backups::BackupHealthStore;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, OperationId, Timestamp,
-    clusters::{ClusterView, live::LiveMessage},
-    keys::Key,
-    operations::OperationSummary,
-};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::keys::Key;
+use quorate_domain::operations::OperationSummary;
+use quorate_domain::{ClusterId, OperationId, Timestamp};
 use send_wrapper::SendWrapper;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// A view is stale after this many missed polls.
 const MISSED_TICKS: u64 = 3;

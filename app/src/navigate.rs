@@ -4,8 +4,10 @@
 //! browser-side effect uses it. A page with unsaved changes can intercept links, callbacks and the browser's Back and
 //! Forward buttons.
 
-use leptos::{ev, prelude::*};
-use leptos_router::{NavigateOptions, hooks::use_navigate};
+use leptos::ev;
+use leptos::prelude::*;
+use leptos_router::NavigateOptions;
+use leptos_router::hooks::use_navigate;
 use wasm_bindgen::{JsCast, JsValue};
 use web_sys::Element;
 

@@ -5,46 +5,42 @@
 //! main module. The server names the page's part in the HTML head, and `hydrate` loads it first so that the page
 //! hydrates in one pass. If a part fails to load, the browser does a full page load.
 
-use crate::{
-    pages::{
-        audit::Audit,
-        auth::{settings::Account, sign_on::SignOn, tokens::Tokens, users::Users},
-        backups::{Backups, ConsoleBackupsPage, SnapshotPage},
-        cluster,
-        hosts::{Hosts, add_hosts::AddHosts, host::Host, ssh_keys::SshKeys},
-        keys,
-        notifications::NotificationChannels,
-        operations::{
-            Operations,
-            approvals::{Approval, Approvals},
-            operation::Operation,
-        },
-    },
-    wizards::{
-        add_member::AddMember,
-        adopt_cluster::AdoptCluster,
-        change_member::ChangeMember,
-        copy_keys::CopyKeys,
-        delete_keys::DeleteKeys,
-        edit_settings::EditSettings,
-        import_keys::ImportKeys,
-        install_cluster::InstallCluster,
-        replace_member::ReplaceMember,
-        rescue_cluster::RescueCluster,
-        restore_in_place::RestoreInPlace,
-        restore_new::RestoreNew,
-        rotate_ssh_key::RotateSshKey,
-        shrink_cluster::ShrinkCluster,
-        update_member_urls::UpdateMemberUrls,
-        upgrade::{DowngradeCluster, UpgradeCluster},
-    },
-};
-use leptos::{
-    prelude::*,
-    wasm_split::{SplitLoaderError, wasm_split},
-};
+use crate::pages::audit::Audit;
+use crate::pages::auth::settings::Account;
+use crate::pages::auth::sign_on::SignOn;
+use crate::pages::auth::tokens::Tokens;
+use crate::pages::auth::users::Users;
+use crate::pages::backups::{Backups, ConsoleBackupsPage, SnapshotPage};
+use crate::pages::hosts::Hosts;
+use crate::pages::hosts::add_hosts::AddHosts;
+use crate::pages::hosts::host::Host;
+use crate::pages::hosts::ssh_keys::SshKeys;
+use crate::pages::notifications::NotificationChannels;
+use crate::pages::operations::Operations;
+use crate::pages::operations::approvals::{Approval, Approvals};
+use crate::pages::operations::operation::Operation;
+use crate::pages::{cluster, keys};
+use crate::wizards::add_member::AddMember;
+use crate::wizards::adopt_cluster::AdoptCluster;
+use crate::wizards::change_member::ChangeMember;
+use crate::wizards::copy_keys::CopyKeys;
+use crate::wizards::delete_keys::DeleteKeys;
+use crate::wizards::edit_settings::EditSettings;
+use crate::wizards::import_keys::ImportKeys;
+use crate::wizards::install_cluster::InstallCluster;
+use crate::wizards::replace_member::ReplaceMember;
+use crate::wizards::rescue_cluster::RescueCluster;
+use crate::wizards::restore_in_place::RestoreInPlace;
+use crate::wizards::restore_new::RestoreNew;
+use crate::wizards::rotate_ssh_key::RotateSshKey;
+use crate::wizards::shrink_cluster::ShrinkCluster;
+use crate::wizards::update_member_urls::UpdateMemberUrls;
+use crate::wizards::upgrade::{DowngradeCluster, UpgradeCluster};
+use leptos::prelude::*;
+use leptos::wasm_split::{SplitLoaderError, wasm_split};
 use leptos_router::ChooseView;
-use std::{future::Future, pin::Pin};
+use std::future::Future;
+use std::pin::Pin;
 
 /// A page, and the wasm part that contains its code.
 #[derive(Clone, Copy)]

@@ -2,11 +2,9 @@
 //! most two places.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use quorate_domain::{
-    Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SnapshotId,
-    auth::users::LoginStep,
-    keys::{ImportOptions, Key},
-};
+use quorate_domain::auth::users::LoginStep;
+use quorate_domain::keys::{ImportOptions, Key};
+use quorate_domain::{Action, ApprovalId, ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SnapshotId};
 use std::borrow::Cow;
 
 pub(crate) const FLEET: &str = "/";

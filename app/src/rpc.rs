@@ -37,10 +37,8 @@ mod prelude {
     pub(super) use quorate_domain::Scope;
 
     use crate::error::AppError;
-    use quorate_core::{
-        Console,
-        permit::{Act, Permit},
-    };
+    use quorate_core::Console;
+    use quorate_core::permit::{Act, Permit};
     use quorate_domain::SnapshotId;
 
     /// Returns the console and the caller's console-wide permit for `A`.

@@ -1,25 +1,26 @@
 //! Sample values for this crate's unit tests.
 
+use quorate_domain::backups::snapshots::{
+    ContentSummary, NewSchedule, OpenedSnapshot, OpeningPhase, Retention, Schedule, Snapshot, SnapshotOrigin, Vault,
+};
+use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance};
+use quorate_domain::clusters::journal::{JournalLine, LineLevel, MemberJournal};
+use quorate_domain::clusters::quorum::Tolerance;
+use quorate_domain::clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::hosts::{Contact, HostSummary, Trust};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueFormat, ValueView,
+};
+use quorate_domain::operations::OperationSummary;
+use quorate_domain::operations::approval::ApprovalRequest;
+use quorate_domain::operations::plan::{
+    Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict,
+};
 use quorate_domain::{
     ApprovalId, ClusterId, HostId, KeyFileId, MemberId, OperationId, ScheduleId, Timestamp, UserId, VaultId,
-    backups::snapshots::{
-        ContentSummary, NewSchedule, OpenedSnapshot, OpeningPhase, Retention, Schedule, Snapshot, SnapshotOrigin, Vault,
-    },
-    clusters::{
-        ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
-        fleet::{ClusterNotes, Maintenance},
-        journal::{JournalLine, LineLevel, MemberJournal},
-        quorum::Tolerance,
-    },
-    etcd::version::Version,
-    hosts::{Contact, HostSummary, Trust, task::HostTask},
-    json_u64::JsonU64,
-    keys::{IndexState, Key, KeyChange, KeyEntry, KeyFile, KeyMeta, KeyPage, Source, ValueFormat, ValueView},
-    operations::{
-        OperationSummary,
-        approval::ApprovalRequest,
-        plan::{Check, DiffChange, DiffLine, EffectView, OperationClass, PlanStep, PlanView, Verdict},
-    },
 };
 
 /// A verified snapshot of the cluster `demo`.

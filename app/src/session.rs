@@ -4,8 +4,10 @@
 //! permissions itself. Cookies are handled in the server crate, behind `SessionPort`.
 
 use crate::rpc;
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{Action, ClusterId, Rights, Role, Scope, auth::users::SessionInfo};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::auth::users::SessionInfo;
+use quorate_domain::{Action, ClusterId, Rights, Role, Scope};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -166,8 +168,10 @@ fn initial_session() -> Option<SessionInfo> {
 mod request {
     use crate::error::AppError;
     use leptos::prelude::*;
-    use quorate_core::{Console, KnownBrowser, LoggedIn, LoginOutcome, PendingLogin, actor::Actor};
-    use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, auth::users::LoginStep};
+    use quorate_core::actor::Actor;
+    use quorate_core::{Console, KnownBrowser, LoggedIn, LoginOutcome, PendingLogin};
+    use quorate_domain::auth::users::LoginStep;
+    use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp};
     use std::sync::Arc;
 
     /// The cookie session operations that server functions need.

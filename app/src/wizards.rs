@@ -21,35 +21,26 @@ pub(crate) mod shrink_cluster;
 pub(crate) mod update_member_urls;
 pub(crate) mod upgrade;
 
-use crate::{
-    components::{
-        display::{icon::Icon, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-        },
-        operations::plan_review::PlanReview,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    error::AppError,
-    pages::{not_found_error, page_head, path_id},
-    rpc,
-};
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::operations::plan_review::PlanReview;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::error::AppError;
+use crate::pages::{not_found_error, page_head, path_id};
+use crate::rpc;
 use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
-use quorate_domain::{
-    ClusterId, Problem,
-    clusters::{ClusterView, ConnectionMode},
-    etcd::version::Version,
-    hosts::HostSummary,
-    operations::{
-        OperationKind,
-        install::{BinarySource, InstallMember},
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::clusters::{ClusterView, ConnectionMode};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::install::{BinarySource, InstallMember};
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, Problem};
 use serde::Serialize;
 use std::time::Duration;
 

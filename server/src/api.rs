@@ -44,15 +44,12 @@ mod vaults;
 use crate::state::AppState;
 use axum::{Json, Router, middleware, routing};
 use quorate_domain::operations::OperationKind;
-use utoipa::{
-    Modify, OpenApi,
-    openapi::{
-        ContentBuilder, Ref, RefOr, ResponseBuilder,
-        path::Operation,
-        security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme},
-    },
-};
-use utoipa_axum::{router::OpenApiRouter, routes};
+use utoipa::openapi::path::Operation;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{ContentBuilder, Ref, RefOr, ResponseBuilder};
+use utoipa::{Modify, OpenApi};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 pub const OPENAPI_PATH: &str = "/api/v1/openapi.json";
 

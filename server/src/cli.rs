@@ -13,14 +13,17 @@ mod package_docs;
 mod secrets;
 mod tokens;
 
-use crate::{
-    http::{cidr::Cidr, public_url::PublicUrl},
-    serve::{self, StartError},
-    settings::{Overrides, Settings, parse_listen},
-};
+use crate::http::cidr::Cidr;
+use crate::http::public_url::PublicUrl;
+use crate::serve::{self, StartError};
+use crate::settings::{Overrides, Settings, parse_listen};
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use quorate_core::audit::{SyslogServer, WebhookUrl};
-use std::{io::IsTerminal, net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
+use std::io::IsTerminal;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 
 /// Web console to install, monitor, manage, back up and recover etcd clusters on Linux servers.

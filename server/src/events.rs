@@ -5,47 +5,32 @@
 //! after its token has expired. It never counts as session activity, and it omits messages that the caller's role in
 //! the cluster may not see.
 
-use crate::{
-    api::{
-        caller::{Caller, Params},
-        problem::ApiProblem,
-    },
-    session::{self, PublicSessionId, SessionActor},
-    state::AppState,
-};
-use axum::{
-    Extension,
-    extract::State,
-    response::{
-        IntoResponse, Response,
-        sse::{Event, KeepAlive, Sse},
-    },
-};
-use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream};
+use crate::api::caller::{Caller, Params};
+use crate::api::problem::ApiProblem;
+use crate::session::{self, PublicSessionId, SessionActor};
+use crate::state::AppState;
+use axum::Extension;
+use axum::extract::State;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
+use futures::{FutureExt, Stream, StreamExt, stream};
 use http::HeaderMap;
-use quorate_core::{
-    Console, CoreError,
-    actor::Actor,
-    live::{LiveSubscription, SerializedMessage},
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, OperationId, Problem, Rights, Scope, Timestamp,
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
-    keys::{Key, KeyWatchEvents},
-};
+use quorate_core::actor::Actor;
+use quorate_core::live::{LiveSubscription, SerializedMessage};
+use quorate_core::permit::{Permit, act};
+use quorate_core::{Console, CoreError};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyWatchEvents};
+use quorate_domain::{Action, ClusterId, OperationId, Problem, Rights, Scope, Timestamp};
 use serde::Deserialize;
-use std::{
-    collections::{HashMap, VecDeque},
-    convert::Infallible,
-    sync::Arc,
-    time::Duration,
-};
-use tokio::{
-    sync::mpsc,
-    time::{Instant, Interval, MissedTickBehavior, interval_at, sleep},
-};
+use std::collections::{HashMap, VecDeque};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// How often a stream checks that its session or token is still valid.
@@ -432,7 +417,8 @@ fn sse_event(shared: &SerializedMessage) -> Event {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{ClusterRole, Role, RoleAssignment, keys::KeyRule};
+    use quorate_domain::keys::KeyRule;
+    use quorate_domain::{ClusterRole, Role, RoleAssignment};
 
     fn key_message(cluster: ClusterId) -> LiveMessage {
         let (prefix, missed, problem) = (Key::default(), String::new(), String::new());

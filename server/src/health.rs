@@ -3,15 +3,12 @@
 //! `/healthz` and `/readyz` reveal nothing about the console. `/metrics` requires a token, unless the request comes
 //! from localhost and not through a proxy.
 
-use crate::{
-    api::{caller, problem::ApiProblem},
-    http::peer::{ClientAddress, client_address},
-    state::AppState,
-};
-use axum::{
-    extract::{Request, State},
-    response::{IntoResponse, Response},
-};
+use crate::api::caller;
+use crate::api::problem::ApiProblem;
+use crate::http::peer::{ClientAddress, client_address};
+use crate::state::AppState;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use quorate_core::permit::act;
 use quorate_domain::Scope;

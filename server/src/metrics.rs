@@ -1,11 +1,11 @@
 //! The HTTP server's own Prometheus metrics. `core` reports those of the console and its clusters.
 
-use axum::{extract::Request, middleware::Next, response::Response};
-use std::{
-    collections::BTreeMap,
-    fmt::Write,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) struct Metrics {
     /// By part of the site and HTTP status.

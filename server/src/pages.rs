@@ -3,25 +3,21 @@
 //! They learn the caller only from the `RequestContext` that this module builds. A page's scripts carry the nonce from
 //! its CSP header.
 
-use crate::{
-    assets,
-    http::{headers::CspNonce, peer::client_address},
-    session::{SessionActor, SessionHandle},
-    state::AppState,
-};
-use axum::{Router, extract::Request, response::Response};
+use crate::assets;
+use crate::http::headers::CspNonce;
+use crate::http::peer::client_address;
+use crate::session::{SessionActor, SessionHandle};
+use crate::state::AppState;
+use axum::Router;
+use axum::extract::Request;
+use axum::response::Response;
 use http::StatusCode;
-use leptos::{
-    config::LeptosOptions,
-    context::{provide_context, use_context},
-    nonce::Nonce,
-};
+use leptos::config::LeptosOptions;
+use leptos::context::{provide_context, use_context};
+use leptos::nonce::Nonce;
 use leptos_axum::{AxumRouteListing, LeptosRoutes, generate_route_list, render_app_async_with_context};
-use quorate_app::{
-    App, PartFiles,
-    session::{RequestContext, SessionPort},
-    shell,
-};
+use quorate_app::session::{RequestContext, SessionPort};
+use quorate_app::{App, PartFiles, shell};
 use quorate_core::{KnownBrowser, LoggedIn, PendingLogin};
 use quorate_domain::{Problem, SessionId, Timestamp};
 use std::sync::{Arc, OnceLock};

@@ -3,25 +3,19 @@
 //! Cookies apply only to the browser routes (pages, `/rpc`, `/events`), and tokens only to `/api`. Every request passes
 //! the `Host` check first, and every response passes `http::headers`.
 
-use crate::{
-    api, assets, events, health,
-    http::{csrf, headers, peer},
-    pages, session, sign_on,
-    state::AppState,
-    transfers,
-};
-use axum::{
-    Router,
-    body::Body,
-    extract::{DefaultBodyLimit, Request, State},
-    middleware::{self, Next},
-    response::{IntoResponse, Redirect, Response},
-    routing,
-};
+use crate::http::{csrf, headers, peer};
+use crate::state::AppState;
+use crate::{api, assets, events, health, pages, session, sign_on, transfers};
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::{Router, routing};
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use quorate_domain::{Problem, ProblemKind, keys::MAX_FILE_BYTES};
+use quorate_domain::keys::MAX_FILE_BYTES;
+use quorate_domain::{Problem, ProblemKind};
 use std::time::Duration;
 
 /// The body limit of all requests except value writes, merges and file uploads.

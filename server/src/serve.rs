@@ -3,32 +3,23 @@
 //! The data directory is locked before anything in it is accessed. After a stop signal, no new request is accepted,
 //! open streams end, and the process exits within five seconds regardless of clients.
 
-use crate::{
-    http::peer::PeerPolicy,
-    router,
-    settings::{Settings, SettingsError},
-    setup_link,
-    state::AppState,
-    tls::{self, Certificates, Peer, TlsError},
-};
-use quorate_core::{
-    Console,
-    clock::{Clock, SystemClock},
-    config::Config,
-    error::{CoreError, chain},
-};
+use crate::http::peer::PeerPolicy;
+use crate::settings::{Settings, SettingsError};
+use crate::state::AppState;
+use crate::tls::{self, Certificates, Peer, TlsError};
+use crate::{router, setup_link};
+use quorate_core::Console;
+use quorate_core::clock::{Clock, SystemClock};
+use quorate_core::config::Config;
+use quorate_core::error::{CoreError, chain};
 use quorate_domain::auth::serving::ServingInfo;
 use quorate_store::{DataDirLock, MasterKey, Store, StoreError};
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
-use tokio::{
-    net::TcpListener,
-    signal::unix::{SignalKind, signal},
-};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// How long in-flight requests may continue after the stop signal.

@@ -10,26 +10,24 @@
 pub mod jar;
 pub mod store;
 
-use crate::{
-    api::problem::ApiProblem,
-    http::{peer::client_address, public_url::PublicUrl},
-    state::AppState,
-};
-use axum::{
-    extract::{Request, State},
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
+use crate::api::problem::ApiProblem;
+use crate::http::peer::client_address;
+use crate::http::public_url::PublicUrl;
+use crate::state::AppState;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use http::header;
 use jar::{CookieKind, Jar};
-use quorate_core::{
-    Console, KnownBrowser, LoggedIn, OidcAttempt, PendingLogin, actor::Actor, auth::sessions::describe_user_agent,
-    error::CoreError,
-};
+use quorate_core::actor::Actor;
+use quorate_core::auth::sessions::describe_user_agent;
+use quorate_core::error::CoreError;
+use quorate_core::{Console, KnownBrowser, LoggedIn, OidcAttempt, PendingLogin};
 use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId};
 use serde::{Deserialize, Serialize};
 use store::DbSessionStore;
-use tower_sessions::{Expiry, Session, SessionManagerLayer, cookie::SameSite};
+use tower_sessions::cookie::SameSite;
+use tower_sessions::{Expiry, Session, SessionManagerLayer};
 
 pub const IDLE_TIMEOUT_MILLIS: i64 = 30 * 60 * 1000;
 pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;

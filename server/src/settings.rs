@@ -3,18 +3,15 @@
 //!
 //! Settings are read once at startup. An unknown key is an error.
 
-use crate::http::{cidr::Cidr, public_url::PublicUrl};
-use figment::{
-    Figment,
-    providers::{Format, Serialized, Toml},
-};
+use crate::http::cidr::Cidr;
+use crate::http::public_url::PublicUrl;
+use figment::Figment;
+use figment::providers::{Format, Serialized, Toml};
 use quorate_core::audit::{AuditSink, SyslogServer, WebhookUrl};
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
-use std::{
-    net::{SocketAddr, ToSocketAddrs},
-    path::PathBuf,
-};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
 
 /// All settings, as they appear in the config file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

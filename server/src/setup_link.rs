@@ -4,15 +4,14 @@
 //! which browsers do not send.
 
 use crate::http::public_url::PublicUrl;
-use quorate_core::{Console, error::CoreError};
+use quorate_core::Console;
+use quorate_core::error::CoreError;
 use quorate_domain::auth::users::OneTimeCode;
-use std::{
-    fs,
-    io::{IsTerminal, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::fs;
+use std::io::{IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// How often to check whether setup is complete.

@@ -4,19 +4,15 @@
 //! The callback trusts only the attempt in this browser's signed cookie, and consumes it first. A successful login
 //! creates a session. A failed one creates none and shows its error on the login page.
 
-use crate::{
-    http::peer::client_address,
-    router::percent_encoded,
-    session::{SessionActor, SessionHandle},
-    state::AppState,
-};
-use axum::{
-    Router,
-    extract::{Query, State},
-    response::{IntoResponse, Redirect, Response},
-    routing,
-};
-use http::{StatusCode, header, request::Parts};
+use crate::http::peer::client_address;
+use crate::router::percent_encoded;
+use crate::session::{SessionActor, SessionHandle};
+use crate::state::AppState;
+use axum::extract::{Query, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::{Router, routing};
+use http::request::Parts;
+use http::{StatusCode, header};
 use quorate_app::{after_login, safe_next};
 use quorate_core::{Actor, LoginOutcome, OidcAttempt, OidcCallback, OidcOutcome};
 use quorate_domain::Problem;

@@ -1,11 +1,10 @@
 //! The state that all handlers share. It is cheap to clone, and its fields are fixed after startup.
 
-use crate::{api::idempotency::IdempotencyCache, http::peer::PeerPolicy};
+use crate::api::idempotency::IdempotencyCache;
+use crate::http::peer::PeerPolicy;
 use quorate_core::Console;
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Clone)]

@@ -10,22 +10,21 @@ mod self_signed;
 
 pub use listener::{Listener, Peer};
 
-use crate::{http::public_url::PublicUrl, settings::TlsMode};
+use crate::http::public_url::PublicUrl;
+use crate::settings::TlsMode;
 use pair::CertificatePair;
-use quorate_core::{Console, error::chain};
-use quorate_domain::{Timestamp, auth::serving::ServingInfo};
-use rustls::{
-    ServerConfig,
-    server::{ClientHello, ResolvesServerCert},
-    sign::CertifiedKey,
-};
-use std::{
-    fmt,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
-    time::Duration,
-};
+use quorate_core::Console;
+use quorate_core::error::chain;
+use quorate_domain::Timestamp;
+use quorate_domain::auth::serving::ServingInfo;
+use rustls::ServerConfig;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use std::fmt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// How often to check the files for changes.

@@ -7,23 +7,17 @@ pub mod files;
 pub mod keys;
 pub mod snapshots;
 
-use crate::{
-    api::{caller::Id, problem::ApiProblem},
-    session::SessionActor,
-    state::AppState,
-};
-use axum::{
-    Extension, Router,
-    extract::State,
-    response::{IntoResponse, Response},
-    routing,
-};
+use crate::api::caller::Id;
+use crate::api::problem::ApiProblem;
+use crate::session::SessionActor;
+use crate::state::AppState;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router, routing};
 use http::header;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    clusters::journal::{JournalLine, MemberJournal},
-};
+use quorate_domain::clusters::journal::{JournalLine, MemberJournal};
+use quorate_domain::{ClusterId, Scope};
 
 /// The maximum number of lines per member in a journal download.
 const MAX_JOURNAL_LINES: u32 = 5000;
@@ -81,7 +75,8 @@ fn merge_journals(journals: &[MemberJournal]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, Timestamp, clusters::journal::LineLevel};
+    use quorate_domain::clusters::journal::LineLevel;
+    use quorate_domain::{HostId, Timestamp};
 
     #[test]
     fn merges_journals_by_time_and_lists_unreadable_members() {

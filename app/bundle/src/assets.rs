@@ -4,7 +4,8 @@
 
 use crate::stamp::{Stamps, files_below, fingerprint};
 use anyhow::{Context, Result, ensure};
-use brotli::enc::{BrotliEncoderParams, backward_references::BrotliEncoderMode};
+use brotli::enc::BrotliEncoderParams;
+use brotli::enc::backward_references::BrotliEncoderMode;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;

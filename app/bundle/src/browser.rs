@@ -3,11 +3,11 @@
 //!
 //! Leptos' `HydrationScripts` loads the JavaScript module and the main wasm file by name.
 
-use crate::NAME;
 use crate::assets::Asset;
-use crate::{dead_code, parts};
+use crate::{NAME, dead_code, parts};
 use anyhow::{Context, Result, ensure};
-use std::{fs, path::Path};
+use std::fs;
+use std::path::Path;
 use wasm_bindgen_cli_support::Bindgen;
 
 /// Returns the JavaScript module, the main wasm file, its lazily loaded parts and the imported snippets.

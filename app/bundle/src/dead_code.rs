@@ -4,11 +4,11 @@
 //! emptied body are removed, so that they do not keep other code alive.
 
 use anyhow::{Context, Result, ensure};
-use std::{collections::HashSet, ops::Range, path::Path};
-use walrus::{
-    FunctionId, Module,
-    ir::{Visitor, dfs_in_order},
-};
+use std::collections::HashSet;
+use std::ops::Range;
+use std::path::Path;
+use walrus::ir::{Visitor, dfs_in_order};
+use walrus::{FunctionId, Module};
 use wasm_encoder::{CustomSection, Encode, RawSection};
 use wasmparser::{BinaryReader, Parser, Payload, RelocSectionReader, TypeRef};
 

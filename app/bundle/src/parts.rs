@@ -3,11 +3,14 @@
 //! Each part's file name contains its content hash, so browsers can cache it forever. `pkg/parts.json` lists the files
 //! that each part of the app needs, so that the server can preload them.
 
-use crate::{NAME, assets::Asset};
+use crate::NAME;
+use crate::assets::Asset;
 use anyhow::{Context, Result, anyhow, ensure};
 use sha2::{Digest, Sha256};
-use std::{collections::BTreeMap, fs};
-use walrus::{Module, ModuleConfig, passes::gc};
+use std::collections::BTreeMap;
+use std::fs;
+use walrus::passes::gc;
+use walrus::{Module, ModuleConfig};
 use wasm_split_cli_support::{Options, transform};
 
 pub struct SplitWasm {

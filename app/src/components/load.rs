@@ -4,13 +4,11 @@
 //! boundary, which keeps the wasm small. With `SsrMode::Async`, the initial HTML already contains the content.
 
 use super::display::problem::problem_page;
-use crate::data::Boxed;
-use crate::{
-    data::{PageData, ViewLoader},
-    error::AppError,
-};
+use crate::data::{Boxed, PageData, ViewLoader};
+use crate::error::AppError;
 use leptos::prelude::*;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 /// Renders `content` when `data` has loaded, a skeleton until then, or an error page on failure.
 pub(crate) fn load<T>(data: PageData<T>, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> AnyView

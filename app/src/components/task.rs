@@ -3,10 +3,14 @@
 //! A task runs one request at a time. An error stays visible until the next attempt.
 
 use super::auth::reauth::Reauth;
-use crate::{error::AppError, session::Session};
-use leptos::{prelude::*, task::spawn_local};
+use crate::error::AppError;
+use crate::session::Session;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use quorate_domain::{Problem, ProblemKind};
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
 
 type RequestFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
 type RequestFactory = Arc<dyn Fn() -> RequestFuture + Send + Sync>;

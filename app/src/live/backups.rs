@@ -4,12 +4,11 @@
 //! reconnection. It is also reloaded every few minutes, because a snapshot can become overdue without any event.
 
 use crate::rpc;
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots::{BackupHealth, Snapshot, SnapshotState},
-    clusters::live::LiveMessage,
-};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState};
+use quorate_domain::clusters::live::LiveMessage;
 use std::time::Duration;
 
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(300);

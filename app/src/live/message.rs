@@ -4,7 +4,8 @@
 //! every nested type. A test checks that it matches serde's decoding of `LiveMessage`.
 
 use crate::json;
-use quorate_domain::clusters::{ClusterView, delta, live::LiveMessage};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterView, delta};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -71,13 +72,12 @@ fn take_field<T: DeserializeOwned>(value: &mut Value, name: &str) -> Option<T> {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{
-        ClusterId, HostId, OperationId, SnapshotId, Timestamp,
-        clusters::{ClusterEvent, ClusterEventKind, fleet::BulkCheckProgress},
-        json_u64::JsonU64,
-        keys::{Key, KeyChange, KeyMeta, KeyWatchEvents},
-        operations::{LogEntry, LogKind, OutputLine, StepState},
-    };
+    use quorate_domain::clusters::fleet::BulkCheckProgress;
+    use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::keys::{Key, KeyChange, KeyMeta, KeyWatchEvents};
+    use quorate_domain::operations::{LogEntry, LogKind, OutputLine, StepState};
+    use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId, Timestamp};
 
     fn key_changes() -> KeyWatchEvents {
         let (create_revision, mod_revision, version) = (JsonU64(2), JsonU64(u64::MAX), JsonU64(3));

@@ -1,12 +1,15 @@
 //! The tab's EventSource. It is closed while the tab is hidden, because browsers allow only six connections per origin.
 //! `Live` applies its messages.
 
-use super::{Live, StreamState, Subscription, message::Decoder};
+use super::message::Decoder;
+use super::{Live, StreamState, Subscription};
 use crate::routes;
-use leptos::{prelude::*, task::spawn_local};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use send_wrapper::SendWrapper;
 use std::time::Duration;
-use wasm_bindgen::{JsCast, closure::Closure};
+use wasm_bindgen::JsCast;
+use wasm_bindgen::closure::Closure;
 use web_sys::{Event, EventSource, MessageEvent, VisibilityState};
 
 /// SSE event names: the `type` of each message.

@@ -6,27 +6,18 @@
 mod filter;
 mod integrity;
 
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            icon::Icon,
-            table::{Cell, Column, DataTable, Row},
-            time,
-        },
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::{Field, Select},
-        },
-        load::load,
-    },
-    data::{Boxed, PageData},
-    format,
-    navigate::Navigator,
-    pages::page_head,
-    routes, rpc,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::icon::Icon;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::{Field, Select};
+use crate::components::load::load;
+use crate::data::{Boxed, PageData};
+use crate::navigate::Navigator;
+use crate::pages::page_head;
+use crate::{format, routes, rpc};
 use filter::AuditUrlQuery;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;

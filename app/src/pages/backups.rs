@@ -23,31 +23,25 @@ pub(crate) use console_backups::ConsoleBackupsPage;
 pub(crate) use snapshot::SnapshotPage;
 pub(crate) use upload::{UploadTarget, upload_dialog};
 
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            badge::{Tone, badge},
-            empty::empty_state,
-            table::{Cell, Column, DataTable, Row},
-        },
-        forms::{button::Button, field::Select},
-        load::load,
-    },
-    data::{Boxed, PageData, memo},
-    live::Live,
-    pages::page_head,
-    routes,
-    rpc::{self, console::ConsoleBackupsPage},
-    session::Session,
-};
+use crate::clock::Clock;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::Button;
+use crate::components::forms::field::Select;
+use crate::components::load::load;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::pages::page_head;
+use crate::routes;
+use crate::rpc::console::ConsoleBackupsPage;
+use crate::rpc::{self};
+use crate::session::Session;
 use leptos::prelude::*;
 use list::SnapshotList;
-use quorate_domain::{
-    Action, ClusterId, Timestamp,
-    backups::snapshots::{BackupHealth, Snapshot, SnapshotState},
-    clusters::ClusterView,
-};
+use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::{Action, ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 const COLUMNS: [Column; 5] = [

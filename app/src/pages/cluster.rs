@@ -26,48 +26,38 @@ pub(crate) use maintenance::Maintenance;
 pub(crate) use metrics::Metrics;
 pub(crate) use security::Security;
 
-use crate::{
-    clock::Clock,
-    components::{
-        clusters::timeline::{Timeline, merge},
-        display::{
-            facts::fact_list,
-            icon::Icon,
-            problem::problem_page,
-            table::{Cell, Column, DataTable},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-            field::Field,
-        },
-        hosts::host_tasks::host_tasks,
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    kinds,
-    live::{ClusterSignal, Live, StreamState, stale_since},
-    navigate::Navigator,
-    pages::{
-        backups::status,
-        fleet, not_found_error,
-        operations::{approvals::pending_panel, operation_rows},
-        path_id, tab_title,
-    },
-    routes,
-    rpc::{self, clusters::ClusterPage},
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, ClusterId, HostId, MemberId,
-    clusters::{ClusterEvent, ClusterView, ConnectionMode, HealthReason, Scheme, live::LiveMessage},
-    hosts::task::HostTask,
-    monitoring::findings::FindingCode,
-    operations::OperationKind,
-};
+use crate::clock::Clock;
+use crate::components::clusters::timeline::{Timeline, merge};
+use crate::components::display::facts::fact_list;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::problem_page;
+use crate::components::display::table::{Cell, Column, DataTable};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::Field;
+use crate::components::hosts::host_tasks::host_tasks;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::{ClusterSignal, Live, StreamState, stale_since};
+use crate::navigate::Navigator;
+use crate::pages::backups::status;
+use crate::pages::operations::approvals::pending_panel;
+use crate::pages::operations::operation_rows;
+use crate::pages::{fleet, not_found_error, path_id, tab_title};
+use crate::rpc::clusters::ClusterPage;
+use crate::rpc::{self};
+use crate::session::Session;
+use crate::{kinds, routes};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterEvent, ClusterView, ConnectionMode, HealthReason, Scheme};
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::monitoring::findings::FindingCode;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{Action, ClusterId, HostId, MemberId};
 
 /// The maximum number of events in the timeline.
 const MAX_EVENTS: usize = 200;

@@ -10,37 +10,27 @@ mod rows;
 pub(crate) use paging::select_page;
 pub(crate) use rows::{health_cell, revision, versions};
 
-use crate::{
-    clock::{Clock, sleep},
-    components::{
-        clusters::findings::fleet_panel,
-        display::{
-            empty::empty_state,
-            table::{DataTable, Sort},
-        },
-        forms::{
-            button::{ButtonVariant, link_button},
-            search::query_param_signal,
-        },
-        load::load,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    live::{Live, StreamState, stale_since},
-    pages::{backups::status, page_head},
-    routes,
-    rpc::{
-        self,
-        fleet::{FleetPage, PAGE_SIZE},
-    },
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
+use crate::clock::{Clock, sleep};
+use crate::components::clusters::findings::fleet_panel;
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::{DataTable, Sort};
+use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::forms::search::query_param_signal;
+use crate::components::load::load;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::{Live, StreamState, stale_since};
+use crate::pages::backups::status;
+use crate::pages::page_head;
+use crate::rpc::fleet::{FleetPage, PAGE_SIZE};
+use crate::rpc::{self};
+use crate::session::Session;
+use crate::{format, routes};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use leptos_router::hooks::use_query_map;
-use quorate_domain::{
-    Action, ClusterId,
-    clusters::{fleet::SavedFilter, live::LiveMessage},
-};
+use quorate_domain::clusters::fleet::SavedFilter;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{Action, ClusterId};
 use std::time::Duration;
 
 /// After an event, the list is reloaded at most this often.

@@ -16,26 +16,24 @@ pub(crate) mod ssh_keys;
 pub(crate) use live::{live_hosts, reachable_hosts, render_key};
 pub(crate) use rows::host_state;
 
-use crate::{
-    components::{
-        display::{empty::empty_state, table::DataTable},
-        forms::button::{ButtonVariant, link_button},
-        hosts::{known_hosts, trust},
-        keyed::keyed,
-        load::load,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    live::Live,
-    pages::page_head,
-    routes,
-    rpc::{self, bulk_hosts::HostsPage},
-    session::Session,
-};
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::DataTable;
+use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::hosts::{known_hosts, trust};
+use crate::components::keyed::keyed;
+use crate::components::load::load;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::pages::page_head;
+use crate::rpc::bulk_hosts::HostsPage;
+use crate::rpc::{self};
+use crate::session::Session;
+use crate::{format, routes};
 use filter::HostListParams;
 use leptos::prelude::*;
 use live::reload_hosts;
-use quorate_domain::{Action, hosts::HostSummary};
+use quorate_domain::Action;
+use quorate_domain::hosts::HostSummary;
 use rows::{COLUMNS, evaluate, row};
 
 /// The number of rows rendered on the server. The browser adds the rest after hydration.

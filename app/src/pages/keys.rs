@@ -42,36 +42,28 @@ pub(crate) use new_key::{KEY_HINT, parse_prefix};
 pub(crate) use saved_files::file_size_text;
 pub(crate) use snapshot_keys::SnapshotKeys;
 
-use crate::{
-    components::{
-        display::{empty::empty_state, icon::Icon, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-        },
-        layout::dialog::open_while_some,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    error::AppError,
-    live::Live,
-    navigate::Navigator,
-    pages::{
-        cluster::{cluster_header, cluster_not_found, seed_cluster},
-        not_found_error, path_id,
-    },
-    rpc,
-};
+use crate::components::display::empty::empty_state;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::error::AppError;
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::pages::cluster::{cluster_header, cluster_not_found, seed_cluster};
+use crate::pages::{not_found_error, path_id};
+use crate::rpc;
 use browser::{KeyBrowser, NavigationTarget};
 use bulk_menu::BulkMenu;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 use location::BrowserLocation;
-use quorate_domain::{
-    ClusterId,
-    keys::{EditOutcome, EditResult, Key},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::keys::{EditOutcome, EditResult, Key};
 use std::sync::Arc;
 use tree::{NavAction, NavKey, Row, RowKind, Tree};
 

@@ -2,30 +2,27 @@
 
 mod editor;
 
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            icon::Icon,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-        },
-        layout::{dialog::open_while_some, toast::Toasts},
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    pages::{auth::settings, page_head},
-    rpc,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::pages::auth::settings;
+use crate::pages::page_head;
+use crate::rpc;
 use editor::EditedChannel;
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{ProblemKind, monitoring::findings::Severity, notifications::Channel};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ProblemKind;
+use quorate_domain::monitoring::findings::Severity;
+use quorate_domain::notifications::Channel;
 use std::time::Duration;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);

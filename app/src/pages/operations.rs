@@ -3,28 +3,21 @@
 pub(crate) mod approvals;
 pub(crate) mod operation;
 
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            table::{Cell, Column, DataTable, Row},
-        },
-        forms::button::{ButtonVariant, link_button},
-        load::load,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    live::Live,
-    pages::{operations::approvals::pending_panel, page_head},
-    routes, rpc,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId,
-    clusters::live::LiveMessage,
-    operations::{OperationKind, OperationState, OperationSummary},
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::load::load;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::pages::operations::approvals::pending_panel;
+use crate::pages::page_head;
+use crate::{format, routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::operations::{OperationKind, OperationState, OperationSummary};
 
 const COLUMNS: [Column; 6] = [
     Column::text("Operation"),

@@ -3,14 +3,13 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
+use quorate_domain::Problem;
 #[cfg(feature = "ssr")]
 use quorate_domain::auth::oidc::PasswordLoginPolicy;
-use quorate_domain::{
-    Problem,
-    auth::users::{LoginStep, SessionInfo},
-};
+use quorate_domain::auth::users::{LoginStep, SessionInfo};
 use serde::{Deserialize, Serialize};
 
 /// Whether the first admin has yet to be created.

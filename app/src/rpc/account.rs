@@ -3,10 +3,12 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{SessionId, auth::users};
+use quorate_domain::SessionId;
+use quorate_domain::auth::users;
 
 /// Completes a pending login with an authenticator code or a recovery code.
 #[server(prefix = "/rpc", endpoint = "finish_login", protocol = Wire)]

@@ -5,12 +5,10 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
+use quorate_domain::operations::approval::{ApprovalDetail, ApprovalRequest};
 #[cfg(feature = "ssr")]
 use quorate_domain::operations::approval::{ApprovalOutcome, TwoPersonRule};
-use quorate_domain::{
-    ApprovalId, ClusterId, OperationId,
-    operations::approval::{ApprovalDetail, ApprovalRequest},
-};
+use quorate_domain::{ApprovalId, ClusterId, OperationId};
 use serde::{Deserialize, Serialize};
 
 /// The result of an approval. It flattens `ApprovalOutcome`, a tagged enum whose buffering deserializer would enlarge

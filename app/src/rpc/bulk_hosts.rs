@@ -5,11 +5,10 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{
-    HostId,
-    clusters::fleet::{BulkCheckProgress, HostSelection},
-    hosts::{HostSummary, history::HostEvent},
-};
+use quorate_domain::HostId;
+use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::history::HostEvent;
 use serde::{Deserialize, Serialize};
 
 /// The number of host events per page.

@@ -3,17 +3,18 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
 use quorate_core::RawCredentials;
-use quorate_domain::{
-    ClusterId, HostId, SecretId, SnapshotId,
-    backups::snapshots::{self, BackupHealth},
-    clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode, config::MemberConfig, patroni::PatroniScope},
-    hosts::task::HostTask,
-    monitoring::findings::FindingStatus,
-};
+use quorate_domain::backups::snapshots::{self, BackupHealth};
+use quorate_domain::clusters::config::MemberConfig;
+use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::monitoring::findings::FindingStatus;
+use quorate_domain::{ClusterId, HostId, SecretId, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 /// All data for a cluster's page.

@@ -6,10 +6,8 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{
-    VaultId,
-    backups::{console_backup, snapshots},
-};
+use quorate_domain::VaultId;
+use quorate_domain::backups::{console_backup, snapshots};
 use serde::{Deserialize, Serialize};
 
 /// All data for the console backups page.

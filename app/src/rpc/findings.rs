@@ -5,10 +5,8 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::monitoring::findings::{FindingCode, FindingStatus, FleetFindings, Thresholds};
 
 /// The most urgent findings of all clusters.
 #[server(prefix = "/rpc", name = LoadFleetFindings, endpoint = "fleet_findings", protocol = Wire)]

@@ -5,12 +5,11 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots::BackupHealth,
-    clusters::{ClusterView, fleet::SavedFilter},
-    monitoring::history::{MetricMark, MetricRange},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::fleet::SavedFilter;
+use quorate_domain::monitoring::history::{MetricMark, MetricRange};
 #[cfg(feature = "ssr")]
 use quorate_domain::{Timestamp, clusters::fleet::NewMaintenance};
 use serde::{Deserialize, Serialize};

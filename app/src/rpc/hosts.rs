@@ -3,19 +3,16 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
-use quorate_domain::{
-    HostCaId, HostId, HostTaskId, SshKeyId,
-    hosts::{
-        ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost,
-        ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
-        history::HostEvent,
-        ssh_key::SshKey,
-        task::HostTask,
-    },
-    operations::plan::Check,
-};
+use quorate_domain::hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa};
+use quorate_domain::hosts::history::HostEvent;
+use quorate_domain::hosts::ssh_key::SshKey;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::hosts::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost};
+use quorate_domain::operations::plan::Check;
+use quorate_domain::{HostCaId, HostId, HostTaskId, SshKeyId};
 use serde::{Deserialize, Serialize};
 
 /// All data for a host's page.

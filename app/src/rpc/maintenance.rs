@@ -5,12 +5,10 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::space::ConsistencyReport,
-    keys::KeyUsage,
-    operations::defrag_schedule::{DefragSchedule, DefragSettings},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::keys::KeyUsage;
+use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 
 /// Queries etcd for the largest and most frequently written prefixes.
 #[server(prefix = "/rpc", endpoint = "key_usage", protocol = Wire)]

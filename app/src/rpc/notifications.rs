@@ -5,10 +5,8 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{
-    ids::ChannelId,
-    notifications::{Channel, ChannelRequest},
-};
+use quorate_domain::ids::ChannelId;
+use quorate_domain::notifications::{Channel, ChannelRequest};
 
 /// All channels, by name.
 #[server(prefix = "/rpc", endpoint = "channels", protocol = Wire)]

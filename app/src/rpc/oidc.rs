@@ -3,7 +3,8 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
 use quorate_domain::auth::oidc;

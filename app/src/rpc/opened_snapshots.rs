@@ -6,12 +6,9 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots,
-    ids::{DrillId, SnapshotId},
-    keys,
-};
+use quorate_domain::backups::snapshots;
+use quorate_domain::ids::{DrillId, SnapshotId};
+use quorate_domain::{ClusterId, keys};
 
 /// Opens a snapshot, or returns it if it is already open.
 #[server(prefix = "/rpc", endpoint = "open_snapshot", protocol = Wire)]

@@ -7,13 +7,9 @@ use crate::error::AppError;
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
 use quorate_domain::operations::plan::StartOutcome;
-use quorate_domain::{
-    ApprovalId, ClusterId, OperationId,
-    operations::{
-        OperationAction, OperationDetail, OperationSummary,
-        plan::{PlanRequest, PlanView, StartRequest},
-    },
-};
+use quorate_domain::operations::plan::{PlanRequest, PlanView, StartRequest};
+use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary};
+use quorate_domain::{ApprovalId, ClusterId, OperationId};
 use serde::{Deserialize, Serialize};
 
 /// The result of a start request. Exactly one field is set.

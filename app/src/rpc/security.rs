@@ -3,13 +3,12 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    etcd::auth::{EtcdAuth, EtcdPermission},
-    pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
+use quorate_domain::pki::{CertificateStatus, ClientCertificate, ClusterPki, NewClientCertificate};
 #[cfg(feature = "ssr")]
 use {
     quorate_core::keys::EtcdChange,

@@ -6,7 +6,8 @@ use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{ClusterId, ScheduleId, SnapshotId, VaultId, backups::snapshots};
+use quorate_domain::backups::snapshots;
+use quorate_domain::{ClusterId, ScheduleId, SnapshotId, VaultId};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const PAGE_SIZE: u32 = 50;

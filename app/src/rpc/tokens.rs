@@ -5,7 +5,8 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{ClusterId, TokenId, UserId, auth::tokens::TokenSummary};
+use quorate_domain::auth::tokens::TokenSummary;
+use quorate_domain::{ClusterId, TokenId, UserId};
 use serde::{Deserialize, Serialize};
 
 /// The only response that ever contains a token. It deliberately does not implement `Debug`.

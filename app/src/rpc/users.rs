@@ -5,10 +5,8 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-use quorate_domain::{
-    Role, RoleAssignment, SessionId, UserId,
-    auth::users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary},
-};
+use quorate_domain::auth::users::{LoginPolicy, OneTimeCode, SessionSummary, UserSummary};
+use quorate_domain::{Role, RoleAssignment, SessionId, UserId};
 use serde::{Deserialize, Serialize};
 
 /// All data for the users page.

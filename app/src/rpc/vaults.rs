@@ -3,10 +3,12 @@
 #[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
-use crate::{error::AppError, session::SecretInput};
+use crate::error::AppError;
+use crate::session::SecretInput;
 use leptos::prelude::*;
 // These types stay qualified, because each server function generates a type with its own name.
-use quorate_domain::{VaultId, backups::snapshots};
+use quorate_domain::VaultId;
+use quorate_domain::backups::snapshots;
 
 /// All vaults, oldest first.
 #[server(prefix = "/rpc", endpoint = "vaults", protocol = Wire)]

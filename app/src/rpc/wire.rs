@@ -4,22 +4,21 @@
 //! Only argument serialization and response deserialization are generic. Leptos' `Http` protocol is compiled for each
 //! function, at 4 KiB of wasm apiece.
 
-use crate::{error::AppError, json};
-use leptos::{
-    prelude::window,
-    server_fn::{
-        Http, Protocol,
-        client::Client,
-        codec::{Json, PostUrl},
-        error::{FromServerFnError, ServerFnErrorErr},
-        request::Req,
-        server::Server,
-    },
-};
+use crate::error::AppError;
+use crate::json;
+use leptos::prelude::window;
+use leptos::server_fn::client::Client;
+use leptos::server_fn::codec::{Json, PostUrl};
+use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};
+use leptos::server_fn::request::Req;
+use leptos::server_fn::server::Server;
+use leptos::server_fn::{Http, Protocol};
 use send_wrapper::SendWrapper;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::{future::Future, pin::Pin};
+use std::future::Future;
+use std::pin::Pin;
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
 

@@ -1,29 +1,23 @@
 //! The wizard for `add_member`.
 
-use crate::{
-    components::{
-        forms::field::CheckBox,
-        hosts::host_choice::{HostPicker, orphaned_hosts},
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    pages::page_head,
-    wizards::{
-        SourceFields, cluster_and_hosts, form_footer, plan_request, query_param, request_plan, trim_member,
-        wizard_stages,
-    },
+use crate::components::forms::field::CheckBox;
+use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::format;
+use crate::pages::page_head;
+use crate::wizards::{
+    SourceFields, cluster_and_hosts, form_footer, plan_request, query_param, request_plan, trim_member, wizard_stages,
 };
 use leptos::prelude::*;
-use quorate_domain::{
-    clusters::{
-        ClusterView, MemberRole,
-        quorum::{Tolerance, quorum},
-    },
-    hosts::HostSummary,
-    operations::{OperationKind, install::InstallMember, membership::AddMemberParams, plan::PlanView},
-};
+use quorate_domain::clusters::quorum::{Tolerance, quorum};
+use quorate_domain::clusters::{ClusterView, MemberRole};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::install::InstallMember;
+use quorate_domain::operations::membership::AddMemberParams;
+use quorate_domain::operations::plan::PlanView;
 
 #[component]
 pub(crate) fn AddMember() -> AnyView {

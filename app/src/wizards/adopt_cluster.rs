@@ -3,24 +3,20 @@
 //! Credentials are sent once and stored encrypted before planning. The plan and the start request contain only their
 //! ID.
 
-use crate::{
-    components::{
-        forms::field::{Field, Select, TextArea},
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    error::AppError,
-    pages::page_head,
-    rpc,
-    session::SecretInput,
-};
+use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::error::AppError;
+use crate::pages::page_head;
+use crate::rpc;
+use crate::session::SecretInput;
 use leptos::prelude::*;
-use quorate_domain::{
-    Problem,
-    hosts::HostSummary,
-    operations::{OperationKind, adopt::AdoptParams, plan::PlanView},
-};
+use quorate_domain::Problem;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::adopt::AdoptParams;
+use quorate_domain::operations::plan::PlanView;
 
 #[component]
 pub(crate) fn AdoptCluster() -> AnyView {

@@ -1,14 +1,13 @@
 //! The review page of the kinds whose parameters all come from the path.
 
-use crate::{
-    components::task::Task,
-    kinds::{self, EntryPoint},
-    navigate::Navigator,
-    pages::{not_found_error, path_id, path_param},
-    wizards::{plan_signal, request_plan, review_page},
-};
+use crate::components::task::Task;
+use crate::kinds::{self, EntryPoint};
+use crate::navigate::Navigator;
+use crate::pages::{not_found_error, path_id, path_param};
+use crate::wizards::{plan_signal, request_plan, review_page};
 use leptos::prelude::*;
-use quorate_domain::operations::{OperationKind, plan::PlanRequest};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::PlanRequest;
 use serde_json::json;
 
 #[component]

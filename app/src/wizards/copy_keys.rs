@@ -1,33 +1,23 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
-use crate::{
-    components::{
-        forms::field::{Field, Select},
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    pages::{
-        keys::{KEY_HINT, parse_prefix},
-        not_found_error, page_head, path_id,
-    },
-    rpc,
-    wizards::{
-        empty_prefix_warning, form_footer, option, plan_request, plan_signal, prefix_from_query, query_param,
-        request_plan, wizard_stages,
-    },
+use crate::components::forms::field::{Field, Select};
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::pages::keys::{KEY_HINT, parse_prefix};
+use crate::pages::{not_found_error, page_head, path_id};
+use crate::rpc;
+use crate::wizards::{
+    empty_prefix_warning, form_footer, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan,
+    wizard_stages,
 };
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::ClusterView,
-    keys::{CopyKeysParams, ImportMode},
-    operations::{
-        OperationKind,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::keys::{CopyKeysParams, ImportMode};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
 
 #[component]
 pub(crate) fn CopyKeys() -> AnyView {

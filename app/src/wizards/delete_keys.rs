@@ -1,29 +1,23 @@
 //! The wizard for `delete_keys`. It asks only for a prefix; the plan shows the key count, sample keys and the backup
 //! step.
 
-use crate::{
-    components::{forms::field::Field, load::load, task::Task},
-    data::Boxed,
-    pages::{
-        keys::{KEY_HINT, parse_prefix},
-        page_head,
-    },
-    wizards::{
-        empty_prefix_warning, form_footer, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan,
-        wizard_stages,
-    },
+use crate::components::forms::field::Field;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::pages::keys::{KEY_HINT, parse_prefix};
+use crate::pages::page_head;
+use crate::wizards::{
+    empty_prefix_warning, form_footer, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan,
+    wizard_stages,
 };
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::ClusterView,
-    keys::DeleteKeysParams,
-    operations::{
-        OperationKind,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::keys::DeleteKeysParams;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
 
 #[component]
 pub(crate) fn DeleteKeys() -> AnyView {

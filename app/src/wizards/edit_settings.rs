@@ -1,34 +1,24 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
-use crate::{
-    components::{
-        forms::field::{Field, Select, TextArea},
-        load::load,
-        task::Task,
-    },
-    data::Boxed,
-    pages::page_head,
-    wizards::{
-        MIB, form_footer, load_cluster, option, plan_request, plan_signal, request_plan, running_versions,
-        wizard_stages,
-    },
+use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::pages::page_head;
+use crate::wizards::{
+    MIB, form_footer, load_cluster, option, plan_request, plan_signal, request_plan, running_versions, wizard_stages,
 };
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::ClusterView,
-    etcd::{
-        settings::{self, Setting},
-        version::Version,
-    },
-    operations::{
-        OperationKind,
-        membership::{ClusterSettings, SettingsParams},
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
-use std::{collections::BTreeMap, str::FromStr};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::etcd::settings::{self, Setting};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::{ClusterSettings, SettingsParams};
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
+use std::collections::BTreeMap;
+use std::str::FromStr;
 
 #[component]
 pub(crate) fn EditSettings() -> AnyView {

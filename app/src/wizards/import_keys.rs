@@ -5,33 +5,28 @@
 mod options;
 mod preview;
 
-use crate::{
-    components::{
-        display::{problem::ProblemBox, time},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Select,
-            upload::Upload,
-        },
-        keyed::keyed,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    pages::{keys::file_size_text, not_found_error, page_head, path_id},
-    routes, rpc,
-    wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages},
-};
-use leptos::{ev, prelude::*};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Select;
+use crate::components::forms::upload::Upload;
+use crate::components::keyed::keyed;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::pages::keys::file_size_text;
+use crate::pages::{not_found_error, page_head, path_id};
+use crate::wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages};
+use crate::{format, routes, rpc};
+use leptos::ev;
+use leptos::prelude::*;
 use options::OptionFields;
 use preview::Preview;
-use quorate_domain::{
-    ClusterId, KeyFileId, Problem, ProblemKind,
-    clusters::ClusterView,
-    keys::{ImportKeysParams, ImportMode, KeyFile, MAX_FILE_BYTES},
-    operations::{OperationKind, plan::PlanView},
-};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::keys::{ImportKeysParams, ImportMode, KeyFile, MAX_FILE_BYTES};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::PlanView;
+use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
 
 #[component]
 pub(crate) fn ImportKeys() -> AnyView {

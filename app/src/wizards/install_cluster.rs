@@ -8,12 +8,10 @@ mod form;
 mod offer;
 mod pickers;
 
-use crate::{
-    components::load::load,
-    data::{Boxed, PageData},
-    pages::page_head,
-    rpc,
-};
+use crate::components::load::load;
+use crate::data::{Boxed, PageData};
+use crate::pages::page_head;
+use crate::rpc;
 pub(super) use form::{InstallForm, view};
 use leptos::prelude::*;
 pub(super) use pickers::known_issues;

@@ -1,31 +1,22 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
-use crate::{
-    components::{
-        display::problem::problem_page,
-        hosts::host_choice::{HostPicker, orphaned_hosts},
-        load::load,
-        task::Task,
-    },
-    data::Boxed,
-    pages::{not_found_error, page_head, path_param},
-    wizards::{
-        SourceFields, cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, trim_member,
-        wizard_stages,
-    },
+use crate::components::display::problem::problem_page;
+use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::pages::{not_found_error, page_head, path_param};
+use crate::wizards::{
+    SourceFields, cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, trim_member, wizard_stages,
 };
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, MemberId,
-    clusters::{ClusterView, MemberView},
-    hosts::HostSummary,
-    operations::{
-        OperationKind,
-        membership::ReplaceMemberParams,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::clusters::{ClusterView, MemberView};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::ReplaceMemberParams;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, MemberId};
 
 #[component]
 pub(crate) fn ReplaceMember() -> AnyView {

@@ -10,34 +10,29 @@ mod survivors;
 mod unreachable_hosts;
 
 use super::restore_fields::BumpFields;
-use crate::{
-    clock::{Clock, browser_now, sleep},
-    components::{
-        display::{icon::Icon, problem::ProblemBox, table::DataTable, time},
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::Field,
-        },
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    pages::page_head,
-    routes, rpc,
-    wizards::{form_footer, load_cluster, plan_request, query_param, request_plan, wizard_stages},
-};
-use leptos::{ev, prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId, HostId, SnapshotId, Timestamp,
-    backups::snapshots::{RecoverySource, RescueParams, SurvivorSummary},
-    clusters::ClusterView,
-    operations::{
-        OperationKind,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use crate::clock::{Clock, browser_now, sleep};
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::DataTable;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::Field;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::pages::page_head;
+use crate::wizards::{form_footer, load_cluster, plan_request, query_param, request_plan, wizard_stages};
+use crate::{routes, rpc};
+use leptos::ev;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, SurvivorSummary};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use sources::{OptionsUpdate, source_value};
 use std::time::Duration;
 

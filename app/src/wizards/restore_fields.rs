@@ -2,26 +2,19 @@
 //!
 //! Each option states its consequences before a plan is created. Invalid input is reported at its field.
 
-use crate::{
-    components::{
-        display::{empty::empty_state, time},
-        forms::{
-            button::{ButtonVariant, link_button},
-            field::Field,
-            radio::{RadioOption, radio_group},
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format, routes,
-};
+use crate::components::display::empty::empty_state;
+use crate::components::display::time;
+use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::forms::field::Field;
+use crate::components::forms::radio::{RadioOption, radio_group};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::{format, routes};
 use leptos::prelude::*;
-use quorate_domain::{
-    SnapshotId,
-    backups::snapshots::{RevisionBump, Snapshot},
-    json_u64::JsonU64,
-    problem::FieldError,
-};
+use quorate_domain::SnapshotId;
+use quorate_domain::backups::snapshots::{RevisionBump, Snapshot};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::problem::FieldError;
 
 const MAX_LISTED_SNAPSHOTS: usize = 20;
 

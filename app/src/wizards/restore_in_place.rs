@@ -3,26 +3,24 @@
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
-use crate::{
-    components::{display::icon::Icon, forms::field::Field, load::load, task::Task},
-    data::{Boxed, PageData, memo},
-    live::Live,
-    pages::{fleet, not_found_error, page_head, path_id},
-    rpc,
-    wizards::{form_footer, plan_request, query_param, request_plan, wizard_stages},
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    ClusterId, SnapshotId,
-    backups::snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState},
-    clusters::ClusterView,
-    operations::{
-        OperationKind,
-        plan::{PlanRequest, PlanView},
-    },
-    plural::all_members_stop,
-    problem::FieldError,
-};
+use crate::components::display::icon::Icon;
+use crate::components::forms::field::Field;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::pages::{fleet, not_found_error, page_head, path_id};
+use crate::rpc;
+use crate::wizards::{form_footer, plan_request, query_param, request_plan, wizard_stages};
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::backups::snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::plural::all_members_stop;
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, SnapshotId};
 
 #[component]
 pub(crate) fn RestoreInPlace() -> AnyView {

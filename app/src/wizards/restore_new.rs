@@ -3,30 +3,24 @@
 //! It reuses the install form, with the snapshot and the revision bump above it. Install errors appear at that form's
 //! fields.
 
-use super::{install_cluster, restore_fields::BumpFields};
-use crate::{
-    components::{
-        display::{icon::Icon, problem::problem_view, time},
-        load::load,
-    },
-    data::{Boxed, PageData},
-    error::AppError,
-    format,
-    pages::{not_found_error, page_head, path_id},
-    rpc,
-    wizards::{plan_request, wizard_stages},
-};
+use super::install_cluster;
+use super::restore_fields::BumpFields;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::problem_view;
+use crate::components::display::time;
+use crate::components::load::load;
+use crate::data::{Boxed, PageData};
+use crate::error::AppError;
+use crate::pages::{not_found_error, page_head, path_id};
+use crate::wizards::{plan_request, wizard_stages};
+use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Problem, ProblemKind, SnapshotId,
-    backups::snapshots::{RestoreNewParams, Snapshot},
-    hosts::HostSummary,
-    operations::{
-        OperationKind,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
 /// The prefix of the install fields in this kind's parameters.
 const INSTALL_FIELD_PREFIX: &str = "install.";

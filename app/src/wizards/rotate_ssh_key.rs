@@ -2,9 +2,12 @@
 //! the remaining hosts.
 
 use super::{plan_request, query_param, request_plan, review_page};
-use crate::{components::task::Task, navigate::Navigator, routes};
+use crate::components::task::Task;
+use crate::navigate::Navigator;
+use crate::routes;
 use leptos::prelude::*;
-use quorate_domain::{hosts::ssh_key::RotateSshKeyParams, operations::OperationKind};
+use quorate_domain::hosts::ssh_key::RotateSshKeyParams;
+use quorate_domain::operations::OperationKind;
 
 #[component]
 pub(crate) fn RotateSshKey() -> AnyView {

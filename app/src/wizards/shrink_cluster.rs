@@ -1,24 +1,20 @@
 //! The wizard for `shrink_cluster`. It asks for the number of voters to keep; the plan decides which members are
 //! removed and in which order.
 
-use crate::{
-    components::{forms::field::Field, load::load, task::Task},
-    data::Boxed,
-    format,
-    pages::page_head,
-    wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages},
-};
+use crate::components::forms::field::Field;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::format;
+use crate::pages::page_head;
+use crate::wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages};
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::ClusterView,
-    operations::{
-        OperationKind,
-        membership::ShrinkParams,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::ShrinkParams;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
 
 #[component]
 pub(crate) fn ShrinkCluster() -> AnyView {

@@ -1,24 +1,21 @@
 //! The wizard for `update_member_urls`. The fields start with the member's current URLs, and the planner validates
 //! them.
 
-use crate::{
-    components::{display::problem::problem_page, forms::field::Field, load::load, task::Task},
-    data::Boxed,
-    pages::{not_found_error, page_head, path_param},
-    wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages},
-};
+use crate::components::display::problem::problem_page;
+use crate::components::forms::field::Field;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::pages::{not_found_error, page_head, path_param};
+use crate::wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages};
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, MemberId,
-    clusters::{ClusterView, MemberView},
-    hosts::HostSummary,
-    operations::{
-        OperationKind,
-        membership::UpdateUrlsParams,
-        plan::{PlanRequest, PlanView},
-    },
-    problem::FieldError,
-};
+use quorate_domain::clusters::{ClusterView, MemberView};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::UpdateUrlsParams;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, MemberId};
 
 #[component]
 pub(crate) fn UpdateMemberUrls() -> AnyView {

@@ -1,31 +1,24 @@
 //! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate
 //! releases.
 
-use crate::{
-    components::{
-        forms::field::{CheckBox, Field, Select},
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    pages::page_head,
-    wizards::{
-        SourceFields, form_footer, install_cluster::known_issues, load_cluster, option, plan_request, plan_signal,
-        query_param, request_plan, running_versions, source_options, wizard_stages,
-    },
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::pages::page_head;
+use crate::wizards::install_cluster::known_issues;
+use crate::wizards::{
+    SourceFields, form_footer, load_cluster, option, plan_request, plan_signal, query_param, request_plan,
+    running_versions, source_options, wizard_stages,
 };
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::ClusterView,
-    etcd::version::{DATA_DATE, OFFERED, Version},
-    operations::{
-        OperationKind,
-        plan::{PlanRequest, PlanView},
-        upgrade::UpgradeParams,
-    },
-    problem::FieldError,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::etcd::version::{DATA_DATE, OFFERED, Version};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::operations::upgrade::UpgradeParams;
+use quorate_domain::problem::FieldError;
 
 const OTHER: &str = "other";
 

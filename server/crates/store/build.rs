@@ -1,7 +1,9 @@
 //! Lists the migrations for `src/migrations.rs` to embed. `sqlx::migrate!` would compile SQLite and Tokio a second
 //! time.
 
-use std::{env, fmt::Write, fs, io, path::Path};
+use std::fmt::Write;
+use std::path::Path;
+use std::{env, fs, io};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let directory = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../../../migrations");

@@ -1,27 +1,18 @@
 //! `/api/v1/approvals`: approval requests and the two-person rule. Starting a plan that has `second_person` set creates
 //! a request.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::{self, ApiProblem, ProblemBody},
-    },
-    state::AppState,
-};
-use axum::{
-    Json,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::{self, ApiProblem, ProblemBody};
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use quorate_core::permit::act;
-use quorate_domain::{
-    ApprovalId, ClusterId, Scope,
-    operations::approval::{
-        ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, DecisionReason, TwoPersonRule,
-        TwoPersonRuleStatus,
-    },
+use quorate_domain::operations::approval::{
+    ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, DecisionReason, TwoPersonRule, TwoPersonRuleStatus,
 };
+use quorate_domain::{ApprovalId, ClusterId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -1,14 +1,12 @@
 //! `/api/v1/audit`: listing, exporting and verifying the audit log.
 
-use crate::{
-    api::{
-        caller::{Caller, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-    transfers::audit::{AuditFileQuery, export_response},
-};
-use axum::{Json, extract::State, response::Response};
+use crate::api::caller::{Caller, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use crate::transfers::audit::{AuditFileQuery, export_response};
+use axum::Json;
+use axum::extract::State;
+use axum::response::Response;
 use quorate_core::permit::act;
 use quorate_domain::audit::{AuditEvent, AuditFilter, AuditPage, AuditVerdict};
 use serde::Deserialize;

@@ -1,19 +1,14 @@
 //! `/api/v1/hosts/labels` and `/api/v1/hosts/checks`: bulk actions on hosts.
 
-use crate::{
-    api::{
-        caller::{Body, Caller},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    HostId, Problem,
-    clusters::fleet::{BulkCheckProgress, HostSelection},
-};
+use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::{HostId, Problem};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

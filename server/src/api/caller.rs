@@ -3,22 +3,23 @@
 //! Only a bearer token authenticates a request; cookies are ignored. Invalid input gets a problem response, never plain
 //! text.
 
-use crate::{api::problem::ApiProblem, http::peer::client_address, state::AppState};
-use axum::{
-    Json,
-    extract::{FromRequest, FromRequestParts, Path, Query, Request, State, rejection::JsonRejection},
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
-use http::{HeaderMap, header, request::Parts};
-use quorate_core::{
-    Console,
-    actor::{Actor, AuthMethod},
-    permit::{Act, Permit},
-};
+use crate::api::problem::ApiProblem;
+use crate::http::peer::client_address;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http::request::Parts;
+use http::{HeaderMap, header};
+use quorate_core::Console;
+use quorate_core::actor::{Actor, AuthMethod};
+use quorate_core::permit::{Act, Permit};
 use quorate_domain::{Problem, ProblemKind, Scope};
 use serde::de::DeserializeOwned;
-use std::{fmt::Display, str::FromStr};
+use std::fmt::Display;
+use std::str::FromStr;
 
 /// The actor that the request's token belongs to.
 #[derive(Clone, Debug)]

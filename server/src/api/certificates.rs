@@ -1,21 +1,16 @@
 //! A cluster's CA, its member certificates and certificates for its clients.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Ids};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    pki::{
-        AutoRenew, CertificateStatus, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate,
-    },
+use quorate_domain::pki::{
+    AutoRenew, CertificateStatus, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate,
 };
+use quorate_domain::{ClusterId, Scope};
 
 /// Get a cluster's CA
 ///

@@ -1,25 +1,21 @@
 //! `/api/v1/clusters`: cluster status, events, configuration and logs. Status responses come from memory and do not
 //! query etcd.
 
-use crate::{
-    api::{
-        caller::{Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, MemberId, Scope, SnapshotId, Timestamp,
-    backups::snapshots::SurvivorSummary,
-    clusters::{
-        ClusterEvent, ClusterView, Health, MemberView, config::MemberConfig, journal::MemberJournal,
-        patroni::PatroniScope, quorum::Tolerance,
-    },
-    operations::OperationKind,
-};
+use quorate_domain::backups::snapshots::SurvivorSummary;
+use quorate_domain::clusters::config::MemberConfig;
+use quorate_domain::clusters::journal::MemberJournal;
+use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::clusters::quorum::Tolerance;
+use quorate_domain::clusters::{ClusterEvent, ClusterView, Health, MemberView};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{ClusterId, MemberId, Scope, SnapshotId, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};

@@ -1,20 +1,16 @@
 //! A cluster's connection settings and the operations that they allow.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids},
-        credentials::Credentials,
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Ids};
+use crate::api::credentials::Credentials;
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
-use quorate_core::{RawCredentials, permit::act};
-use quorate_domain::{
-    ClusterId, HostId, Scope,
-    clusters::{Capability, ClusterMemberRecord, ConnectionMode},
-};
+use quorate_core::RawCredentials;
+use quorate_core::permit::act;
+use quorate_domain::clusters::{Capability, ClusterMemberRecord, ConnectionMode};
+use quorate_domain::{ClusterId, HostId, Scope};
 use serde::Deserialize;
 use utoipa::ToSchema;
 

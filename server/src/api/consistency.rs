@@ -1,15 +1,13 @@
 //! The consistency check.
 
-use crate::{
-    api::{
-        caller::{Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::{ClusterId, Scope, clusters::space::ConsistencyReport};
+use quorate_domain::clusters::space::ConsistencyReport;
+use quorate_domain::{ClusterId, Scope};
 
 /// Check the consistency of a cluster
 ///

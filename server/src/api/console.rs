@@ -1,19 +1,14 @@
 //! `/api/v1/console/backups`: backups of the console's own database. `quorate restore` restores them.
 
-use crate::{
-    api::{
-        caller::{Body, Caller},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    VaultId,
-    backups::console_backup::{ConsoleBackup, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule},
-};
+use quorate_domain::VaultId;
+use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule};
 use serde::Deserialize;
 use utoipa::ToSchema;
 

@@ -1,15 +1,13 @@
 //! `/api/v1/credentials`: the certificates and logins of clusters. They are write-only.
 
-use crate::{
-    api::{
-        caller::{Body, Caller},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
-use quorate_core::{RawCredentials, permit::act};
+use quorate_core::RawCredentials;
+use quorate_core::permit::act;
 use quorate_domain::SecretId;
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};

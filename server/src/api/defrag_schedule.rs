@@ -1,19 +1,14 @@
 //! A cluster's defragmentation schedule.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    operations::defrag_schedule::{DefragSchedule, DefragSettings},
-};
+use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
+use quorate_domain::{ClusterId, Scope};
 
 /// Get the defragmentation schedule
 ///

@@ -1,13 +1,10 @@
 //! `/api/v1/prometheus/targets`: HTTP service discovery of etcd members.
 
-use crate::{
-    api::{
-        caller::{Caller, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Caller, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
 use quorate_domain::clusters::discovery::{TargetGroup, target_groups};
 use serde::Deserialize;

@@ -1,20 +1,15 @@
 //! `/api/v1/drills`: restore drills. A drill runs in the background and leaves nothing behind except its own record.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots::{Drill, NewDrill},
-    ids::{DrillId, SnapshotId},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::{Drill, NewDrill};
+use quorate_domain::ids::{DrillId, SnapshotId};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

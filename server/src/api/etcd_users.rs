@@ -1,19 +1,15 @@
 //! `/api/v1/clusters/{id}/etcd-auth`, `etcd-users` and `etcd-roles`: etcd's own users and roles.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Ids};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
-use quorate_core::{keys::EtcdChange, permit::act};
-use quorate_domain::{
-    ClusterId, Scope,
-    etcd::auth::{EtcdAuth, EtcdPermission},
-};
+use quorate_core::keys::EtcdChange;
+use quorate_core::permit::act;
+use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission};
+use quorate_domain::{ClusterId, Scope};
 use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -1,18 +1,13 @@
 //! Findings, their settings, and alerts.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus},
-};
+use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus};
+use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -1,20 +1,15 @@
 //! Cluster labels, maintenance windows, trends and saved filters.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    clusters::fleet::{Maintenance, NewMaintenance, SavedFilter},
-    monitoring::trend::Trend,
-};
+use quorate_domain::clusters::fleet::{Maintenance, NewMaintenance, SavedFilter};
+use quorate_domain::monitoring::trend::Trend;
+use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

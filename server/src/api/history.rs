@@ -1,18 +1,13 @@
 //! Metric history.
 
-use crate::{
-    api::{
-        caller::{Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    monitoring::history::{MetricHistory, MetricRange},
-};
+use quorate_domain::monitoring::history::{MetricHistory, MetricRange};
+use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

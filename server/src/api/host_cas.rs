@@ -1,19 +1,14 @@
 //! `/api/v1/host-cas`: SSH host certificate authorities, and known_hosts entries for hosts that are not trusted yet.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    HostCaId,
-    hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa},
-};
+use quorate_domain::HostCaId;
+use quorate_domain::hosts::ca::{HostCa, KnownHostsImportResult, KnownHostsLines, NewHostCa};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

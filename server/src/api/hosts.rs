@@ -1,23 +1,18 @@
 //! `/api/v1/hosts` and the console's public SSH key.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Ids, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    HostId, HostTaskId, SshKeyId,
-    hosts::{
-        ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost, ca::KnownHostsLines, history::HostEvent,
-        task::HostTask,
-    },
-    operations::plan::Check,
-};
+use quorate_domain::hosts::ca::KnownHostsLines;
+use quorate_domain::hosts::history::HostEvent;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::hosts::{ConsoleKey, Elevation, HostSummary, KeyInstallResult, NewHost};
+use quorate_domain::operations::plan::Check;
+use quorate_domain::{HostId, HostTaskId, SshKeyId};
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

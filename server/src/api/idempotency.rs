@@ -5,10 +5,8 @@
 //! duplicate operation.
 
 use quorate_domain::{OperationId, Problem, ProblemKind, Timestamp};
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 const RETENTION_MILLIS: u64 = 24 * 60 * 60 * 1000;

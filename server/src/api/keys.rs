@@ -9,21 +9,16 @@ pub mod rules;
 pub mod search;
 pub mod values;
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Problem, Scope,
-    json_u64::JsonU64,
-    keys::{IndexState, Key, KeyPage, KeyQuery, KeySettings},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexState, Key, KeyPage, KeyQuery, KeySettings};
+use quorate_domain::{ClusterId, Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -1,19 +1,14 @@
 //! `/api/v1/notification-channels`: destinations for alerts. URLs and credentials are never returned.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ids::ChannelId,
-    notifications::{Channel, ChannelRequest},
-};
+use quorate_domain::ids::ChannelId;
+use quorate_domain::notifications::{Channel, ChannelRequest};
 
 /// List notification channels
 ///

@@ -1,13 +1,10 @@
 //! `/api/v1/single-sign-on`: OpenID Connect settings. The client secret is write-only.
 
-use crate::{
-    api::{
-        caller::{Body, Caller},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::auth::oidc::{Oidc, OidcSettings, OidcTestResult};

@@ -3,22 +3,17 @@
 //! Their keys are read through `/clusters/{id}/keys…`. Those routes accept an opened snapshot's ID as the cluster ID
 //! and refuse all writes to it.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    backups::snapshots::{ExtractKeysRequest, OpenedSnapshot},
-    ids::SnapshotId,
-    keys::KeyFile,
-};
+use quorate_domain::backups::snapshots::{ExtractKeysRequest, OpenedSnapshot};
+use quorate_domain::ids::SnapshotId;
+use quorate_domain::keys::KeyFile;
+use quorate_domain::{ClusterId, Scope};
 
 /// Open a snapshot for browsing
 ///

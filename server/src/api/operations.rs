@@ -1,27 +1,17 @@
 //! `/api/v1/operations`: starting, monitoring and controlling operations of every kind.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::{self, ApiProblem, ProblemBody},
-    },
-    events,
-    state::AppState,
-};
-use axum::{
-    Json,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::{self, ApiProblem, ProblemBody};
+use crate::events;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::act;
-use quorate_domain::{
-    ApprovalId, ClusterId, OperationId, Problem, ProblemKind,
-    operations::{
-        OperationAction, OperationDetail, OperationSummary, OutputLine,
-        plan::{StartOutcome, StartRequest},
-    },
-};
+use quorate_domain::operations::plan::{StartOutcome, StartRequest};
+use quorate_domain::operations::{OperationAction, OperationDetail, OperationSummary, OutputLine};
+use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;

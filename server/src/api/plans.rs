@@ -1,13 +1,10 @@
 //! `/api/v1/plans`: creates plans without changing anything.
 
-use crate::{
-    api::{
-        caller::{Body, Caller},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_domain::operations::plan::{PlanRequest, PlanView};
 
 /// Create a plan

@@ -2,16 +2,16 @@
 //!
 //! The status, kind and message come from the domain's `Problem`. No other error details leave the console.
 
-use axum::{
-    Json,
-    body::Body,
-    extract::Request,
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use quorate_core::error::CoreError;
-use quorate_domain::{Problem, ProblemKind, operations::plan::PlanView, problem::FieldError};
+use quorate_domain::operations::plan::PlanView;
+use quorate_domain::problem::FieldError;
+use quorate_domain::{Problem, ProblemKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 

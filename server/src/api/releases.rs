@@ -1,13 +1,10 @@
 //! `/api/v1/releases`: the installable etcd releases.
 
-use crate::{
-    api::{
-        caller::{Caller, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Caller, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
 use quorate_domain::etcd::version::VersionOffer;
 use serde::Deserialize;

@@ -1,19 +1,14 @@
 //! `/api/v1/clusters/{id}/schedules`: snapshot schedules.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Ids, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, ScheduleId, Scope,
-    backups::snapshots::{NewSchedule, NextRun, Schedule},
-};
+use quorate_domain::backups::snapshots::{NewSchedule, NextRun, Schedule};
+use quorate_domain::{ClusterId, ScheduleId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -1,10 +1,10 @@
 //! `/api/v1/serving`: the console's public URL and TLS certificate.
 
-use crate::{
-    api::{caller::Caller, problem::ApiProblem},
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::Caller;
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
 use quorate_domain::auth::serving::ServingInfo;
 

@@ -1,17 +1,15 @@
 //! `/api/v1/sessions` and `/api/v1/users/{id}/sessions`: browser sessions. No response contains a value that works as a
 //! cookie.
 
-use crate::{
-    api::{
-        caller::{Caller, Id, Ids},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Caller, Id, Ids};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{SessionId, UserId, auth::users::SessionSummary};
+use quorate_domain::auth::users::SessionSummary;
+use quorate_domain::{SessionId, UserId};
 
 /// List all sessions
 ///

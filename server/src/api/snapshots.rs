@@ -2,21 +2,19 @@
 //!
 //! Files are streamed. A download has a length and an ETag. An upload is stored completely or not at all.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-    transfers::snapshots::{SnapshotUpload, download_response, store_upload},
-};
-use axum::{Json, body::Body as RawBody, extract::State, response::Response};
+use crate::api::caller::{Body, Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use crate::transfers::snapshots::{SnapshotUpload, download_response, store_upload};
+use axum::Json;
+use axum::body::Body as RawBody;
+use axum::extract::State;
+use axum::response::Response;
 use http::{HeaderMap, Method, StatusCode};
-use quorate_core::{SnapshotFilter, permit::act};
-use quorate_domain::{
-    ClusterId, Problem, Scope, SnapshotId, VaultId,
-    backups::snapshots::{BackupHealth, Snapshot, SnapshotBundle, SnapshotCursor, SnapshotState},
-};
+use quorate_core::SnapshotFilter;
+use quorate_core::permit::act;
+use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotBundle, SnapshotCursor, SnapshotState};
+use quorate_domain::{ClusterId, Problem, Scope, SnapshotId, VaultId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

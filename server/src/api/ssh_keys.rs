@@ -1,16 +1,15 @@
 //! `/api/v1/ssh-keys`: SSH keys and agents for logging in to hosts, other than the console's own key.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
-use quorate_core::{hosts::ssh_keys::NewSshKey, permit::act};
-use quorate_domain::{SshKeyId, hosts::ssh_key::SshKey};
+use quorate_core::hosts::ssh_keys::NewSshKey;
+use quorate_core::permit::act;
+use quorate_domain::SshKeyId;
+use quorate_domain::hosts::ssh_key::SshKey;
 use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;

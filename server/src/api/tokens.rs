@@ -1,19 +1,14 @@
 //! `/api/v1/tokens`: API tokens. A token's secret appears only in the response that creates it.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    TokenId,
-    auth::tokens::{CreateToken, TokenSummary},
-};
+use quorate_domain::TokenId;
+use quorate_domain::auth::tokens::{CreateToken, TokenSummary};
 use secrecy::ExposeSecret;
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -1,19 +1,14 @@
 //! `/api/v1/users`: users and service accounts. Only a token that was created on the command line can change them.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    Problem, ProblemKind, Role, RoleAssignment, UserId,
-    auth::users::{LoginPolicy, OneTimeCode, UserSummary},
-};
+use quorate_domain::auth::users::{LoginPolicy, OneTimeCode, UserSummary};
+use quorate_domain::{Problem, ProblemKind, Role, RoleAssignment, UserId};
 use serde::Deserialize;
 use utoipa::ToSchema;
 

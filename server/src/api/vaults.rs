@@ -1,20 +1,16 @@
 //! `/api/v1/vaults`: backup storage for snapshots. Secrets are write-only.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
-use quorate_core::{backups::storage::NewVaultSecrets, permit::act};
-use quorate_domain::{
-    VaultId,
-    backups::snapshots::{NewVault, Vault, VaultLocation},
-    json_u64::JsonU64,
-};
+use quorate_core::backups::storage::NewVaultSecrets;
+use quorate_core::permit::act;
+use quorate_domain::VaultId;
+use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
+use quorate_domain::json_u64::JsonU64;
 use secrecy::SecretString;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -1,22 +1,17 @@
 //! `quorate user …`: user administration from the command line.
 
-use crate::{
-    serve::{self, StartError},
-    settings::Settings,
-};
+use crate::serve::{self, StartError};
+use crate::settings::Settings;
 use clap::{Subcommand, ValueEnum};
 use nix::sys::termios::{self, LocalFlags, SetArg, Termios};
-use quorate_core::{Actor, Console, Permit, act, clock::SystemClock};
-use quorate_domain::{
-    ClusterRole, Role, RoleAssignment, Scope,
-    auth::users::{LoginPolicy, TwoFactorRequirement, UserState},
-};
+use quorate_core::clock::SystemClock;
+use quorate_core::{Actor, Console, Permit, act};
+use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement, UserState};
+use quorate_domain::{ClusterRole, Role, RoleAssignment, Scope};
 use secrecy::SecretString;
-use std::{
-    io::{BufRead, IsTerminal, Stdin, Write},
-    str::FromStr,
-    sync::Arc,
-};
+use std::io::{BufRead, IsTerminal, Stdin, Write};
+use std::str::FromStr;
+use std::sync::Arc;
 
 /// User commands.
 #[derive(Subcommand)]

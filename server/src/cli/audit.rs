@@ -1,8 +1,10 @@
 //! `quorate audit …`: verifies the audit log.
 
-use crate::{serve::StartError, settings::Settings};
+use crate::serve::StartError;
+use crate::settings::Settings;
 use clap::Subcommand;
-use quorate_core::{actor::Actor, permit::act};
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
 use quorate_domain::Scope;
 use std::process::ExitCode;
 

@@ -4,27 +4,20 @@
 //! verified, and replaces an existing database only with `--replace`. `backup` writes its messages to standard error,
 //! because standard output can carry the backup.
 
-use crate::{
-    serve::{self, StartError},
-    settings::Settings,
-};
+use crate::serve::{self, StartError};
+use crate::settings::Settings;
 use clap::Args;
-use quorate_core::{
-    AfterRestore,
-    clock::{Clock, SystemClock},
-};
-use quorate_domain::{
-    backups::{console_backup::ConsoleBackup, snapshots::SnapshotState},
-    plural::pluralize,
-};
+use quorate_core::AfterRestore;
+use quorate_core::clock::{Clock, SystemClock};
+use quorate_domain::backups::console_backup::ConsoleBackup;
+use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::plural::pluralize;
 use quorate_store::{DATABASE_FILE, DatabaseBackup, KEY_FILE, MasterKey, StagedBackup};
-use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, IsTerminal, Read, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, IsTerminal, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The path that means standard input or output.
 const STDIO: &str = "-";

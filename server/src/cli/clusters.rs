@@ -1,7 +1,8 @@
 //! `quorate cluster …`: emergency overrides on the console's host, for when no approver is available.
 
 use super::accounts::open_console;
-use crate::{serve::StartError, settings::Settings};
+use crate::serve::StartError;
+use crate::settings::Settings;
 use clap::Subcommand;
 
 /// Cluster commands.

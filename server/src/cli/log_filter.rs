@@ -1,6 +1,7 @@
 //! Parses the `log` setting. `tracing` reads any unknown word as a module name, which would turn all logging off.
 
-use tracing_subscriber::{EnvFilter, filter::LevelFilter};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 
 /// Accepts the level names of syslog and etcd too. Fails if the filter is only a word that looks like a misspelled
 /// level.

@@ -2,7 +2,8 @@
 
 use clap::Command;
 use clap_complete::Shell;
-use std::{fs, io, path::Path};
+use std::path::Path;
+use std::{fs, io};
 
 /// Writes one man page per command to `man1`, and the completion scripts to `completions`.
 pub(super) fn write(directory: &Path) -> io::Result<()> {

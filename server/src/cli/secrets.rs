@@ -1,14 +1,10 @@
 //! `quorate secrets …`: master key rotation.
 
-use crate::{
-    serve::{self, StartError},
-    settings::Settings,
-};
+use crate::serve::{self, StartError};
+use crate::settings::Settings;
 use clap::Subcommand;
-use quorate_core::{
-    actor::Actor,
-    clock::{Clock, SystemClock},
-};
+use quorate_core::actor::Actor;
+use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::plural::pluralize;
 use quorate_store::{RotationReport, rotate_master_key};
 

@@ -2,13 +2,12 @@
 //! go to standard error.
 
 use super::accounts::open_console;
-use crate::{serve::StartError, settings::Settings};
+use crate::serve::StartError;
+use crate::settings::Settings;
 use clap::Subcommand;
 use quorate_core::{Actor, Console, act};
-use quorate_domain::{
-    Role, Scope, TokenId,
-    auth::tokens::{CreateToken, TokenExpiry, TokenStatus},
-};
+use quorate_domain::auth::tokens::{CreateToken, TokenExpiry, TokenStatus};
+use quorate_domain::{Role, Scope, TokenId};
 use secrecy::ExposeSecret;
 
 /// API token commands.

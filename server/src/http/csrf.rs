@@ -3,15 +3,14 @@
 //! Every request other than a plain page load must be same-origin. That includes server functions and the event stream,
 //! whatever their method. `/api/v1` accepts no cookie and is exempt.
 
-use axum::{
-    extract::Request,
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, Method, header};
 use quorate_domain::{Problem, ProblemKind};
 
-use crate::{api::problem::ApiProblem, sign_on};
+use crate::api::problem::ApiProblem;
+use crate::sign_on;
 
 /// Middleware that rejects cross-site requests.
 pub async fn check(request: Request, next: Next) -> Response {

@@ -3,12 +3,11 @@
 //! Each request gets a new CSP nonce. Only the page renderer (through [`CspNonce`]) and the response header have it.
 //! The policy never allows `unsafe-inline`.
 
-use axum::{
-    extract::{Request, State},
-    middleware::Next,
-    response::Response,
-};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, header};
 
 /// The nonce of this request's scripts.

@@ -3,19 +3,17 @@
 //! `X-Forwarded-For` is accepted only from a trusted proxy. To prevent DNS rebinding, `Host` must be the public URL or
 //! a loopback name. After this layer every request has a `Host` header, including HTTP/2 requests.
 
-use crate::{
-    api::problem::ApiProblem,
-    http::{cidr::Cidr, public_url::PublicUrl},
-    tls::Peer,
-};
-use axum::{
-    extract::{ConnectInfo, Request, State},
-    middleware::Next,
-    response::{IntoResponse, Response},
-};
+use crate::api::problem::ApiProblem;
+use crate::http::cidr::Cidr;
+use crate::http::public_url::PublicUrl;
+use crate::tls::Peer;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use http::{Extensions, HeaderMap, HeaderValue, header};
 use quorate_domain::{Problem, ProblemKind};
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 /// The client's address, for rate limiting, the audit log and access to `/metrics`.
 #[derive(Clone, Copy, Debug)]

@@ -4,11 +4,9 @@
 //! origins.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use std::{
-    fmt,
-    net::{IpAddr, SocketAddr},
-    str::FromStr,
-};
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 
 /// An origin, such as `https://quorate.example.net` or `http://127.0.0.1:3000`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,19 +6,18 @@
 
 use super::cookie_name;
 use crate::http::public_url::PublicUrl;
-use axum::{
-    extract::{Request, State},
-    middleware::Next,
-    response::Response,
-};
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use quorate_core::{Console, CoreError, KNOWN_BROWSER_TTL_SECONDS, auth::sessions::PENDING_LOGIN_TTL_MILLIS};
-use serde::{Serialize, de::DeserializeOwned};
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
-use tower_sessions::{cookie::Cookie, session::Id};
+use quorate_core::auth::sessions::PENDING_LOGIN_TTL_MILLIS;
+use quorate_core::{Console, CoreError, KNOWN_BROWSER_TTL_SECONDS};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+use tower_sessions::cookie::Cookie;
+use tower_sessions::session::Id;
 
 /// Browsers drop a cookie that is much larger than this, counting its name and attributes.
 const MAX_VALUE_BYTES: usize = 3800;

@@ -5,16 +5,17 @@
 
 use super::{IDLE_TIMEOUT_MILLIS, LOGIN_KEY, Login, MAX_LIFETIME_MILLIS};
 use async_trait::async_trait;
-use quorate_core::{Console, auth::sessions::PENDING_LOGIN_TTL_MILLIS, error::chain};
+use quorate_core::Console;
+use quorate_core::auth::sessions::PENDING_LOGIN_TTL_MILLIS;
+use quorate_core::error::chain;
 use quorate_domain::{SessionId, Timestamp};
 use quorate_store::SessionRow;
-use std::{collections::HashMap, fmt};
+use std::collections::HashMap;
+use std::fmt;
 use time::OffsetDateTime;
-use tower_sessions::{
-    SessionStore,
-    session::{Id, Record},
-    session_store::{Error, Result},
-};
+use tower_sessions::SessionStore;
+use tower_sessions::session::{Id, Record};
+use tower_sessions::session_store::{Error, Result};
 
 type SessionData = HashMap<String, serde_json::Value>;
 

@@ -1,14 +1,17 @@
 //! Loads a certificate and its private key from PEM files, and verifies that they match.
 
 use super::TlsError;
-use quorate_domain::{Timestamp, auth::serving::ServedCertificate};
-use rustls::{
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    sign::CertifiedKey,
-};
+use quorate_domain::Timestamp;
+use quorate_domain::auth::serving::ServedCertificate;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
-use std::{net::IpAddr, path::Path, sync::Arc};
-use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certificate};
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// A certificate and key that are ready to be served.
 pub(super) struct CertificatePair {

@@ -5,15 +5,14 @@
 
 use super::{TlsError, pair};
 use crate::http::public_url::PublicUrl;
-use quorate_domain::{Timestamp, auth::serving::ServedCertificate};
+use quorate_domain::Timestamp;
+use quorate_domain::auth::serving::ServedCertificate;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
-use std::{
-    fs,
-    io::Write,
-    net::IpAddr,
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-};
+use std::fs;
+use std::io::Write;
+use std::net::IpAddr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 

@@ -2,7 +2,8 @@
 
 use super::*;
 use quorate_testkit::pki::Pki;
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 fn write_pair(dir: &Path, certificate: &str, key: &str) -> TlsMode {
     let tls = TlsMode::Files { certificate: dir.join("cert.pem"), key: dir.join("key.pem") };

@@ -1,19 +1,19 @@
 //! The audit log download. An error before the first byte is a problem response; a later error aborts the transfer.
 
-use crate::{
-    api::{caller::Params, problem::ApiProblem},
-    session::SessionActor,
-    state::AppState,
-};
-use axum::{
-    Extension,
-    body::Body,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::Params;
+use crate::api::problem::ApiProblem;
+use crate::session::SessionActor;
+use crate::state::AppState;
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use http::header;
-use quorate_core::{actor::Actor, audit::AuditFormat, permit::act};
-use quorate_domain::{Problem, Scope, audit::AuditFilter};
+use quorate_core::actor::Actor;
+use quorate_core::audit::AuditFormat;
+use quorate_core::permit::act;
+use quorate_domain::audit::AuditFilter;
+use quorate_domain::{Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

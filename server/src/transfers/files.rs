@@ -3,32 +3,22 @@
 //! An error before the first byte is a problem response. A later error aborts the transfer, so that a partial file is
 //! never mistaken for a complete one.
 
-use crate::{
-    api::{
-        caller::{Id, Ids, Params},
-        keys::files::ExportParams,
-        problem::ApiProblem,
-    },
-    session::SessionActor,
-    state::AppState,
-    transfers::keys::file_name,
-};
-use axum::{
-    Extension, Json,
-    body::Body,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Id, Ids, Params};
+use crate::api::keys::files::ExportParams;
+use crate::api::problem::ApiProblem;
+use crate::session::SessionActor;
+use crate::state::AppState;
+use crate::transfers::keys::file_name;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use http::{HeaderName, StatusCode, header};
-use quorate_core::{
-    actor::Actor,
-    keys::{ExportQuery, FileFormat},
-    permit::act,
-};
-use quorate_domain::{
-    ClusterId, KeyFileId, Problem, Scope,
-    keys::{ImportDecoding, ImportFormat, ImportOptions, Key, KeyFile},
-};
+use quorate_core::actor::Actor;
+use quorate_core::keys::{ExportQuery, FileFormat};
+use quorate_core::permit::act;
+use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, Key, KeyFile};
+use quorate_domain::{ClusterId, KeyFileId, Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

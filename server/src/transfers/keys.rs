@@ -1,25 +1,17 @@
 //! Value downloads. The file name is sanitized, and the browser saves the bytes instead of rendering them.
 
-use crate::{
-    api::{
-        caller::{Id, Params},
-        problem::ApiProblem,
-    },
-    session::SessionActor,
-    state::AppState,
-};
-use axum::{
-    Extension,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::session::SessionActor;
+use crate::state::AppState;
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use http::header;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    json_u64::JsonU64,
-    keys::{Key, ValueQuery},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, ValueQuery};
+use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 
 const MAX_NAME_LENGTH: usize = 80;

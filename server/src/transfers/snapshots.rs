@@ -3,28 +3,21 @@
 //! A download has a length and a content-based ETag, so it can be resumed. Files are streamed, never buffered. A HEAD
 //! request does not read the file.
 
-use crate::{
-    api::{
-        caller::{Id, Params},
-        problem::ApiProblem,
-    },
-    session::SessionActor,
-    state::AppState,
-};
-use axum::{
-    Extension, Json,
-    body::Body,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::session::SessionActor;
+use crate::state::AppState;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_range_header::parse_range_header;
-use quorate_core::{
-    actor::Actor,
-    backups::snapshots::{DownloadRange, NewUpload},
-    permit::act,
-};
-use quorate_domain::{ClusterId, Scope, SnapshotId, VaultId, backups::snapshots::Snapshot};
+use quorate_core::actor::Actor;
+use quorate_core::backups::snapshots::{DownloadRange, NewUpload};
+use quorate_core::permit::act;
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::{ClusterId, Scope, SnapshotId, VaultId};
 use serde::Deserialize;
 use std::ops::Range;
 use utoipa::IntoParams;

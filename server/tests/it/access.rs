@@ -3,7 +3,8 @@
 //! the OpenAPI document, and another sends each request to a running console.
 
 use crate::support::App;
-use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, auth::tokens::CreateToken};
+use quorate_domain::auth::tokens::CreateToken;
+use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment};
 use reqwest::{Client, Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
@@ -23,7 +24,8 @@ fn row(id: &'static str, method: Method, path: &'static str, min_role: Role, bod
 
 /// IDs in paths are well-formed but do not exist, so an authorized caller gets 404 at worst.
 fn access_table() -> Vec<AccessRule> {
-    use {Method as M, Role as R};
+    use Method as M;
+    use Role as R;
     let install = json!({"kind": "install_cluster", "params": {"name": "x", "members": []}});
     let mut start = install.clone();
     start["digest"] = json!("none");

@@ -1,14 +1,14 @@
 //! The two-person rule over HTTP: requests, decisions, live updates, and the command-line override.
 
-use crate::{
-    keys::{ClusterFixture, error_field},
-    support::{send_json, until},
-};
-use quorate_domain::{Role, auth::tokens::CreateToken};
+use crate::keys::{ClusterFixture, error_field};
+use crate::support::{send_json, until};
+use quorate_domain::Role;
+use quorate_domain::auth::tokens::CreateToken;
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
-use std::{process::Command, time::Duration};
+use std::process::Command;
+use std::time::Duration;
 
 impl ClusterFixture {
     /// Returns a fixture whose cluster has the rule enabled, and the token of a second admin.

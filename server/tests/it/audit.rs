@@ -1,14 +1,13 @@
 //! Reading the audit log: paging, filters, export and integrity verification.
 
 use crate::support::App;
-use quorate_domain::{
-    Role, Timestamp,
-    audit::{AuditEvent, AuditOutcome, AuditPage, AuditVerdict},
-};
+use quorate_domain::audit::{AuditEvent, AuditOutcome, AuditPage, AuditVerdict};
+use quorate_domain::{Role, Timestamp};
 use quorate_store::{DATABASE_FILE, MasterKey, NewAudit, Store};
 use reqwest::{Client, Response, StatusCode};
 use serde_json::{Value, json};
-use sqlx::{ConnectOptions, SqliteConnection, sqlite::SqliteConnectOptions};
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{ConnectOptions, SqliteConnection};
 
 /// Appends audit records through a second connection to the console's database.
 async fn append_records(app: &App, rows: impl IntoIterator<Item = NewAudit>) {

@@ -1,30 +1,29 @@
 //! Audit log delivery to syslog and webhooks: content, order, and unavailable receivers.
 
 use crate::support::App;
-use axum::{Router, body::Bytes, extract::State, http::HeaderMap, response::IntoResponse, routing};
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::IntoResponse;
+use axum::{Router, routing};
 use hmac::{Hmac, Mac};
-use quorate_core::{actor::Actor, permit::act};
-use quorate_domain::{
-    Role, Scope,
-    audit::{AuditEvent, AuditPage},
-};
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
+use quorate_domain::audit::{AuditEvent, AuditPage};
+use quorate_domain::{Role, Scope};
 use quorate_server::settings::Settings;
-use quorate_testkit::{pki::Pki, until::until};
+use quorate_testkit::pki::Pki;
+use quorate_testkit::until::until;
 use reqwest::StatusCode;
-use rustls::{
-    ServerConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::Sha256;
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt},
-    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
-};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio_rustls::TlsAcceptor;
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,11 +4,9 @@ use crate::support::App;
 use quorate_core::clock::{Clock, SystemClock, TestClock};
 use quorate_domain::Role;
 use quorate_etcd::RawCredentials;
-use quorate_testkit::{
-    app::text,
-    etcd::{CALL_TIMEOUT, SecuredEtcd},
-    pki::{PemPair, Pki},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{CALL_TIMEOUT, SecuredEtcd};
+use quorate_testkit::pki::{PemPair, Pki};
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};

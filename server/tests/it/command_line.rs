@@ -5,18 +5,17 @@ mod backup_restore;
 
 use crate::support::PASSWORD;
 use reqwest::StatusCode;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::{
-    io::{BufRead, BufReader, Write},
-    net::TcpListener,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    process::{Child, Command, Output, Stdio},
-    sync::mpsc::{self, Receiver, RecvTimeoutError},
-    time::{Duration, Instant},
-};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 fn quorate(dir: &Path, args: &[&str]) -> Command {
@@ -310,7 +309,8 @@ fn unit_command_prints_the_systemd_unit() {
 
 #[tokio::test]
 async fn audit_verify_reports_tampered_and_missing_records() {
-    use sqlx::{ConnectOptions, sqlite::SqliteConnectOptions};
+    use sqlx::ConnectOptions;
+    use sqlx::sqlite::SqliteConnectOptions;
     let dir = temp_dir();
     for name in ["anna", "otto", "nora"] {
         let add = ["user", "add", "--name", name, "--role", "admin", "--password-stdin"];

@@ -1,9 +1,7 @@
 //! Fleet features over HTTP, on a real adopted cluster: labels, filters, maintenance windows and metrics.
 
-use crate::{
-    keys::{ClusterFixture, error_field},
-    support::{send_json, until},
-};
+use crate::keys::{ClusterFixture, error_field};
+use crate::support::{send_json, until};
 use quorate_domain::Role;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

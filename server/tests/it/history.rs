@@ -1,9 +1,7 @@
 //! Metric history of a real cluster, over HTTP.
 
-use crate::{
-    keys::ClusterFixture,
-    support::{send_json, until},
-};
+use crate::keys::ClusterFixture;
+use crate::support::{send_json, until};
 use quorate_domain::Role;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;

@@ -58,10 +58,8 @@ mod upgrade_clients;
 mod uploaded_snapshots;
 mod urls;
 
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, LabHost, logins},
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, LabHost, logins};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tempfile::TempDir;

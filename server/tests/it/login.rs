@@ -1,10 +1,10 @@
 //! Initial setup, login, throttling and the end of sessions.
 
-use crate::{
-    sign_on::{oidc_settings, save_oidc_settings},
-    support::{App, PASSWORD},
-};
-use quorate_core::{LoginOutcome, actor::Actor, permit::act};
+use crate::sign_on::{oidc_settings, save_oidc_settings};
+use crate::support::{App, PASSWORD};
+use quorate_core::LoginOutcome;
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
 use quorate_domain::{Role, Scope};
 use quorate_testkit::oidc_provider::CLIENT_SECRET;
 use reqwest::StatusCode;

@@ -1,10 +1,8 @@
 //! Member operations on a cluster without registered hosts, through the client ports only.
 
 use crate::keys::ClusterFixture;
-use quorate_testkit::{
-    etcd::{EtcdCluster, SETTLE_TIMEOUT},
-    until::until,
-};
+use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until;
 use reqwest::Method;
 use secrecy::ExposeSecret;
 use serde_json::json;

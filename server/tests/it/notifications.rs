@@ -3,31 +3,25 @@
 mod soak;
 
 use crate::support::App;
-use axum::{Router, http::HeaderMap, routing};
+use axum::http::HeaderMap;
+use axum::{Router, routing};
 use hmac::{Hmac, Mac};
 use quorate_core::clock::Clock;
-use quorate_domain::{
-    ClusterId, Role, Timestamp,
-    monitoring::findings::{Alert, Finding, FindingCode, Severity},
-};
+use quorate_domain::monitoring::findings::{Alert, Finding, FindingCode, Severity};
+use quorate_domain::{ClusterId, Role, Timestamp};
 use quorate_store::{MasterKey, Store};
-use quorate_testkit::{
-    app::{App as Process, text},
-    etcd::SETTLE_TIMEOUT,
-    until::until,
-};
+use quorate_testkit::app::{App as Process, text};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use sha2::Sha256;
-use std::{
-    fs,
-    path::Path,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
-};
-use tokio::{net::TcpListener, process::Command};
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use tokio::net::TcpListener;
+use tokio::process::Command;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_quorate");
 const CHANNELS: &str = "/notification-channels";

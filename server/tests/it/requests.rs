@@ -1,8 +1,10 @@
 //! Handling that applies to every request: host names, cross-site checks, headers, static assets and size limits.
 
 use crate::support::App;
-use quorate_domain::{ClusterId, Role, keys::MAX_MERGE_BYTES};
-use reqwest::{Client, Method, Response, StatusCode, redirect::Policy};
+use quorate_domain::keys::MAX_MERGE_BYTES;
+use quorate_domain::{ClusterId, Role};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, Response, StatusCode};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_for_unknown_host_names_are_rejected() {

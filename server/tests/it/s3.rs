@@ -2,11 +2,9 @@
 
 use crate::support::App;
 use quorate_domain::Role;
-use quorate_testkit::{
-    app::text,
-    pki::Pki,
-    s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY, Server},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::pki::Pki;
+use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY, Server};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

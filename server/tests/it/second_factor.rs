@@ -1,11 +1,10 @@
 //! Two-factor authentication: a password alone grants nothing, codes are single-use, and accounts can be recovered.
 
 use crate::support::{App, Browser, PASSWORD};
-use quorate_core::{actor::Actor, permit::act};
-use quorate_domain::{
-    Role, Scope,
-    auth::users::{LoginPolicy, TwoFactorRequirement},
-};
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
+use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
+use quorate_domain::{Role, Scope};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use totp_rs::{Algorithm, Secret, TOTP};

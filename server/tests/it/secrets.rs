@@ -1,13 +1,12 @@
 //! Secrets never leak: marker secrets are entered wherever possible, and then searched for in every output.
 
 use crate::support::{App, PASSWORD};
-use quorate_domain::{Role, auth::tokens::CreateToken};
+use quorate_domain::Role;
+use quorate_domain::auth::tokens::CreateToken;
 use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::{Value, json};
-use std::{
-    io,
-    sync::{Arc, Mutex},
-};
+use std::io;
+use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 use tracing_subscriber::fmt::MakeWriter;
 

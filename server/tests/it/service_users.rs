@@ -1,7 +1,8 @@
 //! Service accounts through the API and RPC: admins manage them, they cannot log in, and they work only through tokens.
 
 use crate::support::{App, PASSWORD};
-use quorate_core::{actor::Actor, permit::act};
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
 use quorate_domain::{Role, Scope};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

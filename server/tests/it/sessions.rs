@@ -1,12 +1,11 @@
 //! Listing and ending sessions, and protection against lockout.
 
 use crate::support::{App, PASSWORD};
-use quorate_core::{
-    Console, CoreError,
-    actor::Actor,
-    permit::{Permit, act},
-};
-use quorate_domain::{Role, Scope, UserId, auth::users::UserState};
+use quorate_core::actor::Actor;
+use quorate_core::permit::{Permit, act};
+use quorate_core::{Console, CoreError};
+use quorate_domain::auth::users::UserState;
+use quorate_domain::{Role, Scope, UserId};
 use reqwest::{Client, Method, StatusCode};
 use secrecy::SecretString;
 use serde_json::{Value, json};

@@ -1,24 +1,19 @@
 //! Single sign-on with a real OpenID Connect provider: who is admitted, with which role, and who is rejected.
 
 use crate::support::{App, Browser, PASSWORD};
-use quorate_core::{
-    actor::Actor,
-    clock::{Clock, SystemClock},
-    permit::act,
-};
-use quorate_domain::{
-    Problem, Role, Scope,
-    auth::{
-        oidc::{GroupRole, OidcSettings, PasswordLoginPolicy},
-        users::{LoginPolicy, TwoFactorRequirement},
-    },
-};
+use quorate_core::actor::Actor;
+use quorate_core::clock::{Clock, SystemClock};
+use quorate_core::permit::act;
+use quorate_domain::auth::oidc::{GroupRole, OidcSettings, PasswordLoginPolicy};
+use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
+use quorate_domain::{Problem, Role, Scope};
 use quorate_store::DATABASE_FILE;
 use quorate_testkit::oidc_provider::{CLIENT_ID, CLIENT_SECRET, Provider, UserAgent};
 use reqwest::{Method, Response, StatusCode};
 use secrecy::SecretString;
 use serde_json::{Value, json};
-use sqlx::{ConnectOptions, sqlite::SqliteConnectOptions};
+use sqlx::ConnectOptions;
+use sqlx::sqlite::SqliteConnectOptions;
 
 /// Asserts a redirect and returns its target.
 pub fn location(response: &Response) -> String {

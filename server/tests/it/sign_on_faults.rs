@@ -2,19 +2,15 @@
 //! log
 //! anyone in.
 
-use crate::{
-    second_factor::totp_code,
-    sign_on::{location, oidc_settings, save_oidc_settings, sign_on_error},
-    support::{App, Browser},
-};
-use axum::{
-    Json, Router,
-    extract::State,
-    http::{StatusCode as Status, header},
-    response::{IntoResponse, Redirect, Response},
-    routing,
-};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use crate::second_factor::totp_code;
+use crate::sign_on::{location, oidc_settings, save_oidc_settings, sign_on_error};
+use crate::support::{App, Browser};
+use axum::extract::State;
+use axum::http::{StatusCode as Status, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::{Json, Router, routing};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, Mac};
 use quorate_domain::Role;
 use quorate_testkit::oidc_provider::{CLIENT_ID, CLIENT_SECRET};
@@ -22,10 +18,8 @@ use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use sha2::Sha256;
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 
 /// How the provider responds to a discovery request.

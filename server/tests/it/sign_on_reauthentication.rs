@@ -1,10 +1,8 @@
 //! Re-authentication without a password: at the provider, or with a TOTP code.
 
-use crate::{
-    second_factor::totp_code,
-    sign_on::{location, oidc_settings, save_oidc_settings, sign_on, sign_on_error, with_provider},
-    support::Browser,
-};
+use crate::second_factor::totp_code;
+use crate::sign_on::{location, oidc_settings, save_oidc_settings, sign_on, sign_on_error, with_provider};
+use crate::support::Browser;
 use quorate_testkit::oidc_provider::{CLIENT_SECRET, UserAgent};
 use reqwest::StatusCode;
 use serde_json::{Value, json};

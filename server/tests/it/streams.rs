@@ -1,7 +1,8 @@
 //! The event stream: who may open it and when it ends. It must not keep a session or the process alive.
 
 use crate::support::{App, Browser, PASSWORD, until};
-use quorate_core::{actor::Actor, permit::act};
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
 use quorate_domain::{Role, Scope};
 use reqwest::{Response, StatusCode};
 use serde_json::json;

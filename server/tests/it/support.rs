@@ -1,30 +1,31 @@
 //! An in-process console and its HTTP clients. Time comes from a test clock, so no test needs to sleep.
 
-use quorate_core::{
-    Console,
-    actor::Actor,
-    clock::{Clock, TestClock},
-    config::{AwsChain, Config},
-    permit::act,
-};
-use quorate_domain::{
-    Role, Scope, UserId,
-    auth::{tokens::CreateToken, users::UserSummary},
-};
-use quorate_server::{serve, settings::Settings};
+use quorate_core::Console;
+use quorate_core::actor::Actor;
+use quorate_core::clock::{Clock, TestClock};
+use quorate_core::config::{AwsChain, Config};
+use quorate_core::permit::act;
+use quorate_domain::auth::tokens::CreateToken;
+use quorate_domain::auth::users::UserSummary;
+use quorate_domain::{Role, Scope, UserId};
+use quorate_server::serve;
+use quorate_server::settings::Settings;
 use quorate_store::{MasterKey, Store};
-use quorate_testkit::{
-    app::is_active,
-    etcd::{SETTLE_TIMEOUT, VERSION, link_etcd_binaries},
-    s3,
-    until::until_some,
-};
-use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, redirect::Policy};
+use quorate_testkit::app::is_active;
+use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION, link_etcd_binaries};
+use quorate_testkit::s3;
+use quorate_testkit::until::until_some;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// A password that passes every rule.

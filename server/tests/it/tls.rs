@@ -1,19 +1,17 @@
 //! TLS served by the console itself: browser behavior, idle clients and certificate changes.
 
 use crate::support::{App, PASSWORD};
-use quorate_domain::{Role, auth::serving::ServingInfo};
+use quorate_domain::Role;
+use quorate_domain::auth::serving::ServingInfo;
 use quorate_server::settings::Settings;
-use quorate_testkit::{
-    pki::{PemPair, Pki},
-    until::until,
-};
+use quorate_testkit::pki::{PemPair, Pki};
+use quorate_testkit::until::until;
 use reqwest_with_tls::{Certificate, Client, Response, StatusCode, Version};
-use std::{path::Path, time::Duration};
+use std::path::Path;
+use std::time::Duration;
 use tempfile::TempDir;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpSocket, TcpStream},
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -1,16 +1,14 @@
 //! API tokens: permissions, expiry and revocation.
 
-use crate::{
-    keys::ClusterFixture,
-    streams::read_until,
-    support::{App, PASSWORD, send_json},
-};
-use quorate_core::{LoginOutcome, actor::Actor, permit::act};
-use quorate_domain::{
-    Problem, ProblemKind, Role, Scope,
-    auth::tokens::{CreateToken, TokenExpiry},
-    keys::{Key, KeyRule},
-};
+use crate::keys::ClusterFixture;
+use crate::streams::read_until;
+use crate::support::{App, PASSWORD, send_json};
+use quorate_core::LoginOutcome;
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
+use quorate_domain::auth::tokens::{CreateToken, TokenExpiry};
+use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::{Problem, ProblemKind, Role, Scope};
 use quorate_testkit::etcd::EtcdCluster;
 use reqwest::{Client, Method, StatusCode};
 use secrecy::{ExposeSecret, SecretString};

@@ -3,15 +3,11 @@
 //! Both are secrets that are shown once. The browser fetches them, so they never appear in server-rendered HTML, and
 //! they are dropped with the view.
 
-use crate::components::{
-    display::copy::CopyBox,
-    forms::{
-        button::{Button, ButtonVariant},
-        field::Field,
-        form::form,
-    },
-    task::Task,
-};
+use crate::components::display::copy::CopyBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::form;
+use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment};

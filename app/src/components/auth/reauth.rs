@@ -7,20 +7,15 @@
 //! retry and clears the fields.
 
 use super::enrolment::CODE_HINT;
-use crate::components::{
-    display::problem::ProblemBox,
-    forms::{
-        button::{Button, ButtonVariant},
-        field::Field,
-    },
-    layout::dialog::Dialog,
-};
-use crate::{
-    data::Boxed,
-    routes, rpc,
-    session::{SecretInput, Session},
-};
-use leptos::{prelude::*, task::spawn_local};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::layout::dialog::Dialog;
+use crate::data::Boxed;
+use crate::session::{SecretInput, Session};
+use crate::{routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use quorate_domain::Problem;
 use std::time::Duration;
 

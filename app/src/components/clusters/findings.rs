@@ -1,17 +1,14 @@
 //! The findings at the top of the cluster list, and the parts that a cluster's pages share with them.
 
 use crate::components::display::badge::{Tone, badge};
-use crate::{
-    data::{Boxed, memo},
-    error::AppError,
-    live::Live,
-    routes, rpc,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    clusters::live::LiveMessage,
-    monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity},
-};
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::live::Live;
+use crate::{routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity};
 
 /// Returns a signal that starts at `initial` and is reloaded whenever findings change.
 pub(crate) fn reload_on_findings<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>

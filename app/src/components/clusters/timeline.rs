@@ -1,15 +1,12 @@
 //! A timeline of cluster or host events, newest first. The icon is decorative; the text and time carry the meaning.
 
-use crate::components::{
-    display::{badge::Tone, time},
-    keyed::keyed,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::time;
+use crate::components::keyed::keyed;
 use crate::data::Boxed;
 use leptos::prelude::*;
-use quorate_domain::{
-    Timestamp,
-    clusters::{ClusterEvent, ClusterEventKind},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
 
 /// Returns the severity of an event.
 pub(crate) fn tone(kind: ClusterEventKind) -> Tone {

@@ -3,10 +3,9 @@
 use super::icon::Icon;
 use crate::data::Boxed;
 use leptos::prelude::*;
-use quorate_domain::{
-    clusters::HealthLevel,
-    operations::{OperationState, plan::Verdict},
-};
+use quorate_domain::clusters::HealthLevel;
+use quorate_domain::operations::OperationState;
+use quorate_domain::operations::plan::Verdict;
 
 /// The severity that determines a status's colour and icon. Each variant has a `tone-*` CSS class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,8 @@ use super::icon::Icon;
 use crate::components::layout::toast::Toasts;
 use crate::data::Boxed;
 use crate::format;
-use leptos::{prelude::*, task::spawn_local};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use wasm_bindgen_futures::JsFuture;
 
 /// Copies `text` and reports the result in a toast. Browsers offer no clipboard API to a remote page over plain HTTP.

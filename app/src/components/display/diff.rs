@@ -1,6 +1,7 @@
 //! A line diff. Changes are marked by a sign as well as by colour.
 
-use crate::{data::Boxed, format};
+use crate::data::Boxed;
+use crate::format;
 use leptos::prelude::*;
 use quorate_domain::operations::plan::{DiffChange, DiffLine};
 

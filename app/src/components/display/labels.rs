@@ -1,16 +1,14 @@
 //! Displays and edits the labels of clusters and hosts. The server's validation errors appear at the field.
 
-use crate::components::{
-    forms::{
-        field::Field,
-        form::{dialog_buttons, form},
-    },
-    layout::toast::Toasts,
-    task::Task,
-};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
 use crate::error::AppError;
 use leptos::prelude::*;
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
 
 /// Sends labels to the console.
 pub(crate) type SaveLabels =

@@ -1,8 +1,9 @@
 //! Relative times, with the exact time in `datetime` and in the tooltip. They follow the console's clock, starting from
 //! the server-rendered value.
 
+use crate::clock::Clock;
 use crate::data::{Boxed, memo};
-use crate::{clock::Clock, format};
+use crate::format;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 

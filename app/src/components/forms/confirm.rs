@@ -4,7 +4,9 @@
 //! dialog is reopened.
 
 use super::button::{Button, ButtonVariant};
-use crate::components::{display::problem::ProblemBox, layout::dialog::Dialog, task::Task};
+use crate::components::display::problem::ProblemBox;
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;
 

@@ -5,7 +5,8 @@
 //! `select_ref` and `checked_ref`.
 
 use crate::data::Boxed;
-use leptos::{html, prelude::*};
+use leptos::html;
+use leptos::prelude::*;
 
 /// Binds a text input to `value`. Text that a user or password manager entered before hydration is preserved.
 pub(crate) fn text_ref(value: RwSignal<String>) -> NodeRef<html::Input> {

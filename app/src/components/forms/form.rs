@@ -4,7 +4,8 @@
 //! `AnyView`s rather than generics so that it is compiled only once.
 
 use super::button::{Button, ButtonVariant};
-use crate::components::{display::problem::ProblemBox, task::Task};
+use crate::components::display::problem::ProblemBox;
+use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;
 

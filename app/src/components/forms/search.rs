@@ -6,7 +6,8 @@
 use super::field::text_ref;
 use crate::components::display::icon::Icon;
 use crate::data::{Boxed, memo};
-use leptos::{ev, prelude::*};
+use leptos::ev;
+use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
 
 /// Returns a signal that follows the query parameter `name` and can also be changed by typing.

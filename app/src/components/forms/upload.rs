@@ -4,17 +4,17 @@
 //! same-origin and carries the session cookie, which is all that the console requires.
 
 use super::button::Button;
-use crate::{
-    data::Boxed,
-    error::AppError,
-    format,
-    rpc::{decode_response, network_error},
-};
+use crate::data::Boxed;
+use crate::error::AppError;
+use crate::format;
+use crate::rpc::{decode_response, network_error};
 use js_sys::Promise;
-use leptos::{ev, html, prelude::*};
+use leptos::prelude::*;
+use leptos::{ev, html};
 use send_wrapper::SendWrapper;
 use serde::de::DeserializeOwned;
-use wasm_bindgen::{JsCast, JsValue, closure::Closure};
+use wasm_bindgen::closure::Closure;
+use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{File, FileList, ProgressEvent, XmlHttpRequest};
 

@@ -3,27 +3,20 @@
 //! An unavailable host shows the reason. The caller validates the selection. The filter never hides a selected host,
 //! and live host updates do not disturb text that is being typed.
 
-use crate::components::{
-    display::badge::{Tone, badge},
-    forms::{field::checked_ref, search::filter_field},
-    keyed::keyed,
-    task::Task,
-};
-use crate::{
-    data::{Boxed, memo},
-    format,
-    pages::hosts::{host_state, live_hosts},
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::forms::field::checked_ref;
+use crate::components::forms::search::filter_field;
+use crate::components::keyed::keyed;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::format;
+use crate::pages::hosts::{host_state, live_hosts};
 use leptos::prelude::*;
-use quorate_domain::{
-    HostId,
-    clusters::{
-        ClusterView,
-        fleet::{Filter, host_matches, host_problems},
-    },
-    hosts::{Contact, HostSummary, Trust},
-    operations::install::InstallMember,
-};
+use quorate_domain::HostId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::fleet::{Filter, host_matches, host_problems};
+use quorate_domain::hosts::{Contact, HostSummary, Trust};
+use quorate_domain::operations::install::InstallMember;
 
 /// The filter field appears when there are at least this many hosts.
 const MIN_HOSTS_FOR_FILTER: usize = 8;

@@ -3,23 +3,19 @@
 //! They appear on the host page and the cluster page. Each note says what the console will do automatically and why it
 //! has not happened yet.
 
-use crate::components::{
-    display::{icon::Icon, time::ago},
-    forms::{
-        button::{Button, ButtonVariant, link_button},
-        confirm::ConfirmDialog,
-    },
-    keyed::keyed,
-    layout::toast::Toasts,
-    task::Task,
-};
-use crate::{
-    data::{Boxed, memo},
-    routes, rpc,
-    session::Session,
-};
+use crate::components::display::icon::Icon;
+use crate::components::display::time::ago;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::keyed::keyed;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::session::Session;
+use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{Action, hosts::task::HostTask};
+use quorate_domain::Action;
+use quorate_domain::hosts::task::HostTask;
 
 fn title(task: &HostTask) -> String {
     if task.fences_member {

@@ -2,25 +2,18 @@
 //!
 //! Only the server parses the entries. A certificate authority among them is trusted only if the user opts in.
 
-use crate::components::{
-    forms::{
-        button::Button,
-        field::{CheckBox, TextArea},
-        form::{dialog_buttons, form},
-    },
-    layout::{dialog::Dialog, toast::Toasts},
-    task::Task,
-};
-use crate::{
-    data::{Boxed, memo},
-    format, rpc,
-    session::Session,
-};
+use crate::components::forms::button::Button;
+use crate::components::forms::field::{CheckBox, TextArea};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::session::Session;
+use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    hosts::ca::{KnownHostsImportResult, KnownHostsLines},
-};
+use quorate_domain::Action;
+use quorate_domain::hosts::ca::{KnownHostsImportResult, KnownHostsLines};
 
 #[derive(Clone, Copy)]
 pub(crate) struct KnownHostsInput {

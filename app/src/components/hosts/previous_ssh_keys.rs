@@ -1,13 +1,14 @@
 //! A notice about hosts that still use the previous SSH key after a rotation. It shows the current state, not the state
 //! at the end of the operation.
 
-use crate::components::{
-    display::icon::Icon,
-    forms::button::{ButtonVariant, link_button},
-};
-use crate::{data::Boxed, routes, session::Session};
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::data::Boxed;
+use crate::routes;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{Action, hosts::ssh_key::SshKey};
+use quorate_domain::Action;
+use quorate_domain::hosts::ssh_key::SshKey;
 
 /// Renders the notice with a link to finish the rotation, or nothing if no previous key remains.
 pub(crate) fn previous_key_notice(keys: &[SshKey]) -> AnyView {

@@ -2,18 +2,17 @@
 //!
 //! The request contains the fingerprints that the user saw, so the server refuses a key that changed in the meantime.
 
-use crate::components::{
-    display::{icon::Icon, problem::ProblemBox},
-    forms::button::{Button, ButtonVariant},
-    task::Task,
-};
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
 use crate::data::Boxed;
-use crate::{components::layout::toast::Toasts, rpc, session::Session};
+use crate::rpc;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, HostId,
-    hosts::{Contact, HostKey, HostSummary, Trust},
-};
+use quorate_domain::hosts::{Contact, HostKey, HostSummary, Trust};
+use quorate_domain::{Action, HostId};
 
 /// Whether a user must verify this host's keys.
 pub(crate) fn needs_verification(host: &HostSummary) -> bool {

@@ -3,18 +3,17 @@
 //! Values are fetched for one key at a time, when it is expanded. The console refuses to compare masked values, and
 //! that error is shown here.
 
-use crate::components::{
-    display::{
-        badge::{Tone, badge},
-        diff::{diff_view, summary},
-        problem::ProblemBox,
-    },
-    task::Task,
-};
-use crate::{data::Boxed, error::AppError};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::diff::{diff_view, summary};
+use crate::components::display::problem::ProblemBox;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::error::AppError;
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, ValueDiff};
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
 
 type DiffFuture = Pin<Box<dyn Future<Output = Result<ValueDiff, AppError>>>>;
 

@@ -3,17 +3,17 @@
 //! A snapshot is opened only from the browser, never during server-side rendering. Polling stops when the page is
 //! unmounted. A snapshot that was closed in the meantime is reported and not reopened automatically.
 
-use crate::components::{
-    display::problem::ProblemBox,
-    forms::button::{Button, ButtonVariant},
-    task::Task,
-};
-use crate::{clock::sleep, data::Boxed, error::AppError, format, rpc};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Problem, ProblemKind, SnapshotId,
-    backups::snapshots::{OpenedSnapshot, OpeningPhase},
-};
+use crate::clock::sleep;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::error::AppError;
+use crate::{format, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::{OpenedSnapshot, OpeningPhase};
+use quorate_domain::{Problem, ProblemKind, SnapshotId};
 use std::time::Duration;
 
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);

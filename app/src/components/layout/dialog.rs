@@ -2,7 +2,8 @@
 //! content is mounted only while the dialog is open.
 
 use crate::data::Boxed;
-use leptos::{html, prelude::*};
+use leptos::html;
+use leptos::prelude::*;
 
 /// `open` is a two-way binding: closing the dialog sets it to false.
 #[component]

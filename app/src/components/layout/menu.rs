@@ -2,7 +2,8 @@
 //! is mounted only while it is open.
 
 use crate::data::Boxed;
-use leptos::{ev, html, prelude::*};
+use leptos::prelude::*;
+use leptos::{ev, html};
 use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement, Node};
 

@@ -4,9 +4,15 @@
 
 use super::dialog::Dialog;
 use crate::data::{Boxed, memo};
-use crate::{kinds, live::Live, navigate::Navigator, routes, rpc, session::Session};
-use leptos::{ev, html, prelude::*, task::spawn_local};
-use quorate_domain::{Action, ClusterId, Rights, Scope, operations::OperationKind};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::session::Session;
+use crate::{kinds, routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use leptos::{ev, html};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{Action, ClusterId, Rights, Scope};
 
 /// The `kind` of entries that start an action.
 const ACTION: &str = "Action";

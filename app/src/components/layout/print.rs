@@ -3,8 +3,10 @@
 //! The layout is in `style/_print.scss`. The header appears only on paper, because the screen shows the same
 //! information elsewhere.
 
+use crate::clock::Clock;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::{clock::Clock, data::Boxed, session::Session};
+use crate::data::Boxed;
+use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
 

@@ -2,25 +2,21 @@
 //!
 //! It stays mounted during navigation. Standalone pages (login, setup, invitation) have no sidebar.
 
-use super::{
-    menu::{MenuAction, menu},
-    palette::{Palette, PaletteDialog},
-    print::expand_details_on_print,
-    shortcuts::{Shortcuts, ShortcutsDialog},
-    toast::ToastList,
-};
-use crate::components::{
-    auth::reauth::{Reauth, ReauthDialog},
-    display::icon::Icon,
-};
-use crate::{
-    data::{Boxed, memo},
-    live::{Live, StreamState},
-    navigate::Navigator,
-    routes, rpc,
-    session::Session,
-};
-use leptos::{html, prelude::*, task::spawn_local};
+use super::menu::{MenuAction, menu};
+use super::palette::{Palette, PaletteDialog};
+use super::print::expand_details_on_print;
+use super::shortcuts::{Shortcuts, ShortcutsDialog};
+use super::toast::ToastList;
+use crate::components::auth::reauth::{Reauth, ReauthDialog};
+use crate::components::display::icon::Icon;
+use crate::data::{Boxed, memo};
+use crate::live::{Live, StreamState};
+use crate::navigate::Navigator;
+use crate::session::Session;
+use crate::{routes, rpc};
+use leptos::html;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use leptos_router::hooks::use_location;
 use quorate_domain::Action;
 

@@ -3,8 +3,10 @@
 //! Shortcuts never intercept typing. Every shortcut in the app must be listed in the dialog.
 
 use super::dialog::Dialog;
-use crate::{data::Boxed, session::Session};
-use leptos::{ev, prelude::*};
+use crate::data::Boxed;
+use crate::session::Session;
+use leptos::ev;
+use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement};
 

@@ -1,35 +1,28 @@
 //! The plan review at the end of every wizard: steps, check results and rollback limit. The start request always sends
 //! the digest of the plan on screen.
 
-use super::{checks, steps::step_list};
-use crate::components::{
-    display::{
-        badge::{Tone, badge},
-        copy::copy_text,
-        icon::Icon,
-        problem::ProblemBox,
-    },
-    forms::{
-        button::{Button, ButtonVariant},
-        field::Field,
-    },
-    layout::{
-        print::{print_button, print_header},
-        toast::Toasts,
-    },
-    task::Task,
-};
+use super::checks;
+use super::steps::step_list;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::copy::copy_text;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::layout::print::{print_button, print_header};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
 use crate::data::{Boxed, memo};
-use crate::{format, live::Live, navigate::Navigator, routes, rpc, session::Session};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::session::Session;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    ApprovalId, ClusterId, MemberId, OperationId,
-    clusters::{ClusterView, quorum::MembershipChange},
-    operations::{
-        OperationKind,
-        plan::{PlanView, StartRequest, Verdict},
-    },
-};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{PlanView, StartRequest, Verdict};
+use quorate_domain::{ApprovalId, ClusterId, MemberId, OperationId};
 
 /// Describes the rollback limit, for example `can be rolled back through step 5`.
 fn rollback_summary(plan: &PlanView) -> String {

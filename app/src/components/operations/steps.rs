@@ -9,15 +9,14 @@ pub(crate) use list::step_list;
 
 use crate::components::display::badge::Tone;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, Role, Timestamp,
-    auth::access,
-    clusters::live::LiveMessage,
-    operations::{
-        LogEntry, LogKind, OperationAction, OperationDetail, OutputLine, Progress, StepProgress, StepState,
-        available_actions, plan::Confirmation,
-    },
+use quorate_domain::auth::access;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::operations::plan::Confirmation;
+use quorate_domain::operations::{
+    LogEntry, LogKind, OperationAction, OperationDetail, OutputLine, Progress, StepProgress, StepState,
+    available_actions,
 };
+use quorate_domain::{Action, Role, Timestamp};
 
 /// The maximum number of output lines that the page retains per step.
 const MAX_OUTPUT_LINES: usize = 500;
@@ -214,8 +213,8 @@ impl OperationSignals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::operations::{LogKind as K, OperationState as O, StepState as S};
-    use quorate_domain::operations::{OperationSummary, plan::OperationClass};
+    use quorate_domain::operations::plan::OperationClass;
+    use quorate_domain::operations::{LogKind as K, OperationState as O, OperationSummary, StepState as S};
 
     fn summary(state: O, at: i64) -> OperationSummary {
         OperationSummary { state, updated_at: Timestamp(at), steps_total: 2, ..quorate_domain::fixtures::operation() }

@@ -3,10 +3,8 @@
 //! Invalid parameters are ignored, so that old links still open. Dates are in UTC, like all times in the console.
 
 use crate::routes;
-use quorate_domain::{
-    Timestamp,
-    audit::{AuditFilter, AuditOutcome},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::audit::{AuditFilter, AuditOutcome};
 
 const DAY_MILLIS: i64 = 86_400_000;
 

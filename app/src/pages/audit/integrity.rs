@@ -2,22 +2,14 @@
 //! server's verdict is shown unchanged.
 
 use super::filter::AuditUrlQuery;
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            copy::CopyBox,
-            problem::ProblemBox,
-        },
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::Field,
-        },
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::copy::CopyBox;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::Field;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::audit::AuditVerdict;
 

@@ -7,27 +7,20 @@ mod second_factor;
 
 pub(crate) use second_factor::{SecondFactorCode, SecondFactorEnrolment};
 
-use crate::{
-    components::{
-        display::problem::{ProblemBox, problem_view},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-        },
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    error::AppError,
-    pages::navigate_with_reload,
-    routes, rpc,
-    session::SecretInput,
-};
-use leptos::{
-    prelude::*,
-    server::ServerActionError,
-    server_fn::{ServerFn, error::ServerFnUrlError},
-};
+use crate::components::display::problem::{ProblemBox, problem_view};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::error::AppError;
+use crate::pages::navigate_with_reload;
+use crate::session::SecretInput;
+use crate::{routes, rpc};
+use leptos::prelude::*;
+use leptos::server::ServerActionError;
+use leptos::server_fn::ServerFn;
+use leptos::server_fn::error::ServerFnUrlError;
 use leptos_meta::Title;
 use leptos_router::hooks::use_query_map;
 use quorate_domain::Problem;

@@ -4,35 +4,25 @@
 mod second_factor;
 pub(crate) mod sessions;
 
-use crate::{
-    clock::Clock,
-    components::{
-        auth::enrolment::CODE_HINT,
-        display::{
-            badge::{Tone, badge},
-            copy::CopyBox,
-            time,
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-            form::form,
-        },
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    pages::{navigate_with_reload, page_head},
-    routes, rpc,
-    session::{SecretInput, Session},
-};
+use crate::clock::Clock;
+use crate::components::auth::enrolment::CODE_HINT;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::copy::CopyBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::form;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::pages::{navigate_with_reload, page_head};
+use crate::session::{SecretInput, Session};
+use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
-use quorate_domain::auth::{
-    serving::{ServedCertificate, ServingInfo},
-    users::LoginStep,
-};
+use quorate_domain::auth::serving::{ServedCertificate, ServingInfo};
+use quorate_domain::auth::users::LoginStep;
 
 pub(crate) fn tabs() -> AnyView {
     let (path, session) = (use_location().pathname, Session::get());

@@ -2,28 +2,25 @@
 //!
 //! The client secret is write-only. The connection test uses the form's current values, even if they are not saved.
 
-use crate::{
-    components::{
-        display::{copy::CopyBox, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select, TextArea},
-        },
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    error::AppError,
-    pages::{auth::settings, page_head},
-    rpc,
-    session::SecretInput,
+use crate::components::display::copy::CopyBox;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select, TextArea};
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::error::AppError;
+use crate::pages::auth::settings;
+use crate::pages::page_head;
+use crate::rpc;
+use crate::session::SecretInput;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::auth::oidc::{
+    Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy, format_role_lines, parse_role_lines,
 };
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Problem, Role,
-    auth::oidc::{Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy, format_role_lines, parse_role_lines},
-};
+use quorate_domain::{Problem, Role};
 
 const INTRO: &str = "Users log in through your OpenID Connect provider. Their groups determine their role at each login. Users \
  without a mapped group are denied access unless you set a default role.";

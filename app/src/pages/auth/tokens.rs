@@ -4,30 +4,25 @@
 
 mod create;
 
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{button::ButtonVariant, confirm::ConfirmDialog},
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    format,
-    pages::{auth::settings, page_head},
-    rpc::{self, tokens::TokensPage},
-    session::Session,
-};
+use crate::clock::Clock;
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::ButtonVariant;
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::format;
+use crate::pages::auth::settings;
+use crate::pages::page_head;
+use crate::rpc::tokens::TokensPage;
+use crate::rpc::{self};
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId, Timestamp,
-    auth::tokens::{TokenStatus, TokenSummary},
-};
+use quorate_domain::auth::tokens::{TokenStatus, TokenSummary};
+use quorate_domain::{Action, ClusterId, Timestamp};
 
 const OWN_COLUMNS: [Column; 7] = [
     Column::text("Name"),

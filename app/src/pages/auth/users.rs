@@ -7,32 +7,22 @@ mod key_rules;
 mod policy;
 mod service_accounts;
 
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            copy::CopyBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-            form::form,
-        },
-        layout::dialog::Dialog,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    format,
-    pages::{auth::settings, page_head},
-    routes, rpc,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::copy::CopyBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::form;
+use crate::components::layout::dialog::Dialog;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::pages::auth::settings;
+use crate::pages::page_head;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Role, Timestamp,
-    auth::users::{OneTimeCode, UserState, UserSummary},
-};
+use quorate_domain::auth::users::{OneTimeCode, UserState, UserSummary};
+use quorate_domain::{Role, Timestamp};
 
 const COLUMNS: [Column; 6] = [
     Column::text("Name"),

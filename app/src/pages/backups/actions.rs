@@ -3,29 +3,21 @@
 //! Irreversible actions need confirmation. Actions that the user is not permitted to run are hidden.
 
 use super::drill_host::DrillHostSelect;
-use crate::{
-    components::{
-        display::{icon::Icon, problem::ProblemBox, table::RowAction},
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-            field::CheckBox,
-        },
-        layout::{
-            dialog::{Dialog, open_while_some},
-            toast::Toasts,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format, routes, rpc,
-    session::Session,
-};
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::RowAction;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::CheckBox;
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::session::Session;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, SnapshotId,
-    backups::snapshots::{NewDrill, Snapshot, SnapshotState, Vault},
-};
+use quorate_domain::backups::snapshots::{NewDrill, Snapshot, SnapshotState, Vault};
+use quorate_domain::{Action, SnapshotId};
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 

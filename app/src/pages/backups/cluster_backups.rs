@@ -2,37 +2,29 @@
 //!
 //! A snapshot in progress is always shown with its progress and can be cancelled, regardless of who started it.
 
-use super::{
-    drills,
-    list::SnapshotList,
-    schedules, status_list,
-    upload::{UploadTarget, upload_dialog, vault_options},
-    vaults,
-};
-use crate::{
-    clock::Clock,
-    components::{
-        display::{icon::Icon, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Select,
-        },
-        keyed::keyed,
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::Live,
-    rpc::{self, snapshots::BackupPage},
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, ClusterId, SnapshotId, VaultId,
-    backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault},
-    clusters::live::LiveMessage,
-};
+use super::list::SnapshotList;
+use super::upload::{UploadTarget, upload_dialog, vault_options};
+use super::{drills, schedules, status_list, vaults};
+use crate::clock::Clock;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Select;
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::format;
+use crate::live::Live;
+use crate::rpc::snapshots::BackupPage;
+use crate::rpc::{self};
+use crate::session::Session;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{Action, ClusterId, SnapshotId, VaultId};
 
 /// Renders the content below the cluster header.
 pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_list: Vec<Drill>) -> AnyView {

@@ -5,47 +5,36 @@
 
 mod presentation;
 
-use super::{
-    cron,
-    schedule_form::{browser_time_zone, cron_field, next_runs},
-    status_list,
-};
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            copy::CopyBox,
-            empty::empty_state,
-            problem::ProblemBox,
-            table::{Column, DataTable},
-            time,
-        },
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::{CheckBox, Field, Select},
-        },
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    error::AppError,
-    live::Live,
-    pages::{auth::settings, page_head},
-    routes,
-    rpc::{self, console::ConsoleBackupsPage},
-    session::Session,
-};
-use leptos::{ev, prelude::*, task::spawn_local};
+use super::schedule_form::{browser_time_zone, cron_field, next_runs};
+use super::{cron, status_list};
+use crate::clock::Clock;
+use crate::components::display::copy::CopyBox;
+use crate::components::display::empty::empty_state;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Column, DataTable};
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::error::AppError;
+use crate::live::Live;
+use crate::pages::auth::settings;
+use crate::pages::page_head;
+use crate::routes;
+use crate::rpc::console::ConsoleBackupsPage;
+use crate::rpc::{self};
+use crate::session::Session;
+use leptos::ev;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use presentation::{row, status_messages, storage_warning};
-use quorate_domain::{
-    Action, Problem,
-    backups::{
-        console_backup::{ConsoleBackups, NewConsoleSchedule},
-        snapshots::{SnapshotState, Vault},
-    },
-    clusters::live::LiveMessage,
-};
+use quorate_domain::backups::console_backup::{ConsoleBackups, NewConsoleSchedule};
+use quorate_domain::backups::snapshots::{SnapshotState, Vault};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{Action, Problem};
 
 const COLUMNS: [Column; 6] = [
     Column::text("Created"),

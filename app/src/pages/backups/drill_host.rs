@@ -3,12 +3,13 @@
 //! Only trusted hosts are offered. The server checks the other requirements when the drill starts, and its error
 //! appears at this field.
 
-use crate::{components::forms::field::Select, data::Boxed, rpc};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    HostId,
-    hosts::{HostSummary, Trust},
-};
+use crate::components::forms::field::Select;
+use crate::data::Boxed;
+use crate::rpc;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::HostId;
+use quorate_domain::hosts::{HostSummary, Trust};
 
 #[derive(Clone, Copy)]
 pub(super) struct DrillHostSelect {

@@ -2,22 +2,18 @@
 //!
 //! The drills are reloaded whenever a snapshot of the cluster changes, because every drill ends with a snapshot update.
 
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        layout::toast::Toasts,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format, routes, rpc,
-    session::Session,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::session::Session;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{Action, backups::snapshots::Drill, ids::DrillId};
+use quorate_domain::Action;
+use quorate_domain::backups::snapshots::Drill;
+use quorate_domain::ids::DrillId;
 
 const COLUMNS: [Column; 7] = [
     Column::text("Started"),
@@ -113,7 +109,9 @@ pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, Timestamp, backups::snapshots::ContentSummary, json_u64::JsonU64};
+    use quorate_domain::backups::snapshots::ContentSummary;
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::{HostId, Timestamp};
 
     #[test]
     fn drill_row_shows_the_result_and_recovery_time() {

@@ -2,30 +2,21 @@
 //! the event stream.
 
 use super::actions::{self, SnapshotDialogs};
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::button::{Button, ButtonVariant},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::Live,
-    navigate::Navigator,
-    routes, rpc,
-    session::Session,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::session::Session;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId, SnapshotId,
-    backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault},
-    clusters::live::LiveMessage,
-};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{Action, ClusterId, SnapshotId};
 
 const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [
     Column::text("Name"),
@@ -339,7 +330,8 @@ fn empty_list(filtered: bool) -> AnyView {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, json_u64::JsonU64};
+    use quorate_domain::Timestamp;
+    use quorate_domain::json_u64::JsonU64;
 
     fn snapshot_at(number: u8, at: i64) -> Snapshot {
         Snapshot { id: SnapshotId::from_random([number; 10]), at: Timestamp(at), ..sample::snapshot() }

@@ -3,30 +3,24 @@
 //! The server calculates the upcoming runs, so the preview matches the scheduler. Numbers that the user does not edit
 //! are saved unchanged.
 
-use super::{cron, drill_host::DrillHostSelect};
-use crate::{
-    components::{
-        display::{icon::Icon, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select},
-        },
-        layout::{
-            dialog::{Dialog, open_while_some},
-            toast::Toasts,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    rpc,
-};
-use leptos::{ev, prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId, Problem, ScheduleId,
-    backups::snapshots::{NewSchedule, Retention, Schedule, Vault},
-    problem::FieldError,
-};
+use super::cron;
+use super::drill_host::DrillHostSelect;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::rpc;
+use leptos::ev;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, Problem, ScheduleId};
 use std::time::Duration;
 
 /// The schedule being edited, or `None` for a new schedule.

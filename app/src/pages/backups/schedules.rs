@@ -1,30 +1,22 @@
 //! The table of a cluster's snapshot schedules. Users who cannot manage snapshots see it read-only. The editor is in
 //! `schedule_form`.
 
-use super::{
-    cron,
-    schedule_form::{self, EditedSchedule},
-};
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{button::Button, confirm::ConfirmDialog},
-        layout::{dialog::open_while_some, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc,
-    session::Session,
-};
+use super::cron;
+use super::schedule_form::{self, EditedSchedule};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::Button;
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId,
-    backups::snapshots::{Retention, Schedule, Vault},
-};
+use quorate_domain::backups::snapshots::{Retention, Schedule, Vault};
+use quorate_domain::{Action, ClusterId};
 
 const COLUMNS: [Column; 8] = [
     Column::text("Schedule"),

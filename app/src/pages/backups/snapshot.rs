@@ -4,30 +4,23 @@
 mod bundle_files;
 mod facts;
 
-use super::{
-    actions::{self, SnapshotDialogs},
-    drills,
-    list::state_cell,
-};
-use crate::{
-    components::{
-        forms::button::{Button, ButtonVariant, link_button},
-        load::load,
-    },
-    data::{Boxed, PageData, memo},
-    live::Live,
-    navigate::Navigator,
-    pages::{not_found_error, path_id, tab_title},
-    routes, rpc,
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, SnapshotId,
-    backups::snapshots::{Drill, Snapshot, SnapshotState, Vault},
-    clusters::live::LiveMessage,
-    keys::Key,
-};
+use super::actions::{self, SnapshotDialogs};
+use super::drills;
+use super::list::state_cell;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::load::load;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::pages::{not_found_error, path_id, tab_title};
+use crate::session::Session;
+use crate::{routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotState, Vault};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::keys::Key;
+use quorate_domain::{Action, SnapshotId};
 
 #[component]
 pub(crate) fn SnapshotPage() -> AnyView {

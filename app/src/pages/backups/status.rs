@@ -1,11 +1,11 @@
 //! Backup status messages, shared by the fleet page, the cluster header and the backup pages. The domain crate decides
 //! which conditions are alarms.
 
-use crate::{
-    components::display::{badge::Tone, table::Cell},
-    format,
-};
-use quorate_domain::{Timestamp, backups::snapshots::BackupHealth};
+use crate::components::display::badge::Tone;
+use crate::components::display::table::Cell;
+use crate::format;
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::BackupHealth;
 
 /// Returns the alarms, most severe first. Empty if the backups are healthy.
 pub(crate) fn alarms(health: &BackupHealth, now: Timestamp) -> Vec<(Tone, String)> {

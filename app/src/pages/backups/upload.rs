@@ -3,25 +3,18 @@
 //! The snapshot becomes good only if the upload completes and the database is intact. An interrupted or cancelled
 //! upload leaves nothing behind.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::Button,
-            field::{Field, Select},
-            upload::Upload,
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    routes,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::Button;
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::upload::Upload;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::routes;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots::{Snapshot, Vault},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::{Snapshot, Vault};
 
 /// The clusters that the uploaded snapshot can be assigned to.
 #[derive(Clone)]

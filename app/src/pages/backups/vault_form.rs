@@ -3,31 +3,22 @@
 //! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
 //! the vault.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select, TextArea},
-        },
-        layout::{
-            dialog::{Dialog, open_while_some},
-            toast::Toasts,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    rpc,
-    session::SecretInput,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Problem, VaultId,
-    backups::snapshots::{NewVault, S3Credentials, Vault, VaultLocation},
-    json_u64::JsonU64,
-    problem::FieldError,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select, TextArea};
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::rpc;
+use crate::session::SecretInput;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::backups::snapshots::{NewVault, S3Credentials, Vault, VaultLocation};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::problem::FieldError;
+use quorate_domain::{Problem, VaultId};
 
 const GIB: u64 = 1 << 30;
 const ACCESS_KEY: &str = "access_key";

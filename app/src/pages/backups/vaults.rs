@@ -3,33 +3,24 @@
 //! The panel warns that a vault holds all secrets of the clusters whose snapshots it stores.
 
 use super::vault_form::{self, EditedVault};
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            icon::Icon,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-        },
-        layout::{dialog::open_while_some, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::Live,
-    rpc,
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action,
-    backups::snapshots::{SnapshotState, Vault, VaultLocation},
-    clusters::live::LiveMessage,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::Live;
+use crate::session::Session;
+use crate::{format, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::Action;
+use quorate_domain::backups::snapshots::{SnapshotState, Vault, VaultLocation};
+use quorate_domain::clusters::live::LiveMessage;
 
 const COLUMNS: [Column; 7] = [
     Column::text("Name"),

@@ -1,27 +1,22 @@
 //! The Actions menu in a cluster's header, and the controls that start membership changes.
 
-use super::{RemoveClusterDialog, capabilities::Capabilities, connection, notes, two_person_rule};
-use crate::{
-    components::{
-        display::{badge::Tone, icon::Icon},
-        forms::button::{Button, ButtonVariant, link_button},
-        hosts::host_choice::unavailable_reason,
-        layout::menu::{MenuAction, MenuEntry, menu},
-    },
-    data::{Boxed, memo},
-    kinds,
-    live::ClusterSignal,
-    pages::hosts::{host_state, reachable_hosts},
-    routes,
-    session::Session,
-};
+use super::capabilities::Capabilities;
+use super::{RemoveClusterDialog, connection, notes, two_person_rule};
+use crate::components::display::badge::Tone;
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::hosts::host_choice::unavailable_reason;
+use crate::components::layout::menu::{MenuAction, MenuEntry, menu};
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::pages::hosts::{host_state, reachable_hosts};
+use crate::session::Session;
+use crate::{kinds, routes};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    clusters::{ClusterView, HealthReason, Scheme},
-    hosts::HostSummary,
-    operations::OperationKind,
-};
+use quorate_domain::Action;
+use quorate_domain::clusters::{ClusterView, HealthReason, Scheme};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
 
 /// The maximum number of hosts offered below the members table. The wizard lists all hosts.
 const MAX_HOSTS_OFFERED: usize = 6;

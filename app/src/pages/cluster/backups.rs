@@ -1,12 +1,11 @@
 //! The Backups tab of a cluster. Its content is in `pages::backups`.
 
 use super::{cluster_header, cluster_not_found, seed_cluster};
-use crate::{
-    components::load::load,
-    data::{Boxed, PageData},
-    pages::{backups::cluster_backups_view, not_found_error, path_id},
-    rpc,
-};
+use crate::components::load::load;
+use crate::data::{Boxed, PageData};
+use crate::pages::backups::cluster_backups_view;
+use crate::pages::{not_found_error, path_id};
+use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 

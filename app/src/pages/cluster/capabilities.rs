@@ -1,19 +1,15 @@
 //! The operations that the cluster on the current page allows, as the server's capability function reports them.
 
-use crate::{
-    data::{Boxed, memo},
-    live::{ClusterSignal, Live},
-    rpc,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId,
-    clusters::{Capability, capability_checks, live::LiveMessage},
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use crate::data::{Boxed, memo};
+use crate::live::{ClusterSignal, Live};
+use crate::rpc;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{Capability, capability_checks};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// The capabilities of the page's cluster.
 #[derive(Clone, Copy)]

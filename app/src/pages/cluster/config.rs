@@ -3,29 +3,21 @@
 //! Reading the files contacts every host, so the browser requests them after the page has loaded, never during
 //! server-side rendering.
 
-use super::{capabilities::Capabilities, tab_page};
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            diff::{diff_view, summary},
-            problem::ProblemBox,
-        },
-        forms::button::{Button, ButtonVariant, link_button},
-        task::Task,
-    },
-    data::Boxed,
-    kinds,
-    live::ClusterSignal,
-    routes, rpc,
-    session::Session,
-};
+use super::capabilities::Capabilities;
+use super::tab_page;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::diff::{diff_view, summary};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::live::ClusterSignal;
+use crate::session::Session;
+use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    clusters::config::{Drift, MemberConfig, ObservedFile},
-    operations::OperationKind,
-};
+use quorate_domain::Action;
+use quorate_domain::clusters::config::{Drift, MemberConfig, ObservedFile};
+use quorate_domain::operations::OperationKind;
 
 #[component]
 pub(crate) fn Config() -> AnyView {

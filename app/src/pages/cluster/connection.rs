@@ -1,28 +1,22 @@
 //! The dialog that changes how the console connects to a cluster: the members' hosts, the mode and the credentials.
 
 use super::capabilities::Capabilities;
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::Button,
-            field::{Field, Select, TextArea},
-            form::{dialog_buttons, form},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    live::ClusterSignal,
-    rpc,
-    session::SecretInput,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId,
-    clusters::{ConnectionMode, MemberView},
-    hosts::HostSummary,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::Button;
+use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::live::ClusterSignal;
+use crate::rpc;
+use crate::session::SecretInput;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::{ConnectionMode, MemberView};
+use quorate_domain::hosts::HostSummary;
 
 pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     let capabilities = Capabilities::get();

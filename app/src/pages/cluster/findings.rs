@@ -3,31 +3,22 @@
 mod thresholds;
 
 use super::capabilities::Capabilities;
-use crate::{
-    components::{
-        clusters::findings::{details, reload_on_findings, status_label, title},
-        display::{
-            badge::{Tone, badge},
-            problem::ProblemBox,
-        },
-        forms::button::{Button, ButtonVariant, link_button},
-        keyed::keyed,
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    kinds,
-    live::ClusterSignal,
-    routes, rpc,
-    session::Session,
-};
+use crate::components::clusters::findings::{details, reload_on_findings, status_label, title};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::session::Session;
+use crate::{kinds, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId,
-    hosts::task::HostTask,
-    monitoring::findings::{Finding, FindingCode, FindingStatus, Severity},
-    operations::OperationKind,
-};
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, Severity};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{Action, ClusterId};
 
 /// The findings of the page's cluster.
 #[derive(Clone, Copy)]

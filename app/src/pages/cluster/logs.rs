@@ -4,38 +4,23 @@
 //! rendered as plain text only. No journal is read during server-side rendering.
 
 use super::tab_page;
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            icon::Icon,
-            time,
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-        },
-        keyed::keyed,
-    },
-    data::{Boxed, memo},
-    format, kinds,
-    live::{ClusterSignal, Live, StreamState, Subscription},
-    routes,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::icon::Icon;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::keyed::keyed;
+use crate::data::{Boxed, memo};
+use crate::live::{ClusterSignal, Live, StreamState, Subscription};
+use crate::{format, kinds, routes};
 use leptos::prelude::*;
-use quorate_domain::{
-    HostId,
-    clusters::{
-        ClusterView,
-        journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy},
-        live::LiveMessage,
-    },
-    operations::OperationKind,
-};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use quorate_domain::HostId;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::journal::{Explanation, JournalLine, LineLevel, MemberJournal, Remedy};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::operations::OperationKind;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The maximum number of lines in memory. Older lines are available in the download.
 const MAX_BUFFERED_LINES: usize = 2000;

@@ -5,17 +5,18 @@ mod prefixes;
 mod schedule;
 mod sizes;
 
-use super::{capabilities::Capabilities, tab_page};
-use crate::{
-    components::forms::button::{Button, ButtonVariant, link_button},
-    data::Boxed,
-    error::AppError,
-    kinds,
-    live::ClusterSignal,
-    session::Session,
-};
+use super::capabilities::Capabilities;
+use super::tab_page;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::data::Boxed;
+use crate::error::AppError;
+use crate::kinds;
+use crate::live::ClusterSignal;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{Action, ClusterId, Problem, clusters::ClusterView, operations::OperationKind};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{Action, ClusterId, Problem};
 
 #[component]
 pub(crate) fn Maintenance() -> AnyView {

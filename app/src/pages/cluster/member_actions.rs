@@ -4,19 +4,18 @@
 //! again.
 
 use super::capabilities::Capabilities;
-use crate::{
-    components::{display::icon::Icon, forms::button::ButtonVariant, layout::dialog::Dialog},
-    data::{Boxed, memo},
-    kinds,
-    live::ClusterSignal,
-    session::Session,
-};
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::ButtonVariant;
+use crate::components::layout::dialog::Dialog;
+use crate::data::{Boxed, memo};
+use crate::kinds;
+use crate::live::ClusterSignal;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId, MemberId,
-    clusters::{CORRUPT, ClusterView, MemberRole, MemberView, quorum::MembershipChange},
-    operations::OperationKind,
-};
+use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberView};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{Action, ClusterId, MemberId};
 
 #[derive(Clone, Debug, PartialEq)]
 struct MemberAction {

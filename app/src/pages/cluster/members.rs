@@ -2,13 +2,9 @@
 //! state.
 
 use super::actions::blocked_reason;
-use crate::{
-    components::display::{
-        badge::Tone,
-        table::{Cell, Column, Row, RowAction},
-    },
-    format, routes,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::table::{Cell, Column, Row, RowAction};
+use crate::{format, routes};
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability};
 
 pub(super) const COLUMNS: [Column; 13] = [
@@ -148,7 +144,8 @@ fn unit_cell(member: &MemberView) -> Cell {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, clusters::UnitState};
+    use quorate_domain::Timestamp;
+    use quorate_domain::clusters::UnitState;
 
     #[test]
     fn every_row_has_every_column() {

@@ -1,21 +1,22 @@
 //! The Metrics tab. `public/charts.js` draws the charts from the JSON in the `<metric-charts>` element.
 
 use super::{cluster_header, cluster_not_found, seed_cluster};
-use crate::{
-    clock::sleep,
-    components::{clusters::timeline::timeline_item, display::badge::Tone, keyed::keyed, load::load},
-    data::{Boxed, PageData, memo},
-    live::Live,
-    pages::{not_found_error, path_id},
-    routes,
-    rpc::{self, fleet::Charts},
-};
-use leptos::{prelude::*, task::spawn_local};
+use crate::clock::sleep;
+use crate::components::clusters::timeline::timeline_item;
+use crate::components::display::badge::Tone;
+use crate::components::keyed::keyed;
+use crate::components::load::load;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::pages::{not_found_error, path_id};
+use crate::routes;
+use crate::rpc::fleet::Charts;
+use crate::rpc::{self};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use leptos_router::hooks::use_query_map;
-use quorate_domain::{
-    ClusterId,
-    monitoring::history::{MetricMark, MetricRange},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::monitoring::history::{MetricMark, MetricRange};
 use std::time::Duration;
 
 /// The value of `?range=` and the label of each range.

@@ -2,33 +2,23 @@
 //!
 //! The banner tells blocked users who set the window, why and until when, and that alerts are silenced.
 
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            icon::Icon,
-            labels::{SaveLabels, label_form, label_list},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-            field::{Field, Select},
-            form::{dialog_buttons, form},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::ClusterSignal,
-    rpc,
-    session::Session,
-};
+use crate::clock::Clock;
+use crate::components::display::icon::Icon;
+use crate::components::display::labels::{SaveLabels, label_form, label_list};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::session::Session;
+use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId, Timestamp,
-    clusters::fleet::{Maintenance, MaintenancePhase},
-};
+use quorate_domain::clusters::fleet::{Maintenance, MaintenancePhase};
+use quorate_domain::{Action, ClusterId, Timestamp};
 use std::sync::Arc;
 
 /// The choices for a window's start delay and duration, in minutes.

@@ -2,13 +2,13 @@
 //!
 //! The browser requests the data after the page has loaded, so that rendering never waits for etcd.
 
-use crate::{
-    components::display::table::{Cell, Column, DataTable, Row},
-    data::{Boxed, memo},
-    rpc,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{ClusterId, clusters::patroni::PatroniScope};
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::data::{Boxed, memo};
+use crate::rpc;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::patroni::PatroniScope;
 
 const COLUMNS: [Column; 6] = [
     Column::text("Scope"),

@@ -8,18 +8,15 @@ mod roles;
 mod users;
 
 use super::tab_page;
-use crate::{
-    components::{
-        forms::confirm::ConfirmDialog,
-        layout::{dialog::open_while_some, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    error::AppError,
-    live::ClusterSignal,
-    rpc,
-    session::Session,
-};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::error::AppError;
+use crate::live::ClusterSignal;
+use crate::rpc;
+use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::{Action, ClusterId};
 

@@ -1,22 +1,16 @@
 //! A cluster's two-person rule: the notice about pending requests, and the dialog that enables or disables the rule.
 //! The dialog explains what the rule does and does not cover.
 
-use crate::{
-    components::{
-        display::icon::Icon,
-        forms::{
-            field::Field,
-            form::{dialog_buttons, form},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::ClusterSignal,
-    navigate::Navigator,
-    routes, rpc,
-};
+use crate::components::display::icon::Icon;
+use crate::components::forms::field::Field;
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::navigate::Navigator;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 

@@ -2,23 +2,19 @@
 //!
 //! The filter is stored in the URL, so that links can be shared. The form also works without WebAssembly.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-            search::search_field,
-        },
-        keyed::keyed,
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    navigate::Navigator,
-    routes, rpc,
-};
-use leptos::{ev, prelude::*};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::search::search_field;
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::navigate::Navigator;
+use crate::{routes, rpc};
+use leptos::ev;
+use leptos::prelude::*;
 use quorate_domain::clusters::fleet::SavedFilter;
 
 /// The URL of one page of the filtered list.

@@ -1,13 +1,15 @@
 //! Orders the cluster list and selects one page of it, on the server.
 
 use super::rows;
-use crate::{components::display::table::Sort, pages::backups::status, rpc::fleet::PAGE_SIZE};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    backups::snapshots::BackupHealth,
-    clusters::{ClusterView, HealthLevel},
-};
-use std::{cmp::Reverse, collections::HashMap, sync::Arc};
+use crate::components::display::table::Sort;
+use crate::pages::backups::status;
+use crate::rpc::fleet::PAGE_SIZE;
+use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::clusters::{ClusterView, HealthLevel};
+use quorate_domain::{ClusterId, Timestamp};
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::sync::Arc;
 
 /// Returns the page number and clusters of the requested page, or of the nearest page that exists. `views` must be
 /// sorted by name.

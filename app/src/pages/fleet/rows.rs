@@ -1,16 +1,11 @@
 //! The rows of the cluster list. A stale view is never shown as healthy, and a silenced alarm keeps its message.
 
-use crate::{
-    components::display::{
-        badge::Tone,
-        table::{Cell, Column, Row},
-    },
-    format, routes,
-};
-use quorate_domain::{
-    Timestamp,
-    clusters::{ClusterView, HealthLevel, HealthReason, fleet::MaintenancePhase},
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::table::{Cell, Column, Row};
+use crate::{format, routes};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::fleet::MaintenancePhase;
+use quorate_domain::clusters::{ClusterView, HealthLevel, HealthReason};
 
 pub(super) const COLUMNS: [Column; 9] = [
     Column::text("Name"),

@@ -2,33 +2,28 @@
 //!
 //! Invalid lines are reported by line number before the form is submitted. The server applies the same validation.
 
-use crate::{
-    components::{
-        display::copy::CopyBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select, TextArea},
-            form::form,
-        },
-        hosts::known_hosts::KnownHostsInput,
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    navigate::Navigator,
-    pages::{auth::login, hosts::host_edit, page_head},
-    routes,
-    rpc::{self, hosts::ConnectionOptions},
-    session::SecretInput,
-};
+use crate::components::display::copy::CopyBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::form::form;
+use crate::components::hosts::known_hosts::KnownHostsInput;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::navigate::Navigator;
+use crate::pages::auth::login;
+use crate::pages::hosts::host_edit;
+use crate::pages::page_head;
+use crate::rpc::hosts::ConnectionOptions;
+use crate::rpc::{self};
+use crate::session::SecretInput;
+use crate::{format, routes};
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
-use quorate_domain::{
-    Problem,
-    hosts::{ConsoleKey, NewHost, list::HostList},
-};
+use quorate_domain::Problem;
+use quorate_domain::hosts::list::HostList;
+use quorate_domain::hosts::{ConsoleKey, NewHost};
 
 /// The parser's errors, one per line, with their line numbers.
 fn parse_errors(list: &HostList) -> Option<String> {
@@ -171,7 +166,8 @@ fn AddForm(choices: ConnectionOptions) -> AnyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{ProblemKind, problem::FieldError};
+    use quorate_domain::ProblemKind;
+    use quorate_domain::problem::FieldError;
 
     #[test]
     fn maps_server_errors_to_pasted_line_numbers() {

@@ -3,32 +3,25 @@
 //! The actions apply to the hosts that match the filter, and the buttons show how many these are. The server publishes
 //! a check's progress to all browser tabs.
 
-use super::{filter::HostListParams, rows::EvaluatedHost};
-use crate::{
-    components::{
-        display::{labels::parse_labels, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-            form::{dialog_buttons, form},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::Live,
-    rpc,
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, HostId,
-    clusters::{
-        fleet::{BulkCheckProgress, HostSelection},
-        live::LiveMessage,
-    },
-};
+use super::filter::HostListParams;
+use super::rows::EvaluatedHost;
+use crate::components::display::labels::parse_labels;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::Live;
+use crate::session::Session;
+use crate::{format, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{Action, HostId};
 
 /// Formats the progress, such as `34 of 100 hosts checked, 2 failed`.
 fn progress_text(sweep: BulkCheckProgress) -> String {

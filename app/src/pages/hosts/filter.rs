@@ -4,21 +4,14 @@
 //! filter instead of replacing it.
 
 use super::rows::EvaluatedHost;
-use crate::{
-    components::{
-        display::table::{Cell, Groups},
-        forms::search::{query_param_signal, search_field},
-    },
-    data::{Boxed, memo},
-    format,
-    navigate::Navigator,
-    routes,
-};
+use crate::components::display::table::{Cell, Groups};
+use crate::components::forms::search::{query_param_signal, search_field};
+use crate::data::{Boxed, memo};
+use crate::navigate::Navigator;
+use crate::{format, routes};
 use leptos::prelude::*;
-use quorate_domain::{
-    clusters::fleet::{Filter, host_matches, label_key},
-    hosts::HostSummary,
-};
+use quorate_domain::clusters::fleet::{Filter, host_matches, label_key};
+use quorate_domain::hosts::HostSummary;
 
 /// The filter and grouping of the host list.
 #[derive(Clone, Copy)]
@@ -182,9 +175,11 @@ fn links(title: &'static str, items: AnyView) -> AnyView {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::rows::evaluate, *};
+    use super::super::rows::evaluate;
+    use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, hosts::Contact};
+    use quorate_domain::Timestamp;
+    use quorate_domain::hosts::Contact;
 
     fn hosts() -> Vec<HostSummary> {
         let labelled = |n, labels: &[&str]| HostSummary {

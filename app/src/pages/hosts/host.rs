@@ -4,47 +4,38 @@
 
 mod history;
 
-use crate::{
-    components::{
-        display::{
-            badge::badge,
-            facts::fact_list,
-            icon::Icon,
-            labels::{SaveLabels, label_form, label_list},
-            problem::ProblemBox,
-            table::Cell,
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-        },
-        hosts::{host_tasks::host_tasks, trust},
-        layout::{dialog::Dialog, toast::Toasts},
-        load::load,
-        operations::checks,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    live::Live,
-    navigate::Navigator,
-    pages::{
-        hosts::{host_edit::EditDialog, host_state, install_key::InstallKeyDialog},
-        not_found_error, path_id, tab_title,
-    },
-    routes,
-    rpc::{
-        self,
-        hosts::{ConnectionOptions, HostPage},
-    },
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, HostId, SshKeyId,
-    clusters::live::LiveMessage,
-    hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust, packages::Packages},
-};
+use crate::components::display::badge::badge;
+use crate::components::display::facts::fact_list;
+use crate::components::display::icon::Icon;
+use crate::components::display::labels::{SaveLabels, label_form, label_list};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::Cell;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::hosts::host_tasks::host_tasks;
+use crate::components::hosts::trust;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::operations::checks;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::pages::hosts::host_edit::EditDialog;
+use crate::pages::hosts::host_state;
+use crate::pages::hosts::install_key::InstallKeyDialog;
+use crate::pages::{not_found_error, path_id, tab_title};
+use crate::rpc::hosts::{ConnectionOptions, HostPage};
+use crate::rpc::{self};
+use crate::session::Session;
+use crate::{format, routes};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::packages::Packages;
+use quorate_domain::hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust};
+use quorate_domain::{Action, HostId, SshKeyId};
 use std::sync::Arc;
 
 #[component]

@@ -1,22 +1,16 @@
 //! The host certificate authorities on the SSH keys page. Before a CA is removed, the dialog explains the effect on the
 //! hosts that it signed.
 
-use crate::{
-    components::{
-        display::copy::CopyBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-            field::{Field, TextArea},
-            form::form,
-        },
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    format, rpc,
-};
+use crate::components::display::copy::CopyBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::{Field, TextArea};
+use crate::components::forms::form::form;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::hosts::ca::{HostCa, NewHostCa};
 

@@ -1,25 +1,18 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
 //! it.
 
-use crate::{
-    components::{
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-            form::form,
-        },
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc::{self, hosts::ConnectionOptions},
-    session::SecretInput,
-};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::form;
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc::hosts::ConnectionOptions;
+use crate::rpc::{self};
+use crate::session::SecretInput;
 use leptos::prelude::*;
-use quorate_domain::{
-    HostId, SshKeyId,
-    hosts::{Elevation, HostSummary},
-};
+use quorate_domain::hosts::{Elevation, HostSummary};
+use quorate_domain::{HostId, SshKeyId};
 
 /// The root access options, as (value, label).
 pub(crate) fn elevation_options() -> Vec<(String, String)> {

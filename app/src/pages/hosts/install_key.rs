@@ -1,20 +1,15 @@
 //! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
 //! request is sent, and the password is never stored.
 
-use crate::{
-    components::{
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-            form::form,
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-    session::SecretInput,
-};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::form;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
+use crate::session::SecretInput;
 use leptos::prelude::*;
 use quorate_domain::hosts::{HostSummary, KeyInstallResult};
 

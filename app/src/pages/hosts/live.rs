@@ -1,13 +1,14 @@
 //! The host list, updated from the event stream. Changes are batched, so that checking many hosts at once causes a
 //! single reload.
 
-use crate::{live::Live, rpc, session::Session};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, HostId,
-    clusters::live::LiveMessage,
-    hosts::{HostSummary, Trust},
-};
+use crate::live::Live;
+use crate::rpc;
+use crate::session::Session;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::{Action, HostId};
 use std::time::Duration;
 
 /// How long changes are collected before they are loaded.

@@ -1,19 +1,13 @@
 //! The rows of the host list. Each host is evaluated once, and the result determines its state, sort position, failed
 //! checks and filter matches.
 
-use crate::{
-    components::display::{
-        badge::Tone,
-        table::{Cell, Column, Row},
-    },
-    format, routes,
-};
-use quorate_domain::{
-    ClusterId,
-    clusters::fleet::host_problems,
-    hosts::{Contact, HostSummary, Trust},
-    operations::plan::{Check, Verdict},
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::table::{Cell, Column, Row};
+use crate::{format, routes};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::fleet::host_problems;
+use quorate_domain::hosts::{Contact, HostSummary, Trust};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 pub(super) const COLUMNS: [Column; 7] = [
     Column::text("Name"),
@@ -133,7 +127,8 @@ pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{Timestamp, hosts::HostKey};
+    use quorate_domain::Timestamp;
+    use quorate_domain::hosts::HostKey;
 
     fn key() -> HostKey {
         HostKey { algorithm: "ssh-ed25519".into(), fingerprint: "SHA256:x".into(), public_key: String::new() }

@@ -1,34 +1,25 @@
 //! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent once and
 //! never returned.
 
-use crate::{
-    components::{
-        display::copy::CopyBox,
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            confirm::ConfirmDialog,
-            field::{Field, TextArea},
-            form::form,
-        },
-        hosts::previous_ssh_keys::previous_key_notice,
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    pages::{
-        auth::settings,
-        hosts::{add_hosts::key_box, host_cas},
-        page_head,
-    },
-    routes, rpc,
-    session::{SecretInput, Session},
-};
+use crate::components::display::copy::CopyBox;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::{Field, TextArea};
+use crate::components::forms::form::form;
+use crate::components::hosts::previous_ssh_keys::previous_key_notice;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::pages::auth::settings;
+use crate::pages::hosts::add_hosts::key_box;
+use crate::pages::hosts::host_cas;
+use crate::pages::page_head;
+use crate::session::{SecretInput, Session};
+use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    hosts::ssh_key::{SshKey, SshPublicKey},
-};
+use quorate_domain::Action;
+use quorate_domain::hosts::ssh_key::{SshKey, SshPublicKey};
 
 #[component]
 pub(crate) fn SshKeys() -> AnyView {

@@ -2,20 +2,14 @@
 //! the query time is shown.
 
 use super::detail::SelectedKey;
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row},
-            time,
-        },
-        forms::button::Button,
-        task::Task,
-    },
-    data::memo,
-    format, rpc,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::display::time;
+use crate::components::forms::button::Button;
+use crate::components::task::Task;
+use crate::data::memo;
+use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::{MemberReading, ReplicationCheck};
 
@@ -92,7 +86,8 @@ fn row(reading: &MemberReading) -> Row {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{MemberId, json_u64::JsonU64};
+    use quorate_domain::MemberId;
+    use quorate_domain::json_u64::JsonU64;
 
     #[test]
     fn distinguishes_an_unreachable_member_from_a_missing_key() {

@@ -3,19 +3,16 @@
 //! The whole page shares one state through a `Copy` handle. Obsolete responses, such as those for another separator or
 //! a closed page, are discarded.
 
-use super::{
-    location::{self, BrowserLocation, ancestor_folders, folder_of},
-    permissions::KeyPermissions,
-    tree::{Row, Tree},
-};
+use super::location::{self, BrowserLocation, ancestor_folders, folder_of};
+use super::permissions::KeyPermissions;
+use super::tree::{Row, Tree};
 use crate::{routes, rpc};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    ClusterId, KeyUndoId, Problem,
-    backups::snapshots::OpenedSnapshot,
-    json_u64::JsonU64,
-    keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, Source},
-};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::backups::snapshots::OpenedSnapshot;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, Source};
+use quorate_domain::{ClusterId, KeyUndoId, Problem};
 use std::time::Duration;
 
 /// The number of entries per request.

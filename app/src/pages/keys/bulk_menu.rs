@@ -3,18 +3,17 @@
 //! Both name the affected prefix, and hide actions that the user may not run on the whole folder. The work itself is
 //! done by an operation or a separate page, which receives the prefix in its URL.
 
-use super::{browser::KeyBrowser, permissions::KeyPermissions, sizes::SizeScan};
-use crate::{
-    components::{
-        display::icon::Icon,
-        forms::button::{Button, ButtonVariant, link_button},
-        layout::menu::{MenuAction, menu},
-    },
-    data::{Boxed, memo},
-    format, routes,
-};
+use super::browser::KeyBrowser;
+use super::permissions::KeyPermissions;
+use super::sizes::SizeScan;
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::layout::menu::{MenuAction, menu};
+use crate::data::{Boxed, memo};
+use crate::{format, routes};
 use leptos::prelude::*;
-use quorate_domain::{Action, keys::Key};
+use quorate_domain::Action;
+use quorate_domain::keys::Key;
 
 /// The state of the bulk actions and their dialogs.
 #[derive(Clone, Copy)]

@@ -5,36 +5,29 @@
 
 mod results;
 
-use super::{new_key::KEY_HINT, restore_from_snapshot};
-use crate::{
-    components::{
-        display::{badge::Tone, empty::empty_state, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-        },
-        keyed::keyed,
-        keys::{
-            key_difference::{DiffLoader, diff_loader, key_difference_item},
-            snapshot_opener::open_and_wait,
-        },
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    pages::{not_found_error, page_head, path_id},
-    routes, rpc,
-    session::Session,
-    wizards::prefix_from_query,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Action, ClusterId, Problem, SnapshotId,
-    auth::access::allows,
-    backups::snapshots::OpenedSnapshot,
-    keys::{CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference},
-};
+use super::new_key::KEY_HINT;
+use super::restore_from_snapshot;
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::keyed::keyed;
+use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_difference_item};
+use crate::components::keys::snapshot_opener::open_and_wait;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::pages::{not_found_error, page_head, path_id};
+use crate::session::Session;
+use crate::wizards::prefix_from_query;
+use crate::{format, routes, rpc};
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::auth::access::allows;
+use quorate_domain::backups::snapshots::OpenedSnapshot;
+use quorate_domain::keys::{CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference};
+use quorate_domain::{Action, ClusterId, Problem, SnapshotId};
 use results::{CompareResults, note, query};
 
 /// The number of differences shown at first, and added by each "Show more".

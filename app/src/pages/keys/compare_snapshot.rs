@@ -2,18 +2,15 @@
 //! cluster.
 
 use super::compare::{CompareSource, CompareState};
-use crate::{
-    components::{keys::snapshot_opener::SnapshotOpener, load::load},
-    data::{Boxed, PageData},
-    pages::{not_found_error, page_head, path_id},
-    rpc,
-    wizards::prefix_from_query,
-};
+use crate::components::keys::snapshot_opener::SnapshotOpener;
+use crate::components::load::load;
+use crate::data::{Boxed, PageData};
+use crate::pages::{not_found_error, page_head, path_id};
+use crate::rpc;
+use crate::wizards::prefix_from_query;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, SnapshotId,
-    backups::snapshots::{OpenedSnapshot, Snapshot, SnapshotState},
-};
+use quorate_domain::backups::snapshots::{OpenedSnapshot, Snapshot, SnapshotState};
+use quorate_domain::{ClusterId, SnapshotId};
 
 #[component]
 pub(crate) fn CompareSnapshot() -> AnyView {

@@ -4,10 +4,9 @@
 //! undone.
 
 use super::detail::{SelectedKey, conflict_error};
-use crate::{
-    components::{forms::confirm::ConfirmDialog, task::Task},
-    rpc,
-};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::task::Task;
+use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{DeleteKey, EditOutcome};
 

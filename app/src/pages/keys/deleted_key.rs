@@ -3,21 +3,18 @@
 //! It is shown on every tab, and offers to restore the last viewed version while etcd still has it. The restore fails
 //! if the key has been recreated.
 
-use super::{
-    detail::{KeyTab, SelectedKey, conflict_error},
-    history::restore,
-};
-use crate::{
-    components::{
-        display::{icon::Icon, problem::ProblemBox},
-        forms::button::{Button, ButtonVariant},
-        task::Task,
-    },
-    data::Boxed,
-    format,
-};
+use super::detail::{KeyTab, SelectedKey, conflict_error};
+use super::history::restore;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::format;
 use leptos::prelude::*;
-use quorate_domain::{Action, json_u64::JsonU64, keys::EditOutcome};
+use quorate_domain::Action;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::EditOutcome;
 
 pub(super) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     let last_viewed = selected.view.with_untracked(|view| view.as_ref().map(|view| view.meta.mod_revision));

@@ -3,35 +3,23 @@
 //! A user who may not read the value sees only the metadata and a permission note, and the value is not requested. Each
 //! tab loads its data when it is opened.
 
-use super::{
-    all_members,
-    browser::{KeyBrowser, LastChange},
-    delete_key, deleted_key,
-    editor::{self, ValueDraft},
-    facts::{facts, title},
-    history, key_watch, move_key, value,
-};
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            badge::{Tone, badge},
-            icon::Icon,
-            problem::ProblemBox,
-        },
-        forms::button::{Button, ButtonVariant},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    rpc,
-};
+use super::browser::{KeyBrowser, LastChange};
+use super::editor::{self, ValueDraft};
+use super::facts::{facts, title};
+use super::{all_members, delete_key, deleted_key, history, key_watch, move_key, value};
+use crate::clock::Clock;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, Problem, ProblemKind, Timestamp,
-    json_u64::JsonU64,
-    keys::{EditResult, Key, KeyMeta, KeyPage, KeyQuery, ValueFormat, ValueQuery, ValueView},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{EditResult, Key, KeyMeta, KeyPage, KeyQuery, ValueFormat, ValueQuery, ValueView};
+use quorate_domain::{Action, Problem, ProblemKind, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyTab {

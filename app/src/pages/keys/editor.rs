@@ -3,32 +3,23 @@
 //! A save writes exactly the entered text, and only if the key is unchanged since editing began. The editor works on
 //! the stored bytes: as text if they are valid text, and otherwise as base64, so that no byte is lost.
 
-use super::{
-    detail::{SelectedKey, is_missing},
-    merge,
+use super::detail::{SelectedKey, is_missing};
+use super::merge;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::{format, rpc};
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    DEFAULT_MAX_VALUE_BYTES, EditOutcome, EditResult, Encoding, Key, LeaseChoice, LineEnding, PutKey, Syntax,
+    ValueFormat, ValueQuery, ValueView,
 };
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select, TextArea},
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    format, rpc,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    LeaseId, Problem, ProblemKind,
-    json_u64::JsonU64,
-    keys::{
-        DEFAULT_MAX_VALUE_BYTES, EditOutcome, EditResult, Encoding, Key, LeaseChoice, LineEnding, PutKey, Syntax,
-        ValueFormat, ValueQuery, ValueView,
-    },
-};
+use quorate_domain::{LeaseId, Problem, ProblemKind};
 
 /// An edit in progress.
 #[derive(Clone, Copy)]

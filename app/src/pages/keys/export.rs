@@ -3,26 +3,16 @@
 //! The download link appears only for valid input, and the dialog states beforehand which keys are excluded. The file
 //! is streamed from `/transfers` and never passes through this page.
 
-use super::{
-    browser::KeyBrowser,
-    new_key::{KEY_HINT, parse_prefix},
-};
-use crate::{
-    components::{
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select},
-        },
-        layout::dialog::Dialog,
-    },
-    data::{Boxed, memo},
-    format, routes,
-};
+use super::browser::KeyBrowser;
+use super::new_key::{KEY_HINT, parse_prefix};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::layout::dialog::Dialog;
+use crate::data::{Boxed, memo};
+use crate::{format, routes};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    keys::{Key, MAX_FILE_BYTES},
-};
+use quorate_domain::Action;
+use quorate_domain::keys::{Key, MAX_FILE_BYTES};
 
 /// The export formats, as (request value, label, description).
 const FORMATS: [(&str, &str, &str); 4] = [

@@ -1,18 +1,12 @@
 //! The selected key's name, metadata line and format badges.
 
 use super::detail::SelectedKey;
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            copy::copy_text,
-            icon::Icon,
-        },
-        layout::toast::Toasts,
-    },
-    data::{Boxed, memo},
-    format,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::copy::copy_text;
+use crate::components::display::icon::Icon;
+use crate::components::layout::toast::Toasts;
+use crate::data::{Boxed, memo};
+use crate::format;
 use leptos::prelude::*;
 use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 
@@ -102,7 +96,8 @@ fn kubernetes_label(view: &ValueView) -> Option<String> {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{LeaseId, keys::KubernetesObject};
+    use quorate_domain::LeaseId;
+    use quorate_domain::keys::KubernetesObject;
 
     #[test]
     fn formats_key_metadata_on_one_line() {

@@ -3,35 +3,23 @@
 //! It shows where the history ends, because etcd discards revisions before the last compaction. Restoring a version is
 //! a conditional write: the key must still match the newest row, even if that row is a deletion.
 
-use super::{
-    detail::{SelectedKey, conflict_error},
-    value,
-};
-use crate::{
-    components::{
-        display::{
-            diff::diff_view,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-        },
-        keys::key_difference::describe_diff,
-        layout::dialog::open_while_some,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    format, rpc,
-};
+use super::detail::{SelectedKey, conflict_error};
+use super::value;
+use crate::components::display::diff::diff_view;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::keys::key_difference::describe_diff;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    json_u64::JsonU64,
-    keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, KeyChange, RestoreKey, ValueDiff},
-};
+use quorate_domain::Action;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, KeyChange, RestoreKey, ValueDiff};
 
 /// The number of changes per request.
 const PAGE_SIZE: u32 = 50;

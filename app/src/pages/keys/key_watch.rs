@@ -1,30 +1,23 @@
 //! Watches a key or prefix and lists its changes live. Changes arrive on the browser tab's event stream. Missed changes
 //! are shown as a gap and are never backfilled.
 
-use super::{browser::KeyBrowser, detail::SelectedKey, history::preview, location::folder_of};
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            icon::Icon,
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field},
-        },
-        keyed::keyed,
-    },
-    data::{Boxed, memo},
-    format,
-    live::{Live, StreamState, Subscription},
-};
+use super::browser::KeyBrowser;
+use super::detail::SelectedKey;
+use super::history::preview;
+use super::location::folder_of;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field};
+use crate::components::keyed::keyed;
+use crate::data::{Boxed, memo};
+use crate::format;
+use crate::live::{Live, StreamState, Subscription};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action,
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
-    keys::{Key, KeyChange, KeyWatchEvents},
-};
+use quorate_domain::Action;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyChange, KeyWatchEvents};
 
 /// The maximum number of entries in memory. Older changes are in the key's history.
 const MAX_BUFFERED_ENTRIES: usize = 1000;

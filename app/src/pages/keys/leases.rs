@@ -7,33 +7,25 @@ mod pager;
 mod revoke;
 
 use super::facts::format_ttl;
-use crate::{
-    clock::Clock,
-    components::{
-        display::{copy::copy_id, empty::empty_state, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-        },
-        keyed::keyed,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    pages::{
-        cluster::{cluster_header, cluster_not_found, seed_cluster},
-        not_found_error, path_id,
-    },
-    routes, rpc,
-    session::Session,
-};
-use leptos::{ev, html, prelude::*};
+use crate::clock::Clock;
+use crate::components::display::copy::copy_id;
+use crate::components::display::empty::empty_state;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::keyed::keyed;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::pages::cluster::{cluster_header, cluster_not_found, seed_cluster};
+use crate::pages::{not_found_error, path_id};
+use crate::session::Session;
+use crate::{format, routes, rpc};
+use leptos::prelude::*;
+use leptos::{ev, html};
 use pager::LeasePager;
-use quorate_domain::{
-    Action, ClusterId, LeaseId, Problem, Timestamp,
-    keys::{GrantLease, Key, Lease, LeasePage},
-};
+use quorate_domain::keys::{GrantLease, Key, Lease, LeasePage};
+use quorate_domain::{Action, ClusterId, LeaseId, Problem, Timestamp};
 
 /// etcd's maximum lease TTL, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;

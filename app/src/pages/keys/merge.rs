@@ -3,22 +3,16 @@
 //! No change is lost silently: the user reviews the merged text, it must contain no conflict markers, and the write is
 //! conditional again. The server does the merging (`quorate_keys::merge`).
 
-use super::{
-    detail::SelectedKey,
-    editor::{ValueDraft, WriteConflict, save, save_anyway_button},
-};
-use crate::{
-    components::{
-        display::{diff::diff_view, icon::Icon, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::TextArea,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format, rpc,
-};
+use super::detail::SelectedKey;
+use super::editor::{ValueDraft, WriteConflict, save, save_anyway_button};
+use crate::components::display::diff::diff_view;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::TextArea;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 

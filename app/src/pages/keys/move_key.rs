@@ -1,27 +1,18 @@
 //! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
-use super::{
-    detail::SelectedKey,
-    new_key::{KEY_HINT, parse_key},
-};
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field},
-        },
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Action, Problem, ProblemKind,
-    keys::{EditOutcome, MoveKey},
-};
+use super::detail::SelectedKey;
+use super::new_key::{KEY_HINT, parse_key};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field};
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::keys::{EditOutcome, MoveKey};
+use quorate_domain::{Action, Problem, ProblemKind};
 
 pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Rename or copy">{move || form(selected, open)}</Dialog> }.boxed()

@@ -1,28 +1,19 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
-use super::{
-    browser::{KeyBrowser, LastChange},
-    editor::{normalize_value, parse_lease, parse_syntax, size_text},
-};
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select, TextArea},
-        },
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Action, Problem, ProblemKind,
-    json_u64::JsonU64,
-    keys::{EditOutcome, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, PutKey, Syntax},
-};
+use super::browser::{KeyBrowser, LastChange};
+use super::editor::{normalize_value, parse_lease, parse_syntax, size_text};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{EditOutcome, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, PutKey, Syntax};
+use quorate_domain::{Action, Problem, ProblemKind};
 
 /// Explains the escape syntax for entering keys.
 pub(crate) const KEY_HINT: &str =

@@ -5,10 +5,8 @@
 
 use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, ClusterId, Problem, Rights, Role, Scope,
-    keys::{Key, is_key_action},
-};
+use quorate_domain::keys::{Key, is_key_action};
+use quorate_domain::{Action, ClusterId, Problem, Rights, Role, Scope};
 
 /// The maximum number of prefixes listed in a denial message.
 const MAX_LISTED_PREFIXES: usize = 5;

@@ -2,20 +2,19 @@
 //!
 //! The list is loaded when the dialog opens. An undo never overwrites a later change.
 
-use super::{browser::KeyBrowser, on_undo_response};
-use crate::{
-    components::{
-        display::{problem::ProblemBox, time},
-        forms::button::{Button, ButtonVariant},
-        keyed::keyed,
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::Boxed,
-    format, rpc,
-};
+use super::browser::KeyBrowser;
+use super::on_undo_response;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::{Action, keys::KeyUndo};
+use quorate_domain::Action;
+use quorate_domain::keys::KeyUndo;
 
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Recent changes">{move || content(browser, open)}</Dialog> }.boxed()
@@ -97,7 +96,9 @@ fn describe_change(undo: &KeyUndo) -> String {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{KeyUndoId, Timestamp, json_u64::JsonU64, keys::Key};
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::keys::Key;
+    use quorate_domain::{KeyUndoId, Timestamp};
 
     #[test]
     fn describes_the_change_and_its_actor() {

@@ -3,28 +3,19 @@
 //! It writes no keys. It copies them into a saved key file of the cluster, and the import wizard then previews the
 //! changes.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::Select,
-        },
-        layout::dialog::{Dialog, open_while_some},
-        task::Task,
-    },
-    data::Boxed,
-    format,
-    navigate::Navigator,
-    routes, rpc,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::Select;
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::navigate::Navigator;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, Problem,
-    backups::snapshots::{ExtractKeysRequest, OpenedSnapshot},
-    keys::Key,
-    problem::FieldError,
-};
+use quorate_domain::backups::snapshots::{ExtractKeysRequest, OpenedSnapshot};
+use quorate_domain::keys::Key;
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, Problem};
 
 /// Renders the dialog, which is open while `restoring` holds a prefix or an exact key.
 pub(super) fn dialog(restoring: RwSignal<Option<(Key, bool)>>, opened: OpenedSnapshot) -> AnyView {

@@ -5,13 +5,15 @@
 //! (`aria-activedescendant`), because the active row may not be rendered.
 
 use super::tree::{NavKey, Row, RowKind};
-use crate::{
-    components::{display::icon::Icon, keyed::keyed},
-    data::{Boxed, memo},
-    format,
-};
-use leptos::{attr::custom::custom_attribute, ev, html, prelude::*};
-use std::{ops::Range, sync::Arc};
+use crate::components::display::icon::Icon;
+use crate::components::keyed::keyed;
+use crate::data::{Boxed, memo};
+use crate::format;
+use leptos::attr::custom::custom_attribute;
+use leptos::prelude::*;
+use leptos::{ev, html};
+use std::ops::Range;
+use std::sync::Arc;
 
 /// The row height in CSS pixels. Must match `_keys.scss`.
 const ROW_HEIGHT: usize = 28;

@@ -4,22 +4,19 @@
 //! its keys.
 
 use super::browser::KeyBrowser;
-use crate::{
-    components::{
-        display::{problem::ProblemBox, time},
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::CheckBox,
-        },
-        keyed::keyed,
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    format, routes, rpc,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::CheckBox;
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{KeyFileId, OperationId, keys::KeyFile};
+use quorate_domain::keys::KeyFile;
+use quorate_domain::{KeyFileId, OperationId};
 
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Saved key files">{move || content(browser, open)}</Dialog> }.boxed()

@@ -7,28 +7,25 @@
 mod form_input;
 mod results;
 
-use super::{browser::KeyBrowser, rows, tree::NavKey};
-use crate::{
-    clock::Clock,
-    components::{
-        display::{icon::Icon, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select, select_ref, text_ref},
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc,
-};
+use super::browser::KeyBrowser;
+use super::rows;
+use super::tree::NavKey;
+use crate::clock::Clock;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select, select_ref, text_ref};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc;
 use form_input::SearchInput;
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Problem, Timestamp,
-    keys::{IndexPhase, Key, KeySearch, MatchMode},
-};
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::keys::{IndexPhase, Key, KeySearch, MatchMode};
+use quorate_domain::{Problem, Timestamp};
 use results::SearchResults;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// The search pauses after this many new hits, until the user continues it.
 const PAUSE_AFTER_HITS: usize = 5000;

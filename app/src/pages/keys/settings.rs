@@ -3,25 +3,19 @@
 //! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
 use super::browser::KeyBrowser;
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, TextArea},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    Problem,
-    keys::{Key, KeySettings, MAX_UNDO_HOURS},
-    problem::FieldError,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, TextArea};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::Problem;
+use quorate_domain::keys::{Key, KeySettings, MAX_UNDO_HOURS};
+use quorate_domain::problem::FieldError;
 
 const MASKED_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \
  as \\\\ and a non-text byte as \\xHH.";

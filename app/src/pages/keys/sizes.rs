@@ -3,16 +3,14 @@
 //! Sizes are known only for scanned keys, so the scan's time is shown. The scan reads one page at a time, can be
 //! stopped between pages, and pauses when its read budget is spent.
 
-use super::{browser::KeyBrowser, scan_progress::ScanProgress};
-use crate::{
-    components::{
-        display::{problem::ProblemBox, time},
-        forms::button::{Button, ButtonVariant},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc,
-};
+use super::browser::KeyBrowser;
+use super::scan_progress::ScanProgress;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::Key;
 

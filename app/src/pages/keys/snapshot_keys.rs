@@ -1,29 +1,27 @@
 //! The read-only key browser for an opened snapshot. A banner states that this is a snapshot, when it was taken and
 //! when it closes.
 
-use super::{browser, browser::KeyBrowser, browser_view, location::BrowserLocation};
-use crate::{
-    components::{
-        display::{icon::Icon, problem::ProblemBox, time},
-        forms::button::{Button, ButtonVariant, link_button},
-        keys::snapshot_opener::SnapshotOpener,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    error::AppError,
-    format,
-    navigate::Navigator,
-    pages::{not_found_error, path_id, tab_title},
-    routes, rpc,
-};
-use leptos::{prelude::*, task::spawn_local};
+use super::browser::KeyBrowser;
+use super::location::BrowserLocation;
+use super::{browser, browser_view};
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::keys::snapshot_opener::SnapshotOpener;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::error::AppError;
+use crate::navigate::Navigator;
+use crate::pages::{not_found_error, path_id, tab_title};
+use crate::{format, routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
 use leptos_router::hooks::use_location;
-use quorate_domain::{
-    Problem, SnapshotId,
-    backups::snapshots::{OpenedSnapshot, Snapshot},
-    keys::{Key, KeyPage},
-};
+use quorate_domain::backups::snapshots::{OpenedSnapshot, Snapshot};
+use quorate_domain::keys::{Key, KeyPage};
+use quorate_domain::{Problem, SnapshotId};
 
 /// The opened snapshot and its first page of keys.
 type LoadedSnapshot = (OpenedSnapshot, Result<KeyPage, Problem>);

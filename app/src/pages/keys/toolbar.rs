@@ -1,14 +1,12 @@
 //! The toolbar above the key list: search, actions, key count, index state and listing options.
 
-use super::{
-    browser::KeyBrowser, bulk_menu::BulkMenu, export, new_key, recent_changes, saved_files, search::SearchState,
-    settings,
-};
-use crate::{
-    components::forms::button::{Button, ButtonVariant},
-    data::{Boxed, memo},
-    format,
-};
+use super::browser::KeyBrowser;
+use super::bulk_menu::BulkMenu;
+use super::search::SearchState;
+use super::{export, new_key, recent_changes, saved_files, settings};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::data::{Boxed, memo};
+use crate::format;
 use leptos::prelude::*;
 use quorate_domain::keys::{IndexPhase, IndexState, Key, Source};
 

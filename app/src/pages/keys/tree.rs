@@ -5,11 +5,9 @@
 
 mod patch;
 
-use quorate_domain::{
-    Problem,
-    json_u64::JsonU64,
-    keys::{Key, KeyEntry, KeyPage},
-};
+use quorate_domain::Problem;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyEntry, KeyPage};
 use std::ops::Range;
 
 #[derive(Clone, Debug, PartialEq)]

@@ -4,15 +4,11 @@
 //! reveals it, which is recorded in the audit log.
 
 use super::detail::SelectedKey;
-use crate::{
-    components::{
-        display::icon::Icon,
-        forms::button::{Button, ButtonVariant},
-        keyed::keyed,
-    },
-    data::{Boxed, memo},
-    format, routes,
-};
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::keyed::keyed;
+use crate::data::{Boxed, memo};
+use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::keys::{TreeLine, ValueFormat, ValueView};
 

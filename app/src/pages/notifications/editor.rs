@@ -1,25 +1,15 @@
 //! The dialog that adds or edits a notification channel. An empty secret field keeps the stored value.
 
-use crate::{
-    components::{
-        forms::{
-            field::{CheckBox, Field, Select, TextArea},
-            form::{dialog_buttons, form},
-        },
-        layout::{
-            dialog::{Dialog, open_while_some},
-            toast::Toasts,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc,
-};
+use crate::components::forms::field::{CheckBox, Field, Select, TextArea};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{
-    monitoring::findings::Severity,
-    notifications::{Channel, ChannelKind, ChannelRequest},
-};
+use quorate_domain::monitoring::findings::Severity;
+use quorate_domain::notifications::{Channel, ChannelKind, ChannelRequest};
 
 /// The channel being edited, or `None` for a new channel.
 #[derive(Clone)]

@@ -3,41 +3,30 @@
 //! The steps shown are those of the reviewed plan, updated as they run. A failure shows its reason, the raw output and
 //! the user's options.
 
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            badge::{Tone, badge},
-            copy::copy_text,
-            icon::Icon,
-            problem::ProblemBox,
-            time,
-        },
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            confirm::ConfirmDialog,
-        },
-        hosts::previous_ssh_keys::previous_key_notice,
-        layout::{
-            print::{print_button, print_header},
-            toast::Toasts,
-        },
-        load::load,
-        operations::steps::{LiveOperation, OperationSignals, step_list},
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    format,
-    live::{Live, Subscription},
-    pages::{not_found_error, path_id, tab_title},
-    routes, rpc,
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action, ClusterId, OperationId, Role,
-    operations::{OperationAction, OperationDetail, OperationKind, OperationState, plan::PlanView},
-};
+use crate::clock::Clock;
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::copy::copy_text;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::time;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::hosts::previous_ssh_keys::previous_key_notice;
+use crate::components::layout::print::{print_button, print_header};
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::operations::steps::{LiveOperation, OperationSignals, step_list};
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::{Live, Subscription};
+use crate::pages::{not_found_error, path_id, tab_title};
+use crate::session::Session;
+use crate::{format, routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::operations::plan::PlanView;
+use quorate_domain::operations::{OperationAction, OperationDetail, OperationKind, OperationState};
+use quorate_domain::{Action, ClusterId, OperationId, Role};
 
 #[component]
 pub(crate) fn Operation() -> AnyView {

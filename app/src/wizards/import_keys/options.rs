@@ -1,13 +1,9 @@
 //! The parsing options of an upload, and the report on how a file was parsed.
 
-use crate::{
-    components::{
-        display::icon::Icon,
-        forms::field::{CheckBox, Select},
-    },
-    data::Boxed,
-    wizards::option,
-};
+use crate::components::display::icon::Icon;
+use crate::components::forms::field::{CheckBox, Select};
+use crate::data::Boxed;
+use crate::wizards::option;
 use leptos::prelude::*;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
 

@@ -4,24 +4,21 @@
 //! user can stop the preview. The import does not depend on it.
 
 use super::ImportWizard;
-use crate::{
-    components::{
-        display::{badge::Tone, empty::empty_state, icon::Icon, problem::ProblemBox},
-        forms::button::{Button, ButtonVariant},
-        keyed::keyed,
-        keys::key_difference::{diff_loader, key_difference_item},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format, rpc,
-    session::Session,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::keyed::keyed;
+use crate::components::keys::key_difference::{diff_loader, key_difference_item};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::session::Session;
+use crate::{format, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Action, KeyFileId,
-    json_u64::JsonU64,
-    keys::{FileCursor, ImportAction, ImportChange, ImportMode, ImportPreview, PreviewQuery},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{FileCursor, ImportAction, ImportChange, ImportMode, ImportPreview, PreviewQuery};
+use quorate_domain::{Action, KeyFileId};
 
 const MAX_PROBLEMS: usize = 100;
 

@@ -3,16 +3,12 @@
 //! This module only parses numbers and versions. All other validation is in `InstallParams::validate`.
 
 use crate::wizards::{self, MIB};
-use quorate_domain::{
-    clusters::Scheme,
-    etcd::version::{OFFERED, Version},
-    operations::{
-        OperationKind,
-        install::{InstallMember, InstallParams},
-        plan::PlanRequest,
-    },
-    problem::FieldError,
-};
+use quorate_domain::clusters::Scheme;
+use quorate_domain::etcd::version::{OFFERED, Version};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::install::{InstallMember, InstallParams};
+use quorate_domain::operations::plan::PlanRequest;
+use quorate_domain::problem::FieldError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::wizards) struct InstallDraft {

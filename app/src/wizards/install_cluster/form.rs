@@ -1,24 +1,17 @@
 //! The install form's signals and layout. Parsing and validation are in `draft`.
 
-use super::{
-    draft::InstallDraft,
-    offer::VersionOffer,
-    pickers::{host_picker, version_picker},
-};
-use crate::{
-    components::{
-        display::{empty::empty_state, problem::ProblemBox},
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::{CheckBox, Field, Select},
-        },
-        hosts::host_choice::HostPicker,
-        task::Task,
-    },
-    data::Boxed,
-    routes,
-    wizards::{SourceFields, connection_options},
-};
+use super::draft::InstallDraft;
+use super::offer::VersionOffer;
+use super::pickers::{host_picker, version_picker};
+use crate::components::display::empty::empty_state;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::hosts::host_choice::HostPicker;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::routes;
+use crate::wizards::{SourceFields, connection_options};
 use leptos::prelude::*;
 use quorate_domain::hosts::HostSummary;
 

@@ -2,14 +2,16 @@
 //!
 //! A version that the user selected stays selected. Responses for an earlier source are discarded.
 
-use crate::{components::hosts::host_choice::HostPicker, data::memo, rpc, wizards::SourceFields};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    HostId,
-    etcd::version::{OFFERED, Version, suggested_version},
-    hosts::packages::shared_releases,
-    operations::install::{BinarySource, check_download_url},
-};
+use crate::components::hosts::host_choice::HostPicker;
+use crate::data::memo;
+use crate::rpc;
+use crate::wizards::SourceFields;
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::HostId;
+use quorate_domain::etcd::version::{OFFERED, Version, suggested_version};
+use quorate_domain::hosts::packages::shared_releases;
+use quorate_domain::operations::install::{BinarySource, check_download_url};
 use std::time::Duration;
 
 /// The delay after the last edit of the URL before its server is queried.

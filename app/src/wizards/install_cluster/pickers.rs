@@ -1,21 +1,13 @@
 //! The host and version pickers of the install wizard.
 
 use super::form::InstallForm;
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            icon::Icon,
-        },
-        forms::field::checked_ref,
-    },
-    data::{Boxed, memo},
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::icon::Icon;
+use crate::components::forms::field::checked_ref;
+use crate::data::{Boxed, memo};
 use leptos::prelude::*;
-use quorate_domain::{
-    clusters::quorum::Tolerance,
-    etcd::version::{DATA_DATE, IssueSeverity, Version},
-};
+use quorate_domain::clusters::quorum::Tolerance;
+use quorate_domain::etcd::version::{DATA_DATE, IssueSeverity, Version};
 
 /// The host picker, with the quorum and fault tolerance of the selection.
 pub(super) fn host_picker(form: InstallForm) -> AnyView {

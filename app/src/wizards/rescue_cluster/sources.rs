@@ -4,27 +4,19 @@
 //! options change, not on every inspection.
 
 use super::RecoveryWizard;
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::Button,
-            field::Select,
-            radio::{RadioOption, radio_group},
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    pages::backups::{UploadTarget, upload_dialog},
-    rpc,
-    session::Session,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    Action,
-    backups::snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault},
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::Button;
+use crate::components::forms::field::Select;
+use crate::components::forms::radio::{RadioOption, radio_group};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::pages::backups::{UploadTarget, upload_dialog};
+use crate::session::Session;
+use crate::{format, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::Action;
+use quorate_domain::backups::snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault};
 
 /// Older snapshots beyond this number are in a collapsed section.
 const MAX_VISIBLE_SNAPSHOTS: usize = 3;

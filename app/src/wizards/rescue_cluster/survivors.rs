@@ -1,16 +1,10 @@
 //! The table of surviving members, in the console's ranking order. Unreadable data is shown with the reason.
 
-use crate::{
-    components::display::{
-        badge::Tone,
-        table::{Cell, Column, Row},
-    },
-    format, routes,
-};
-use quorate_domain::{
-    backups::snapshots::{SurvivingData, Survivor, SurvivorState, SurvivorSummary, WalState},
-    json_u64::JsonU64,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::table::{Cell, Column, Row};
+use crate::{format, routes};
+use quorate_domain::backups::snapshots::{SurvivingData, Survivor, SurvivorState, SurvivorSummary, WalState};
+use quorate_domain::json_u64::JsonU64;
 
 pub(super) const COLUMNS: [Column; 7] = [
     Column::text("Member"),
@@ -97,7 +91,8 @@ fn last_wal_entry(data: &SurvivingData) -> String {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use quorate_domain::{HostId, backups::snapshots::LogPosition};
+    use quorate_domain::HostId;
+    use quorate_domain::backups::snapshots::LogPosition;
 
     /// A member with readable data, unless its host is unreachable.
     pub(in crate::wizards::rescue_cluster) fn survivor(n: u8, presence: SurvivorState) -> Survivor {

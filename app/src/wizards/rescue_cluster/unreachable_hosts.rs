@@ -3,20 +3,14 @@
 //! A host is excluded only after the user has confirmed it, and never if it has become reachable or has its disk again.
 
 use super::RecoveryWizard;
-use crate::{
-    components::{
-        display::icon::Icon,
-        forms::button::{ButtonVariant, link_button},
-    },
-    data::{Boxed, memo},
-    routes,
-};
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::data::{Boxed, memo};
+use crate::routes;
 use leptos::prelude::*;
-use quorate_domain::{
-    HostId,
-    backups::snapshots::{Survivor, SurvivorSummary},
-    problem::FieldError,
-};
+use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::{Survivor, SurvivorSummary};
+use quorate_domain::problem::FieldError;
 
 /// The members that the console cannot stop. The user must confirm that they are powered off.
 fn unfenced_members(members: &[Survivor]) -> impl Iterator<Item = &Survivor> {
@@ -187,7 +181,8 @@ fn host_checkbox(group: CheckboxGroup, (host, name, problem): HostToConfirm) -> 
 
 #[cfg(test)]
 mod tests {
-    use super::{super::survivors::tests::survivor, *};
+    use super::super::survivors::tests::survivor;
+    use super::*;
     use quorate_domain::backups::snapshots::SurvivorState;
 
     #[test]

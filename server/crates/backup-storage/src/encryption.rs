@@ -1,17 +1,19 @@
 //! age encryption of vault files. Only X25519 recipients and identities are supported, so that any age tool can decrypt
 //! a file with a one-line key. Identities are never printed.
 
-use crate::{error::VaultError, sink::Sink, vault::ByteStream};
-use age::{
-    DecryptError, Decryptor, Encryptor,
-    stream::StreamWriter,
-    x25519::{Identity, Recipient},
-};
+use crate::error::VaultError;
+use crate::sink::Sink;
+use crate::vault::ByteStream;
+use age::stream::StreamWriter;
+use age::x25519::{Identity, Recipient};
+use age::{DecryptError, Decryptor, Encryptor};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, future::ready, stream};
+use futures::future::ready;
+use futures::{StreamExt, TryStreamExt, stream};
 use secrecy::{ExposeSecret, SecretString};
 use std::io::{self, ErrorKind, Write};
-use tokio_util::{compat::FuturesAsyncReadCompatExt, io::ReaderStream};
+use tokio_util::compat::FuturesAsyncReadCompatExt;
+use tokio_util::io::ReaderStream;
 
 /// The first bytes of every age file.
 const MAGIC: &[u8] = b"age-encryption.org/v1\n";

@@ -1,12 +1,10 @@
 //! Reads files back from a vault and verifies them. A fetched file gets its final name only if its checksum matches.
 
-use crate::{
-    checksums::{ContentKind, StreamVerifier},
-    error::VaultError,
-    local::LocalDir,
-    vault::Vault,
-    writer::{FileSummary, Writer},
-};
+use crate::checksums::{ContentKind, StreamVerifier};
+use crate::error::VaultError;
+use crate::local::LocalDir;
+use crate::vault::Vault;
+use crate::writer::{FileSummary, Writer};
 use futures::TryStreamExt;
 use std::path::Path;
 use tokio::task::spawn_blocking;

@@ -3,23 +3,19 @@
 //!
 //! `object_store`'s local store is not used, because it neither syncs nor sets modes.
 
-use crate::{
-    error::{VaultError, wrapped_vault_error},
-    names::{PART_SUFFIX, PROBE_PREFIX},
-    sink::Sink,
-    vault::ByteStream,
-};
+use crate::error::{VaultError, wrapped_vault_error};
+use crate::names::{PART_SUFFIX, PROBE_PREFIX};
+use crate::sink::Sink;
+use crate::vault::ByteStream;
 use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, stream};
-use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, ErrorKind, Write},
-    ops::Range,
-    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
-    path::{Path, PathBuf},
-    sync::{Arc, mpsc},
-    thread,
-};
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::thread;
 use tokio::task::spawn_blocking;
 
 /// A background flush starts after this many bytes, so that the final sync is short.

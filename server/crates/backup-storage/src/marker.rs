@@ -3,11 +3,9 @@
 //! If the marker is present, a missing file is really lost. Without it, the disk may be unmounted or the bucket may be
 //! a different one. Each vault's marker has its own name, so that two consoles can share a location.
 
-use crate::{
-    error::VaultError,
-    names::MARKER_PREFIX,
-    vault::{Backend, Vault},
-};
+use crate::error::VaultError;
+use crate::names::MARKER_PREFIX;
+use crate::vault::{Backend, Vault};
 use quorate_domain::VaultId;
 
 fn marker_name(vault: &VaultId) -> String {

@@ -1,11 +1,9 @@
 //! Tests a vault before its settings are saved. The test uses exactly the operations that snapshots need, removes its
 //! file again, and reports the first failure.
 
-use crate::{
-    error::VaultError,
-    names::PROBE_PREFIX,
-    vault::{Backend, Vault},
-};
+use crate::error::VaultError;
+use crate::names::PROBE_PREFIX;
+use crate::vault::{Backend, Vault};
 use futures::TryStreamExt;
 use rand::RngCore;
 

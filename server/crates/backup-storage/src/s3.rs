@@ -7,23 +7,24 @@ mod upload;
 
 pub use chain::AwsChain;
 
-use crate::{
-    error::VaultError,
-    sink::Sink,
-    vault::{ByteStream, VaultSecrets},
-};
+use crate::error::VaultError;
+use crate::sink::Sink;
+use crate::vault::{ByteStream, VaultSecrets};
 use classify::{RequestContext, classify};
 use futures::{StreamExt, TryStreamExt};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum};
+use object_store::path::Path;
 use object_store::{
     BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
     StaticCredentialProvider,
-    aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider, Checksum},
-    path::Path,
 };
 use quorate_domain::backups::snapshots::S3Credentials;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use secrecy::ExposeSecret;
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// The connection settings of a bucket.
 pub(crate) struct Settings<'a> {

@@ -5,12 +5,13 @@ mod zip;
 
 use archive::{Format, Limits, Output};
 use bytes::Bytes;
-use futures::{
-    StreamExt, TryStreamExt,
-    stream::{self, BoxStream},
-};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use std::io::{self, BufReader, Read};
-use tokio::{io::AsyncReadExt, runtime::Handle, sync::mpsc, task::spawn_blocking};
+use tokio::io::AsyncReadExt;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 use tokio_util::io::StreamReader;
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;

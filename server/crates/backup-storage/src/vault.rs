@@ -1,25 +1,24 @@
 //! The handle of a vault. Unsafe names are rejected before they reach a disk or an object store. A file is encrypted
 //! exactly if its name ends in `.age`.
 
-use crate::{
-    checksums::ContentKind,
-    encryption,
-    error::VaultError,
-    local::{self, DiskSpace, LocalDir},
-    names, s3,
-    s3::{AwsChain, Bucket},
-    writer::{FileSummary, Writer},
-};
+use crate::checksums::ContentKind;
+use crate::error::VaultError;
+use crate::local::{self, DiskSpace, LocalDir};
+use crate::s3::{AwsChain, Bucket};
+use crate::writer::{FileSummary, Writer};
+use crate::{encryption, names, s3};
 use age::x25519::{Identity, Recipient};
 use bytes::Bytes;
-use futures::{
-    Stream, StreamExt, TryStreamExt,
-    stream::{self, BoxStream},
-};
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt};
 use quorate_domain::backups::snapshots::{S3Credentials, VaultLocation};
 use secrecy::SecretString;
-use serde::{Serialize, de::DeserializeOwned};
-use std::{fmt::Display, ops::Range, path::Path, sync::Arc};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt::Display;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 /// A stream of bytes that ends after the first error.

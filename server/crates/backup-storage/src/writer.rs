@@ -1,20 +1,17 @@
 //! Writes a file to a vault. The file gets its name only after all checksums are verified, and only a few batches are
 //! in memory. Receiving, hashing and writing overlap on three threads, whereas etcdctl does them in sequence.
 
-use crate::{
-    checksums::{ContentKind, StreamSummary, StreamVerifier},
-    encryption::EncryptingWriter,
-    error::{VaultError, wrapped_vault_error},
-    sink::Sink,
-};
+use crate::checksums::{ContentKind, StreamSummary, StreamVerifier};
+use crate::encryption::EncryptingWriter;
+use crate::error::{VaultError, wrapped_vault_error};
+use crate::sink::Sink;
 use age::x25519::Recipient;
 use bytes::Bytes;
 use quorate_domain::etcd::version::Version;
-use std::{mem, sync::Arc};
-use tokio::{
-    sync::mpsc,
-    task::{JoinHandle, spawn_blocking},
-};
+use std::mem;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 /// The threads wake once per batch. etcd's chunks are only 32 KiB.
 const BATCH_BYTES: usize = 1024 * 1024;

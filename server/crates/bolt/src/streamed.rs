@@ -5,16 +5,14 @@
 //! therefore records the last child or the last revision of every branch and leaf, and walks to the newest key at the
 //! end.
 
-use crate::{
-    HEAD_BYTES,
-    alarms::{ALARM_BUCKET, Alarms},
-    head::newest_meta,
-    page::{
-        BRANCH, Bucket, CLUSTER_BUCKET, ELEMENT_BYTES, HEADER_BYTES, KEY_BUCKET, LEAF, META_BUCKET, MajorMinor, Meta,
-        Page, parse_revision, to_usize, u32_at, u64_at,
-    },
-    tree::MAX_DEPTH,
+use crate::HEAD_BYTES;
+use crate::alarms::{ALARM_BUCKET, Alarms};
+use crate::head::newest_meta;
+use crate::page::{
+    BRANCH, Bucket, CLUSTER_BUCKET, ELEMENT_BYTES, HEADER_BYTES, KEY_BUCKET, LEAF, META_BUCKET, MajorMinor, Meta, Page,
+    parse_revision, to_usize, u32_at, u64_at,
 };
+use crate::tree::MAX_DEPTH;
 use std::collections::BTreeMap;
 
 /// A page with more overflow pages was not written by etcd, whose values are at most a few megabytes.

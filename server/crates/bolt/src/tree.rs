@@ -1,12 +1,10 @@
 //! Reads a database's metadata by random access. Reads only a few pages, whatever the size of the file.
 
-use crate::{
-    ReadAt,
-    alarms::{ALARM_BUCKET, Alarms},
-    page::{
-        BRANCH, Bucket, HEADER_BYTES, IS_BUCKET, KEY_BUCKET, LEAF, META_BUCKET, META_BYTES, Meta, Page, parse_meta,
-        parse_revision,
-    },
+use crate::ReadAt;
+use crate::alarms::{ALARM_BUCKET, Alarms};
+use crate::page::{
+    BRANCH, Bucket, HEADER_BYTES, IS_BUCKET, KEY_BUCKET, LEAF, META_BUCKET, META_BYTES, Meta, Page, parse_meta,
+    parse_revision,
 };
 
 /// Supported page sizes. Linux uses 4096.

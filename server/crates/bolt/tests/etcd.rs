@@ -2,10 +2,8 @@
 
 use quorate_bolt::{DatabaseMetadata, ReadAt, StreamMetadata, StreamScanner, read_metadata};
 use quorate_etcd::etcd_client::{self, CompactionOptions};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until,
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until;
 
 struct MemoryFile(Vec<u8>);
 

@@ -1,7 +1,8 @@
 //! The authenticated caller of a request. An `Actor` is created once per request, by `sessions`, `tokens` or the CLI,
 //! and holds the user's rights at that moment. Only `permit` makes authorization decisions.
 
-use quorate_domain::{ClusterRole, Rights, Role, Timestamp, TokenId, UserId, auth::users::SessionInfo};
+use quorate_domain::auth::users::SessionInfo;
+use quorate_domain::{ClusterRole, Rights, Role, Timestamp, TokenId, UserId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthMethod {
@@ -95,10 +96,8 @@ pub(crate) fn token_label(token: &str, owner: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{
-        ClusterId, RoleAssignment,
-        keys::{Key, KeyRule},
-    };
+    use quorate_domain::keys::{Key, KeyRule};
+    use quorate_domain::{ClusterId, RoleAssignment};
 
     #[test]
     fn session_info_omits_hidden_clusters_and_their_key_rules() {

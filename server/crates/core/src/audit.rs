@@ -10,17 +10,13 @@ pub(crate) mod webhook;
 pub use crate::config::audit_sinks::{AuditSink, SyslogServer, SyslogTransport, WebhookUrl};
 pub use export::{AuditExportStream, AuditFormat};
 
-use crate::{
-    actor::Actor,
-    context::{OpenedSnapshots, area},
-    error::CoreError,
-    permit::{Permit, act, action_name},
-};
-use quorate_domain::{
-    Action, Problem, Timestamp,
-    audit::{AuditFilter, AuditOutcome, AuditPage, AuditVerdict},
-    keys::is_key_action,
-};
+use crate::actor::Actor;
+use crate::context::{OpenedSnapshots, area};
+use crate::error::CoreError;
+use crate::permit::{Permit, act, action_name};
+use quorate_domain::audit::{AuditFilter, AuditOutcome, AuditPage, AuditVerdict};
+use quorate_domain::keys::is_key_action;
+use quorate_domain::{Action, Problem, Timestamp};
 use quorate_store::{AuditAnchor, AuditRedaction, NewAudit, Tx};
 use std::sync::Arc;
 

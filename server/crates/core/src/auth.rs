@@ -9,10 +9,8 @@ pub mod setup;
 pub mod tokens;
 pub mod users;
 
-use crate::{
-    audit::Audit,
-    context::{OpenedSnapshots, area},
-};
+use crate::audit::Audit;
+use crate::context::{OpenedSnapshots, area};
 use quorate_domain::auth::serving::ServingInfo;
 use std::sync::{Arc, RwLock};
 

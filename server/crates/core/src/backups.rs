@@ -7,7 +7,10 @@ pub mod snapshots;
 pub mod storage;
 pub(crate) mod temporary_etcd;
 
-use crate::{audit::Audit, clusters::Clusters, context::area, hosts::Hosts};
+use crate::audit::Audit;
+use crate::clusters::Clusters;
+use crate::context::area;
+use crate::hosts::Hosts;
 
 area! {
     Backups { audit: Audit, hosts: Hosts, clusters: Clusters }

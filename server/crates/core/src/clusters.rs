@@ -8,19 +8,15 @@ mod maintenance;
 mod units;
 mod update_access;
 
-use crate::{
-    clusters::units::units,
-    context::area,
-    error::{CoreError, chain},
-    hosts::Hosts,
-    live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource},
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, OperationId, Timestamp,
-    clusters::{ClusterEvent, ClusterRecord, ClusterView, client_url},
-    operations::OutputLine,
-};
+use crate::clusters::units::units;
+use crate::context::area;
+use crate::error::{CoreError, chain};
+use crate::hosts::Hosts;
+use crate::live::{EndpointResolver, EventSink, LiveSubscription, MemberAddress, NewEvent, OutputSource};
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, client_url};
+use quorate_domain::operations::OutputLine;
+use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_etcd::{Access, MemberEndpoint};
 use quorate_store::NewClusterEvent;
 use std::sync::Arc;

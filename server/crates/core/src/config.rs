@@ -3,7 +3,8 @@
 pub(crate) mod audit_sinks;
 
 use audit_sinks::AuditSink;
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// The default download location for etcd releases.
 pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;

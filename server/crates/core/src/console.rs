@@ -8,29 +8,30 @@ mod restored;
 pub(crate) use self::metrics::job_metrics;
 pub use self::restored::AfterRestore;
 
-use crate::{
-    audit::Audit,
-    auth::Auth,
-    backups::Backups,
-    clock::Clock,
-    clusters::Clusters,
-    config::Config,
-    context::{Context, OpenedSnapshots},
-    error::CoreError,
-    history::History,
-    hosts::Hosts,
-    jobs::Jobs,
-    keys::{Keys, OpenedSnapshotRegistry},
-    live::Live,
-    monitoring::Monitoring,
-    notifications::Notifications,
-    operations::Operations,
-    pki::Pki,
-};
+use crate::audit::Audit;
+use crate::auth::Auth;
+use crate::backups::Backups;
+use crate::clock::Clock;
+use crate::clusters::Clusters;
+use crate::config::Config;
+use crate::context::{Context, OpenedSnapshots};
+use crate::error::CoreError;
+use crate::history::History;
+use crate::hosts::Hosts;
+use crate::jobs::Jobs;
+use crate::keys::{Keys, OpenedSnapshotRegistry};
+use crate::live::Live;
+use crate::monitoring::Monitoring;
+use crate::notifications::Notifications;
+use crate::operations::Operations;
+use crate::pki::Pki;
 use quorate_keys::IndexMemoryBudget;
 use quorate_remote::HostPool;
 use quorate_store::Store;
-use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 const PRUNE_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 

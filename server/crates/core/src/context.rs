@@ -1,7 +1,12 @@
 //! State that all areas share: the database, the clock, the configuration and live status.
 
-use crate::{clock::Clock, config::Config, error::CoreError, live::Live, random};
-use quorate_domain::{ClusterId, Timestamp, clusters::live::LiveMessage};
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::error::CoreError;
+use crate::live::Live;
+use crate::random;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{ClusterId, Timestamp};
 use quorate_store::Store;
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;

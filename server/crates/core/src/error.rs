@@ -3,7 +3,8 @@
 
 use quorate_domain::{Problem, ProblemKind};
 use quorate_store::StoreError;
-use std::{error::Error, fmt::Write as _};
+use std::error::Error;
+use std::fmt::Write as _;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {

@@ -1,16 +1,12 @@
 //! Metric history: moves the pollers' samples to disk and reads them for charts.
 
-use crate::{
-    clusters::Clusters,
-    context::area,
-    error::{CoreError, chain},
-    jobs::Jobs,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, Scope,
-    monitoring::history::{MetricHistory, MetricRange},
-};
+use crate::clusters::Clusters;
+use crate::context::area;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::permit::{Permit, act};
+use quorate_domain::monitoring::history::{MetricHistory, MetricRange};
+use quorate_domain::{Action, ClusterId, Scope};
 use quorate_store::MetricStore;
 use std::time::Duration;
 use tokio::sync::OnceCell;

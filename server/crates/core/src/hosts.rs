@@ -19,20 +19,17 @@ mod trust_verdict;
 
 pub(crate) use history::record_changes;
 
-use crate::{
-    actor::Actor,
-    audit::{Audit, AuditDraft},
-    context::{area, start_once, started},
-    error::CoreError,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostId, Problem, SecretId, SshKeyId,
-    clusters::live::LiveMessage,
-    hosts::{ConsoleKey, Contact, Elevation, EtcdFacts, HostSummary, Trust, history::HostEventKind, jump},
-    names::{SshTarget, check_name},
-    operations::plan::Check,
-};
+use crate::actor::Actor;
+use crate::audit::{Audit, AuditDraft};
+use crate::context::{area, start_once, started};
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::history::HostEventKind;
+use quorate_domain::hosts::{ConsoleKey, Contact, Elevation, EtcdFacts, HostSummary, Trust, jump};
+use quorate_domain::names::{SshTarget, check_name};
+use quorate_domain::operations::plan::Check;
+use quorate_domain::{HostId, Problem, SecretId, SshKeyId};
 use quorate_remote::HostPool;
 use quorate_store::{HostAddress, NewHostEvent, PastedKeys, StoreError, Tx};
 use secrecy::{ExposeSecret, SecretString};

@@ -1,17 +1,13 @@
 //! The supervisor of background jobs. A job that fails or panics runs again at its next tick.
 
-use crate::{
-    context::Context,
-    error::{CoreError, chain},
-};
+use crate::context::Context;
+use crate::error::{CoreError, chain};
 use futures::FutureExt;
 use quorate_domain::Timestamp;
-use std::{
-    collections::BTreeMap,
-    panic::AssertUnwindSafe,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::Instrument;
 
@@ -102,14 +98,11 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use crate::testing::test_console;
-    use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until};
-    use std::{
-        sync::{
-            Arc,
-            atomic::{AtomicBool, Ordering},
-        },
-        time::Duration,
-    };
+    use quorate_testkit::etcd::SETTLE_TIMEOUT;
+    use quorate_testkit::until::until;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::Duration;
 
     #[tokio::test]
     async fn a_job_that_panics_is_reported_and_runs_again() {

@@ -32,16 +32,19 @@ pub(crate) use files::KEY_FILE_RETENTION_MILLIS;
 pub use quorate_keys::files::FileFormat;
 pub use stored_files::KeyFileDownload;
 
-use crate::{audit::Audit, auth::Auth, backups::Backups, clusters::Clusters, context::area, error::CoreError};
+use crate::audit::Audit;
+use crate::auth::Auth;
+use crate::backups::Backups;
+use crate::clusters::Clusters;
+use crate::context::area;
+use crate::error::CoreError;
 use client::KeyClientCache;
 use quorate_domain::ClusterId;
 use quorate_keys::{IndexMaintainer, IndexMemoryBudget};
 use rules::EtcdGrantCache;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long an index is cached after its last use.

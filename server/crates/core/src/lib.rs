@@ -29,11 +29,9 @@ mod random;
 mod testing;
 
 pub use actor::{Actor, AuthMethod};
-pub use auth::{
-    oidc::{OidcAttempt, OidcCallback, OidcOutcome},
-    sessions::{LoggedIn, LoginOutcome, PendingLogin},
-    users::{KNOWN_BROWSER_TTL_SECONDS, KnownBrowser},
-};
+pub use auth::oidc::{OidcAttempt, OidcCallback, OidcOutcome};
+pub use auth::sessions::{LoggedIn, LoginOutcome, PendingLogin};
+pub use auth::users::{KNOWN_BROWSER_TTL_SECONDS, KnownBrowser};
 pub use config::Config;
 pub use console::{AfterRestore, Console};
 pub use error::CoreError;

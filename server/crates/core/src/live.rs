@@ -27,24 +27,21 @@ use crate::clock::Clock;
 use async_trait::async_trait;
 use hub::Hub;
 use poller::{Poller, PollerInputs, Refresh};
-use quorate_domain::{
-    ClusterId, HostId, OperationId, Timestamp,
-    clusters::{ClusterEvent, ClusterRecord, ClusterView, UnitState, fleet::ClusterNotes, live::LiveMessage},
-    json_u64::JsonU64,
-    monitoring::{
-        history::{RecentMetrics, Sample},
-        trend::Trend,
-    },
-};
+use quorate_domain::clusters::fleet::ClusterNotes;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, UnitState};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::monitoring::history::{RecentMetrics, Sample};
+use quorate_domain::monitoring::trend::Trend;
+use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
 use quorate_etcd::MemberEndpoint;
 use recorder::{EventBatch, EventRecorder};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 /// The information needed to connect to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,28 +4,24 @@
 mod evaluation;
 mod inspection;
 
-use crate::{
-    audit::AuditDraft,
-    backups::Backups,
-    clusters::Clusters,
-    context::area,
-    error::CoreError,
-    hosts::Hosts,
-    jobs::Jobs,
-    operations::Operations,
-    permit::{Permit, act},
-    pki::Pki,
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::clusters::Clusters;
+use crate::context::area;
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::jobs::Jobs;
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
+use crate::pki::Pki;
+use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::monitoring::findings::{
+    Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings,
 };
-use quorate_domain::{
-    ClusterId, Problem,
-    backups::snapshots::BackupHealth,
-    monitoring::findings::{Alert, AlertState, FindingCode, FindingSettings, FindingStatus, FleetFindings},
-};
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use quorate_domain::{ClusterId, Problem};
+use std::collections::{BTreeMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::watch;
 
 const EVALUATE_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,18 +6,14 @@ mod email;
 mod message;
 mod settings;
 
-use crate::{
-    audit::AuditDraft,
-    context::area,
-    error::CoreError,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    SecretId,
-    audit::AuditOutcome,
-    ids::ChannelId,
-    notifications::{Channel, ChannelRequest},
-};
+use crate::audit::AuditDraft;
+use crate::context::area;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::SecretId;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::ids::ChannelId;
+use quorate_domain::notifications::{Channel, ChannelRequest};
 use settings::Secrets;
 use std::sync::{Mutex, OnceLock};
 use tokio::sync::Notify;

@@ -14,35 +14,29 @@ mod redaction;
 mod renewal;
 mod start;
 
-use crate::{
-    audit::Audit,
-    auth::Auth,
-    backups::Backups,
-    clusters::Clusters,
-    context::{area, start_once, started},
-    hosts::Hosts,
-    keys::Keys,
-    pki::Pki,
-};
+use crate::audit::Audit;
+use crate::auth::Auth;
+use crate::backups::Backups;
+use crate::clusters::Clusters;
+use crate::context::{area, start_once, started};
+use crate::hosts::Hosts;
+use crate::keys::Keys;
+use crate::pki::Pki;
 use authorize::named_cluster;
 use quorate_operations::{Engine, Planner};
 pub(crate) use redaction::redact;
 pub(crate) use start::{AuthorizedStart, StartedBy, run_detached};
 use std::sync::{Arc, OnceLock};
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    permit::{Act, Permit, RunPermit, act, scope_of},
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::permit::{Act, Permit, RunPermit, act, scope_of};
+use quorate_domain::operations::plan::{PlanRequest, PlanView};
+use quorate_domain::operations::{
+    OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
 };
-use quorate_domain::{
-    ClusterId, OperationId, Problem,
-    operations::{
-        OperationAction, OperationDetail, OperationKind, OperationSummary, OutputLine, Progress, available_actions,
-        plan::{PlanRequest, PlanView},
-    },
-};
+use quorate_domain::{ClusterId, OperationId, Problem};
 use quorate_operations::{OperationError, Plan, PlanError, runbook};
 use quorate_store::OperationRow;
 

@@ -4,16 +4,12 @@
 //! permit for one object cannot be used for another. Objects of a cluster that is hidden from the actor are reported as
 //! not found.
 
-use crate::{
-    actor::{Actor, AuthMethod},
-    error::CoreError,
-};
-use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind, Role, Scope, TokenScope,
-    auth::access::allows,
-    keys::{self, Key},
-    operations::plan::OperationClass,
-};
+use crate::actor::{Actor, AuthMethod};
+use crate::error::CoreError;
+use quorate_domain::auth::access::allows;
+use quorate_domain::keys::{self, Key};
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Role, Scope, TokenScope};
 use std::marker::PhantomData;
 
 /// The maximum number of prefixes that a denial message lists.

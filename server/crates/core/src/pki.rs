@@ -3,22 +3,18 @@
 mod served;
 mod work;
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    auth::Auth,
-    clusters::Clusters,
-    context::area,
-    error::{CoreError, capitalize},
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, Problem,
-    clusters::{ClusterRecord, Scheme},
-    names::check_name,
-    pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate},
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::clusters::Clusters;
+use crate::context::area;
+use crate::error::{CoreError, capitalize};
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::{ClusterRecord, Scheme};
+use quorate_domain::names::check_name;
+use quorate_domain::pki::{CaSlot, ClientCertificate, ClusterPki, ImportCa, MemberCertificate, NewClientCertificate};
+use quorate_domain::{ClusterId, Problem};
 use quorate_etcd::RawCredentials;
 use quorate_pki::{Authority, KeyPair, PkiError, bundle, inspect, inspect_each, trusts};
 use quorate_store::{CLUSTER_ACCESS, CertificateName, Tx};

@@ -1,9 +1,11 @@
 //! Consoles for unit tests. They have a real database and run nothing until `start` is called. Tests against real etcd
 //! are in `tests/core`.
 
-use crate::{Config, Console, clock::SystemClock};
+use crate::clock::SystemClock;
+use crate::{Config, Console};
 use quorate_store::{MasterKey, Store};
-use std::{path::Path, sync::Arc};
+use std::path::Path;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// Creates a console in a temporary directory, which must outlive it.

@@ -23,16 +23,12 @@ pub use client_url::{client_url, is_local_url};
 pub use health::{Health, HealthLevel, HealthReason};
 pub use layout::{DEFAULT_UNIT, Layout};
 
-use crate::{
-    clusters::{
-        fleet::{ClusterNotes, MaintenancePhase},
-        quorum::{MemberState, Roster, Tolerance},
-    },
-    etcd::version::Version,
-    ids::{ClusterId, HostId, MemberId, OperationId, SecretId},
-    json_u64::JsonU64,
-    time::Timestamp,
-};
+use crate::clusters::fleet::{ClusterNotes, MaintenancePhase};
+use crate::clusters::quorum::{MemberState, Roster, Tolerance};
+use crate::etcd::version::Version;
+use crate::ids::{ClusterId, HostId, MemberId, OperationId, SecretId};
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The URL scheme of a cluster's client and peer URLs.

@@ -1,21 +1,20 @@
 //! Base values for tests in all crates. A test overrides the fields it depends on with struct update syntax.
 
-use crate::{
-    backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation},
-    clusters::{
-        ClusterRecord, ClusterView, ConnectionMode, MemberStatus, Scheme, fleet::ClusterNotes, quorum::Tolerance,
-    },
-    etcd::version::{Arch, Version},
-    hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust, task::HostTask},
-    ids::{ApprovalId, ClusterId, DrillId, HostId, HostTaskId, MemberId, OperationId, SnapshotId, UserId, VaultId},
-    json_u64::JsonU64,
-    operations::{
-        OperationState, OperationSummary,
-        approval::{ApprovalRequest, ApprovalState},
-        plan::OperationClass,
-    },
-    time::Timestamp,
+use crate::backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation};
+use crate::clusters::fleet::ClusterNotes;
+use crate::clusters::quorum::Tolerance;
+use crate::clusters::{ClusterRecord, ClusterView, ConnectionMode, MemberStatus, Scheme};
+use crate::etcd::version::{Arch, Version};
+use crate::hosts::task::HostTask;
+use crate::hosts::{Contact, Elevation, EtcdFacts, HostFacts, HostSummary, Trust};
+use crate::ids::{
+    ApprovalId, ClusterId, DrillId, HostId, HostTaskId, MemberId, OperationId, SnapshotId, UserId, VaultId,
 };
+use crate::json_u64::JsonU64;
+use crate::operations::approval::{ApprovalRequest, ApprovalState};
+use crate::operations::plan::OperationClass;
+use crate::operations::{OperationState, OperationSummary};
+use crate::time::Timestamp;
 
 /// A verified snapshot with no content.
 pub fn snapshot() -> Snapshot {

@@ -10,17 +10,13 @@ pub mod preflight;
 pub mod ssh_key;
 pub mod task;
 
-use crate::{
-    etcd::{
-        conf::{LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
-        version::{Arch, Version},
-    },
-    hosts::packages::Packages,
-    ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId},
-    json_u64::JsonU64,
-    operations::plan::Check,
-    time::Timestamp,
-};
+use crate::etcd::conf::{LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use crate::etcd::version::{Arch, Version};
+use crate::hosts::packages::Packages;
+use crate::ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId};
+use crate::json_u64::JsonU64;
+use crate::operations::plan::Check;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The data directory that is checked on a host unless an installation specifies another.

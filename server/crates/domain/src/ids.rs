@@ -3,7 +3,8 @@
 
 use crate::json_u64::TextOrNumber;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use std::{fmt, str::FromStr};
+use std::fmt;
+use std::str::FromStr;
 
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident, $prefix:literal) => {

@@ -20,7 +20,9 @@ pub use rules::*;
 pub use usage::{KeyUsage, PrefixUsage};
 pub use value::*;
 
-use crate::{ids::LeaseId, json_u64::JsonU64, time::Timestamp};
+use crate::ids::LeaseId;
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The default `--etcd-prefix` of kube-apiserver.

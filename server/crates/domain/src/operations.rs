@@ -17,11 +17,9 @@ pub use kind::{KindProperties, OperationKind, OperationParams, References};
 pub use progress::{Progress, available_actions};
 pub use step_progress::{StepProgress, format_thousands};
 
-use crate::{
-    ids::{ApprovalId, ClusterId, OperationId},
-    operations::plan::{OperationClass, PlanView},
-    time::Timestamp,
-};
+use crate::ids::{ApprovalId, ClusterId, OperationId};
+use crate::operations::plan::{OperationClass, PlanView};
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The state of an operation.

@@ -3,16 +3,16 @@
 //! Secrets are never printed. Input is validated as far as possible without a member: it must parse, and the key must
 //! match the certificate. The TLS handshake checks the rest. Certificate verification cannot be disabled.
 
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::ring::sign::any_supported_type,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    sign::{CertifiedKey, SingleCertAndKey},
-};
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
-use std::{fmt, sync::Arc};
-use x509_parser::{prelude::FromDer, prelude::X509Certificate};
+use std::fmt;
+use std::sync::Arc;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Credentials as a user enters them and as they are stored (encrypted). An empty string means "not provided". Does not
 /// implement `Debug`, to keep secrets out of logs.

@@ -1,6 +1,9 @@
 //! etcd's users, roles and authentication setting. Every change is idempotent.
 
-use crate::{access::Access, client::MemberClient, error::EtcdError, wire};
+use crate::access::Access;
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::wire;
 use etcd_client::{Permission, PermissionType, RoleRevokePermissionOptions};
 use quorate_domain::etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, EtcdUser, ROOT};
 use secrecy::{ExposeSecret, SecretString};

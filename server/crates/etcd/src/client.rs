@@ -3,21 +3,17 @@
 //! Every call has a deadline. After a timeout the connection is discarded, so that the next call reconnects instead of
 //! waiting for TCP to give up.
 
-use crate::{
-    connection::Connection,
-    endpoint::MemberEndpoint,
-    error::EtcdError,
-    http::{self, HealthResponse},
-    members::{Consistency, MemberList},
-    status::StatusReply,
-    wire,
-};
+use crate::connection::Connection;
+use crate::endpoint::MemberEndpoint;
+use crate::error::EtcdError;
+use crate::http::{self, HealthResponse};
+use crate::members::{Consistency, MemberList};
+use crate::status::StatusReply;
+use crate::wire;
 use ::http::HeaderValue;
 use secrecy::ExposeSecret;
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 

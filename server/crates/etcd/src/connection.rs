@@ -3,8 +3,11 @@
 use etcd_client::Channel as AnyChannel;
 use http::{HeaderValue, Request, Response};
 use std::task::{Context, Poll};
-use tonic::{body::Body, client::GrpcService, transport::Channel};
-use tower::{Service, ServiceExt, util::BoxCloneSyncService};
+use tonic::body::Body;
+use tonic::client::GrpcService;
+use tonic::transport::Channel;
+use tower::util::BoxCloneSyncService;
+use tower::{Service, ServiceExt};
 
 /// The header in which etcd expects the token (`TokenFieldNameGRPC`).
 const TOKEN_HEADER: &str = "token";

@@ -3,14 +3,13 @@
 //! All keys are read at one revision, and the result does not depend on the page size. At most two pages are in memory.
 //! Each request is bounded by a `window`, because etcd counts all keys of the requested range every time.
 
-use crate::{
-    client::MemberClient,
-    error::EtcdError,
-    kv::{Pair, Range, RangeEnd, RangeReply},
-    pager::{INITIAL_LIMIT, PageSize, reduced_limit},
-    window::{Window, next_start},
-};
-use quorate_domain::{backups::snapshots::ContentSummary, json_u64::JsonU64};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::kv::{Pair, Range, RangeEnd, RangeReply};
+use crate::pager::{INITIAL_LIMIT, PageSize, reduced_limit};
+use crate::window::{Window, next_start};
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::json_u64::JsonU64;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::task::spawn_blocking;

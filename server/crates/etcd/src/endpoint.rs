@@ -1,14 +1,16 @@
 //! A member's address and the transport to it. Creating a channel never connects: the first call does, and the next
 //! call reconnects after a failure.
 
-use crate::{access::Access, error::EtcdError};
+use crate::access::Access;
+use crate::error::EtcdError;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use std::{io::ErrorKind, path::PathBuf, sync::Arc, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, UnixStream},
-};
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 

@@ -2,7 +2,9 @@
 //! error is the `source`.
 
 use crate::access::tls_error_message;
-use std::{error::Error, io, time::Duration};
+use std::error::Error;
+use std::io;
+use std::time::Duration;
 use tonic::{Code, Status};
 
 /// An error of a request to one member.

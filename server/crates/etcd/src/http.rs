@@ -1,10 +1,13 @@
 //! Plain HTTP requests to the client port (`/health`, `/metrics`), over the same transport as gRPC. The body size is
 //! limited, and the caller sets the deadline.
 
-use crate::{endpoint::MemberEndpoint, error::EtcdError};
-use http::{Request, header::HOST};
+use crate::endpoint::MemberEndpoint;
+use crate::error::EtcdError;
+use http::Request;
+use http::header::HOST;
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{body::Bytes, client::conn::http1};
+use hyper::body::Bytes;
+use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 

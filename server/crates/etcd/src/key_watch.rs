@@ -1,11 +1,9 @@
 //! A key watch on one member. Events arrive in revision order, without gaps. A watch that cannot continue ends with the
 //! reason, and the caller resumes it at the last revision that it received.
 
-use crate::{
-    client::MemberClient,
-    error::EtcdError,
-    kv::{MAX_RESPONSE_BYTES, Pair, RangeEnd, header_revision},
-};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::kv::{MAX_RESPONSE_BYTES, Pair, RangeEnd, header_revision};
 use etcd_client::{EventType, WatchOptions, WatchStream};
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Key-value requests to one member. A range reports the revision that it was read at. A change is one transaction,
 //! which is applied only if no guarded key was modified. `keys` and `core` choose the member and the page size.
 
-use crate::{client::MemberClient, error::EtcdError};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
 use etcd_client::{
     Client, Compare, CompareOp, DeleteOptions, GetOptions, GetResponse, KeyValue, PutOptions, ResponseHeader,
     SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,

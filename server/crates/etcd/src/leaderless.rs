@@ -1,9 +1,14 @@
 //! The status of a member that has no leader. With authentication, etcd 3.5.28 and later require a login for `Status`,
 //! and a login needs quorum. `/metrics` needs neither.
 
-use crate::{client::MemberClient, error::EtcdError, status::StatusReply};
-use quorate_domain::{MemberId, clusters::MemberStatus, json_u64::JsonU64};
-use std::{future::pending, time::Duration};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::status::StatusReply;
+use quorate_domain::MemberId;
+use quorate_domain::clusters::MemberStatus;
+use quorate_domain::json_u64::JsonU64;
+use std::future::pending;
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 impl MemberClient {

@@ -1,7 +1,8 @@
 //! Lease requests. Any member responds for the whole cluster. A lease ID is never 0, and a TTL of -1 means that the
 //! lease has expired.
 
-use crate::{client::MemberClient, error::EtcdError};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
 use etcd_client::LeaseTimeToLiveOptions;
 use std::time::Duration;
 

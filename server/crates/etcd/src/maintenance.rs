@@ -1,11 +1,11 @@
 //! Compaction, defragmentation, hashes and alarms.
 
-use crate::{client::MemberClient, error::EtcdError, kv::Range};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::kv::Range;
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions};
-use quorate_domain::{
-    clusters::{Alarm, CORRUPT},
-    json_u64::JsonU64,
-};
+use quorate_domain::clusters::{Alarm, CORRUPT};
+use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 
 /// A member's response to `HashKV`.

@@ -1,6 +1,7 @@
 //! The member list as one member reports it. It is sorted by ID, so that the lists of several members can be compared.
 
-use crate::{error::EtcdError, wire};
+use crate::error::EtcdError;
+use crate::wire;
 use quorate_domain::MemberId;
 use sha1::{Digest, Sha1};
 

@@ -1,7 +1,8 @@
 //! Requests that change the membership or the leader. Nothing is checked or retried here: `domain::quorum` decides
 //! whether a change is safe, and after a lost response the caller checks whether it was applied.
 
-use crate::{client::MemberClient, error::EtcdError};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
 use etcd_client::MemberAddOptions;
 use quorate_domain::MemberId;
 use std::time::Duration;

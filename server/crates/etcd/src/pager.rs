@@ -4,11 +4,9 @@
 //! `window`, because etcd counts all keys of the requested range. The caller chooses the member, the revision and the
 //! deadline.
 
-use crate::{
-    error::EtcdError,
-    kv::{Pair, RangeEnd, RangeReply},
-    window::{Window, next_start},
-};
+use crate::error::EtcdError;
+use crate::kv::{Pair, RangeEnd, RangeReply};
+use crate::window::{Window, next_start};
 use std::collections::VecDeque;
 
 /// The first key and the exclusive end of a range. `None` means the end of the keyspace.

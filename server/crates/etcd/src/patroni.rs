@@ -1,14 +1,13 @@
 //! Reads Patroni's keys. Scopes are read serializably, so that this works without quorum. The number of keys is
 //! bounded, and only the displayed values are fetched. `domain::patroni` interprets them.
 
-use crate::{
-    client::MemberClient,
-    error::EtcdError,
-    kv::{Range, RangeEnd},
-};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::kv::{Range, RangeEnd};
 use quorate_domain::clusters::patroni::{PatroniNode, PatroniScope};
 use serde::Deserialize;
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 const DEFAULT_NAMESPACE: &str = "/service/";
 /// Per prefix. A Patroni cluster has about ten keys.

@@ -1,7 +1,10 @@
 //! The key permissions of this client's user, read from etcd's roles. Access is unrestricted if authentication is
 //! disabled or the user has the `root` role. A client certificate identifies a user, as a login does.
 
-use crate::{client::MemberClient, error::EtcdError, kv::RangeEnd, wire};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::kv::RangeEnd;
+use crate::wire;
 use etcd_client::{Permission, PermissionType};
 use std::time::Duration;
 

@@ -1,16 +1,12 @@
 //! Reads the certificate that a port serves, even if it is expired or untrusted.
 
 use crate::MemberEndpoint;
-use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::ring::default_provider,
-    pki_types::{CertificateDer, ServerName, UnixTime},
-};
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 impl MemberEndpoint {
     /// The certificate chain that this client or peer URL serves, in PEM. The chain is not verified, so no request is

@@ -1,11 +1,9 @@
 //! Streams a member's database without buffering it. Each chunk has its own deadline, because the transfer can take
 //! minutes. A truncated stream is an error. The backup storage verifies etcd's trailing digest.
 
-use crate::{
-    client::MemberClient,
-    error::EtcdError,
-    wire::{self, SnapshotResponse},
-};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::wire::{self, SnapshotResponse};
 use prost::bytes::Bytes;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -2,11 +2,9 @@
 //! fsync on every member and hangs without quorum.
 
 use crate::error::EtcdError;
-use quorate_domain::{
-    MemberId,
-    clusters::{Alarm, MemberStatus, alarms},
-    json_u64::JsonU64,
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::{Alarm, MemberStatus, alarms};
+use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 
 /// One member's response to `Status`.

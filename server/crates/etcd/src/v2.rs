@@ -1,6 +1,7 @@
 //! The keys of the v2 store, which etcd 3.6 removes.
 
-use crate::{client::MemberClient, http};
+use crate::client::MemberClient;
+use crate::http;
 use serde::Deserialize;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -1,10 +1,14 @@
 //! The versions that a member reports, its feature gates, and etcd's downgrade API.
 
-use crate::{client::MemberClient, error::EtcdError, http, members::ListedMember};
+use crate::client::MemberClient;
+use crate::error::EtcdError;
+use crate::http;
+use crate::members::ListedMember;
 use etcd_client::DowngradeOptions;
 use quorate_domain::etcd::version::Version;
 use serde_json::Value;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The response of `/version`.

@@ -1,8 +1,11 @@
 //! Requests that etcd-client does not offer: a linearizable member list, the auth status, and a zero-copy snapshot. The
 //! field numbers are those of etcd's `rpc.proto`.
 
-use crate::{connection::Connection, error::EtcdError};
-use tonic::{Request, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
+use crate::connection::Connection;
+use crate::error::EtcdError;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;
 
 #[derive(Clone, PartialEq, prost::Message)]

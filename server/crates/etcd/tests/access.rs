@@ -1,14 +1,10 @@
 //! Client certificates and logins against a real etcd.
 
-use quorate_etcd::{
-    Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials,
-    etcd_client::{Permission, UserAddOptions},
-};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, ETCD_3_6, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd},
-    pki::Pki,
-    until::{until, until_some},
-};
+use quorate_etcd::etcd_client::{Permission, UserAddOptions};
+use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials};
+use quorate_testkit::etcd::{CALL_TIMEOUT, ETCD_3_6, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd};
+use quorate_testkit::pki::Pki;
+use quorate_testkit::until::{until, until_some};
 
 const KEY: &[u8] = b"/quorate/canary/test";
 

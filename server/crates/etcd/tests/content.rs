@@ -1,14 +1,12 @@
 //! Content digests of real clusters. These tests make no assertions about timing.
 
 use quorate_domain::json_u64::JsonU64;
+use quorate_etcd::pager::PageSize;
 use quorate_etcd::{
     GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content, content_with_page_size, etcd_client,
-    pager::PageSize,
 };
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, etcd_binary},
-    until::until,
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, etcd_binary};
+use quorate_testkit::until::until;
 use sha2::{Digest, Sha256};
 
 async fn apply(client: &MemberClient, writes: Vec<Write>) -> i64 {

@@ -1,15 +1,12 @@
 //! The client against real etcd processes. Deadlines are asserted by the kind of error, never by elapsed time.
 
-use quorate_etcd::{
-    Consistency, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id,
-    etcd_client::{Txn, TxnOp},
-};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION},
-    until::until,
-};
+use quorate_etcd::etcd_client::{Txn, TxnOp};
+use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, bootstrap_member_id};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION};
+use quorate_testkit::until::until;
 use std::time::Duration;
-use tokio::{io::copy_bidirectional, net::TcpStream, net::UnixListener};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpStream, UnixListener};
 
 const KEY: &[u8] = b"/quorate/canary/test";
 

@@ -4,10 +4,8 @@ use quorate_etcd::{
     GuardedTxn, KeyWatch, MemberClient, Pair, PutLease, Range, RangeEnd, WatchEnd, WatchRange, WatchedEvent, Write,
     etcd_client,
 };
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd},
-    until::until,
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd};
+use quorate_testkit::until::until;
 use tokio::time::timeout;
 
 fn write(key: &str, value: &[u8], lease: PutLease) -> Write {

@@ -2,7 +2,8 @@
 //! only the last key of each page, and reads all pages at one revision.
 
 use quorate_etcd::etcd_client::{Client, GetOptions};
-use std::{env, error::Error};
+use std::env;
+use std::error::Error;
 use tokio::time::Instant;
 
 /// Larger than any page.

@@ -2,11 +2,11 @@
 //! second of BATCH keys each. The load is open-loop, as with real clients: a slow request does not delay the next.
 
 use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
-use std::{env, error::Error, time::Duration};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval},
-};
+use std::env;
+use std::error::Error;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 

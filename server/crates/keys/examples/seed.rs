@@ -2,16 +2,13 @@
 //! deterministic: 1000 per folder, 40 bytes each, with 100-byte values.
 
 use quorate_etcd::{GuardedTxn, MemberClient, MemberEndpoint, PutLease, Write};
-use std::{
-    env,
-    error::Error,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
-use tokio::{task::JoinSet, time::Instant};
+use std::env;
+use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// etcd allows 128 operations per transaction by default (`--max-txn-ops`).
 const BATCH: usize = 100;

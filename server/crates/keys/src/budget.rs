@@ -1,10 +1,8 @@
 //! Limits the memory of key indexes. Each index holds a reservation for the size that it reports (`Index::bytes`), and
 //! the reservation is released on drop.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The memory limits and current usage, shared by all indexes.
 #[derive(Debug)]

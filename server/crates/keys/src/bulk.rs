@@ -5,8 +5,10 @@
 
 use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, stored_record};
 use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
-use quorate_etcd::{EtcdError, MemberClient, Pair, pager::reduced_limit};
-use std::{collections::BTreeMap, time::Duration};
+use quorate_etcd::pager::reduced_limit;
+use quorate_etcd::{EtcdError, MemberClient, Pair};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The maximum number of keys per transaction. etcd's default limit is 128 (`--max-txn-ops`).
 pub const BATCH_KEYS: usize = 100;

@@ -1,14 +1,10 @@
 //! Line-by-line diffs of values. No input causes a panic or a long run time. Large values are truncated and marked as
 //! such, but equality is decided on all bytes.
 
-use crate::{
-    forms::{PREVIEW_BYTES, decompress, hex, hex_prefix, json, plain_text, truncate_text},
-    kubernetes,
-};
-use quorate_domain::{
-    keys::{ValueDiff, YamlDiff},
-    operations::plan::{DiffChange, DiffLine},
-};
+use crate::forms::{PREVIEW_BYTES, decompress, hex, hex_prefix, json, plain_text, truncate_text};
+use crate::kubernetes;
+use quorate_domain::keys::{ValueDiff, YamlDiff};
+use quorate_domain::operations::plan::{DiffChange, DiffLine};
 use sha2::{Digest, Sha256};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;

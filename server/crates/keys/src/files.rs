@@ -18,9 +18,12 @@ pub(crate) use entry::stored_record;
 pub use read::read;
 pub use write::{EtcdctlHeader, ExportError, KeyFileWriter};
 
-use quorate_domain::{ids::LeaseId, json_u64::JsonU64, keys::Key};
+use quorate_domain::ids::LeaseId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::Key;
 use quorate_etcd::Pair;
-use std::{fmt, io, str::FromStr};
+use std::str::FromStr;
+use std::{fmt, io};
 
 const BACKSLASH_ADVICE: &str = "To keep backslashes, select Literal backslashes (API: literal_backslashes=true).";
 

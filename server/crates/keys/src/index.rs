@@ -19,12 +19,10 @@ pub use times::{ChangedSince, changed_since};
 use crate::visible::KeyRange;
 use block::{Block, DecodedKeys, IndexedMeta};
 use cursor::IndexCursor;
-use quorate_domain::{
-    Timestamp,
-    ids::LeaseId,
-    json_u64::JsonU64,
-    keys::{Key, KeyMeta},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::ids::LeaseId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyMeta};
 use quorate_etcd::Pair;
 use times::RevisionTimes;
 

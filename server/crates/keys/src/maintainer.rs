@@ -7,28 +7,20 @@ mod follow;
 mod list;
 mod task;
 
-use crate::{
-    budget::{IndexMemoryBudget, MemoryReservation, OverBudget},
-    index::{IncrementalSearch, KeyIndex},
-    matcher::Matcher,
-    visible::VisibleKeys,
-};
+use crate::budget::{IndexMemoryBudget, MemoryReservation, OverBudget};
+use crate::index::{IncrementalSearch, KeyIndex};
+use crate::matcher::Matcher;
+use crate::visible::VisibleKeys;
 use async_trait::async_trait;
-use quorate_domain::{
-    Timestamp,
-    json_u64::JsonU64,
-    keys::{IndexPhase, IndexState, Key, KeySearch, SearchPage},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, IndexState, Key, KeySearch, SearchPage};
 use quorate_etcd::MemberClient;
-use std::{
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
-    time::Duration,
-};
-use tokio::{
-    sync::watch,
-    task::JoinHandle,
-    time::{Instant, timeout},
-};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
 
 /// How long a search may hold the lock, and so delay updates, at a time.
 const MAX_LOCK_TIME: Duration = Duration::from_millis(5);

@@ -3,10 +3,8 @@
 
 use globset::GlobBuilder;
 use memchr::memmem::Finder;
-use quorate_domain::{
-    keys::{KeySearch, MatchMode},
-    problem::FieldError,
-};
+use quorate_domain::keys::{KeySearch, MatchMode};
+use quorate_domain::problem::FieldError;
 use regex::bytes::{Regex, RegexBuilder};
 use std::ops::Range;
 

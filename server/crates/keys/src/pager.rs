@@ -10,10 +10,8 @@ mod search;
 
 pub use search::{scan_sizes, search_keys, search_values};
 
-use crate::{
-    index::{meta_of, skip_after},
-    visible::{KeyRange, VisibleKeys, clip},
-};
+use crate::index::{meta_of, skip_after};
+use crate::visible::{KeyRange, VisibleKeys, clip};
 use quorate_domain::keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE};
 use quorate_etcd::{EtcdError, MemberClient};
 use range_client::RangeClient;

@@ -4,10 +4,8 @@
 //! mixes revisions would be wrong. A caller that needs only unchanged keys can continue at the latest revision. Page
 //! limits are derived from earlier responses, and a failed page can be retried on another member.
 
-use quorate_etcd::{
-    EtcdError, MemberClient, Range, RangeEnd, RangeReply,
-    pager::{KeyRange, PageSize, RangePager, reduced_limit},
-};
+use quorate_etcd::pager::{KeyRange, PageSize, RangePager, reduced_limit};
+use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd, RangeReply};
 use std::time::Duration;
 
 /// The size of pages with values.
@@ -76,7 +74,8 @@ impl RangeReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_etcd::{Pair, pager::INITIAL_LIMIT};
+    use quorate_etcd::Pair;
+    use quorate_etcd::pager::INITIAL_LIMIT;
 
     fn reply(keys: &[&str], size: usize, more: bool) -> RangeReply {
         let pair = |key: &&str| Pair { key: key.as_bytes().to_vec(), value: vec![0; size], ..Pair::default() };

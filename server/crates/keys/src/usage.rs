@@ -1,13 +1,9 @@
 //! Finds the largest and the most written prefixes in one pass over sorted keys, with constant memory.
 
-use crate::{
-    RangeReader, VisibleKeys,
-    index::{Child, child},
-};
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{Key, KeyUsage, PrefixUsage},
-};
+use crate::index::{Child, child};
+use crate::{RangeReader, VisibleKeys};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyUsage, PrefixUsage};
 use quorate_etcd::{EtcdError, MemberClient, Pair};
 use std::time::Duration;
 use tokio::time::Instant;

@@ -105,7 +105,8 @@ fn max_end(first: Option<Vec<u8>>, second: Option<Vec<u8>>) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{collection::vec, prelude::*};
+    use proptest::collection::vec;
+    use proptest::prelude::*;
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
         vec(prop_oneof![Just(0), Just(b'a'), Just(b'b'), Just(255)], 0..4)

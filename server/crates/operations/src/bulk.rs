@@ -3,34 +3,24 @@
 //! Scans are read-only and limited in time and bytes, and they report where they stopped. Values never appear in a
 //! plan.
 
-use crate::{
-    context::Planner,
-    effect::{ClusterTarget, Effect, KeysCall, describe_prefix},
-    plan::{Lane, Plan, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    KeyFileId,
-    clusters::ClusterRecord,
-    json_u64::JsonU64,
-    keys::{ImportAction, ImportMode, KUBERNETES_PREFIX, Key},
-    operations::{
-        OperationKind, format_thousands,
-        plan::{Check, Verdict},
-    },
-};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, Effect, KeysCall, describe_prefix};
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::KeyFileId;
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ImportAction, ImportMode, KUBERNETES_PREFIX, Key};
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::{OperationKind, format_thousands};
 use quorate_etcd::MemberClient;
-use quorate_keys::{
-    RangeReader,
-    bulk::{self, decide, invalid_reason, oversized},
-    files::{KeyRecord, at_record},
-};
+use quorate_keys::RangeReader;
+use quorate_keys::bulk::{self, decide, invalid_reason, oversized};
+use quorate_keys::files::{KeyRecord, at_record};
 use secrecy::ExposeSecret;
 use serde_json::Value;
-use std::{
-    collections::{BTreeSet, VecDeque},
-    time::{Duration, Instant},
-};
+use std::collections::{BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

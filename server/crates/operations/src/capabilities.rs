@@ -1,16 +1,14 @@
 //! Applies `domain::cluster::capability` to plans and recovery options.
 
-use crate::{context::Planner, error::PlanError, plan::Plan};
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots::SurvivorSummary,
-    clusters::{Capability, capability},
-    etcd::version::Version,
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::plan::Plan;
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::SurvivorSummary;
+use quorate_domain::clusters::{Capability, capability};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 impl Planner {
     /// Why `kind` cannot run on a cluster, if it cannot.

@@ -6,13 +6,13 @@ mod issuer;
 pub use files::{KeyPairFiles, Side, TlsFiles, TrustFile};
 pub use issuer::issuer;
 
-use crate::{
-    config::SettingChange,
-    effect::{Issuer, PkiWork, Run},
-    steps::{ReversibleActions, files::backup_path},
-};
+use crate::config::SettingChange;
+use crate::effect::{Issuer, PkiWork, Run};
+use crate::steps::ReversibleActions;
+use crate::steps::files::backup_path;
 use async_trait::async_trait;
-use quorate_domain::{ClusterId, SecretId, pki::CaSlot};
+use quorate_domain::pki::CaSlot;
+use quorate_domain::{ClusterId, SecretId};
 use quorate_pki::KeyPair;
 use sha2::{Digest, Sha256};
 

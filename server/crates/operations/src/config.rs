@@ -17,14 +17,12 @@ mod unit;
 mod write;
 mod yaml;
 
-use crate::{
-    service::{Service, systemd::Systemd},
-    steps::{accounts, files::Ownership},
-};
-use quorate_domain::{
-    clusters::DEFAULT_UNIT,
-    etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH},
-};
+use crate::service::Service;
+use crate::service::systemd::Systemd;
+use crate::steps::accounts;
+use crate::steps::files::Ownership;
+use quorate_domain::clusters::DEFAULT_UNIT;
+use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, UNIT, UNIT_PATH};
 pub(crate) use read::ReadError;
 use resolve::{Context, Resolved};
 use std::collections::BTreeMap;

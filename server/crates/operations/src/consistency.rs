@@ -1,11 +1,11 @@
 //! The consistency check: the hashes of all voting members at one revision.
 
-use crate::{context::Planner, effect::ClusterTarget, observe::Observation};
+use crate::context::Planner;
+use crate::effect::ClusterTarget;
+use crate::observe::Observation;
 use futures::future::join_all;
-use quorate_domain::{
-    clusters::space::{ConsistencyReport, MemberHash},
-    json_u64::JsonU64,
-};
+use quorate_domain::clusters::space::{ConsistencyReport, MemberHash};
+use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{EtcdError, KvHash, ListedMember, MemberClient};
 use std::time::Duration;
 

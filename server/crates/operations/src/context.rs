@@ -4,15 +4,16 @@
 use crate::certificates::CertificateStore;
 use crate::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
 use async_trait::async_trait;
+use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::Key;
+use quorate_domain::operations::{LogEntry, OutputLine, Progress};
+use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    backups::snapshots::{ContentSummary, Snapshot},
-    clusters::ClusterRecord,
-    hosts::{HostSummary, task::HostTask},
-    json_u64::JsonU64,
-    keys::Key,
-    operations::{LogEntry, OutputLine, Progress},
-    pki::ClusterPki,
 };
 use quorate_etcd::Access;
 use quorate_remote::Target;

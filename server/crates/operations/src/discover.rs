@@ -6,9 +6,11 @@ mod process;
 pub(crate) use locate::{Locator, MemberLocation};
 pub(crate) use process::EtcdServer;
 
-use crate::{config::MemberConfig, steps::HOST_DIR};
+use crate::config::MemberConfig;
+use crate::steps::HOST_DIR;
 use process::{LIST_PROCESSES_SCRIPT, ProcessInfo, layout_of};
-use quorate_domain::{clusters::Layout, etcd::conf::DROP_IN_PATH};
+use quorate_domain::clusters::Layout;
+use quorate_domain::etcd::conf::DROP_IN_PATH;
 use quorate_remote::{Command, Host};
 use std::time::Duration;
 

@@ -1,23 +1,20 @@
 //! Reads the configuration on each member's host and compares it with the expected one. Read-only: `domain::config`
 //! defines the expected values, and `repair_drift` repairs them.
 
-use crate::{
-    config::{ConfigFile, FileRole, MemberConfig, SettingChange},
-    context::Planner,
-    error::PlanError,
-    membership::{ClusterMember, PlanningContext, initial_cluster},
-    render,
-    steps::{accounts, files::Ownership},
-};
+use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::{ClusterMember, PlanningContext, initial_cluster};
+use crate::render;
+use crate::steps::accounts;
+use crate::steps::files::Ownership;
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId,
-    clusters::config::{self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings},
-    etcd::{
-        conf::{DROP_IN, DROP_IN_PATH, UNIT},
-        version::Version,
-    },
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::config::{
+    self, Drift, ExpectedIdentity, MemberConfig as MemberReport, ObservedFile, Settings,
 };
+use quorate_domain::etcd::conf::{DROP_IN, DROP_IN_PATH, UNIT};
+use quorate_domain::etcd::version::Version;
 use quorate_remote::{Command, Host, facts};
 use std::time::Duration;
 

@@ -28,14 +28,12 @@ pub use ssh_key::{SshKeySlot, SshKeyWork};
 pub use version::VersionState;
 pub(crate) use version::{downgrade_command, minor_version};
 
-use quorate_domain::{
-    HostId, SecretId,
-    backups::snapshots::ContentSummary,
-    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
-    etcd::version::{Arch, Version},
-    hosts::HostSummary,
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{HostId, SecretId};
 use serde::{Deserialize, Serialize};
 
 /// Where a lane of a step runs.

@@ -3,33 +3,26 @@
 //! A log entry is committed before its effects begin, so an operation can resume from the log after a crash or a
 //! dropped task. `core::operations` creates the operation, its claims and its audit record in one transaction.
 
-use crate::{
-    context::{EngineEvents, Planner},
-    effect::{ClusterTarget, Condition, Effect},
-    error::{OperationError, PlanError},
-    executor::{Executor, LaneWork},
-    kinds,
-    plan::Plan,
-    recovery::{self, RecoveryAction, UnfinishedOperation},
-    render,
-};
+use crate::context::{EngineEvents, Planner};
+use crate::effect::{ClusterTarget, Condition, Effect};
+use crate::error::{OperationError, PlanError};
+use crate::executor::{Executor, LaneWork};
+use crate::plan::Plan;
+use crate::recovery::{self, RecoveryAction, UnfinishedOperation};
+use crate::{kinds, render};
 use lanes::StepError;
-use quorate_domain::{
-    ClusterId, OperationId, SnapshotId,
-    backups::snapshots::SurvivorSummary,
-    clusters::{config::MemberConfig, patroni::PatroniScope},
-    operations::{LogKind, OperationParams, OperationState, Progress, StepState},
-};
+use quorate_domain::backups::snapshots::SurvivorSummary;
+use quorate_domain::clusters::config::MemberConfig;
+use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::operations::{LogKind, OperationParams, OperationState, Progress, StepState};
+use quorate_domain::{ClusterId, OperationId, SnapshotId};
 use quorate_store::{NewOperation, OperationRow, Store, StoreError};
-use std::{
-    collections::HashSet,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 mod lanes;

@@ -1,6 +1,7 @@
 //! Planning and execution errors. `core::error` maps them to a `Problem`.
 
-use quorate_domain::{OperationId, problem::FieldError};
+use quorate_domain::OperationId;
+use quorate_domain::problem::FieldError;
 use quorate_remote::RemoteError;
 use quorate_store::StoreError;
 

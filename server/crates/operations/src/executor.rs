@@ -4,20 +4,17 @@
 //! Skip conditions are checked before each action, and every wait has a deadline. A dropped future leaves at most one
 //! command running on the host, which ends at its own deadline.
 
-use crate::{
-    context::Planner,
-    effect::{Action, Condition, Effect, LaneLocation, Run},
-    error::OperationError,
-    plan::Lane,
-    render, shell,
-};
+use crate::context::Planner;
+use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
+use crate::error::OperationError;
+use crate::plan::Lane;
+use crate::{render, shell};
 use futures::future::BoxFuture;
-use quorate_domain::{ClusterId, OperationId, operations::StepProgress};
+use quorate_domain::operations::StepProgress;
+use quorate_domain::{ClusterId, OperationId};
 use quorate_remote::{Command, FileDestination, Host, PutFile, releases};
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 mod alarm_calls;
 mod auth_calls;

@@ -33,13 +33,14 @@ pub mod uninstall_cluster;
 pub mod update_member_urls;
 pub mod upgrade_cluster;
 
-use crate::{context::Planner, error::PlanError, membership::PlanningContext, plan::Plan};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::PlanningContext;
+use crate::plan::Plan;
 use futures::future::BoxFuture;
-use quorate_domain::{
-    clusters::patroni::WriteOutage,
-    names::check_name,
-    operations::{OperationKind, OperationParams},
-};
+use quorate_domain::clusters::patroni::WriteOutage;
+use quorate_domain::names::check_name;
+use quorate_domain::operations::{OperationKind, OperationParams};
 use serde::Serialize;
 
 /// Makes the plan. Invalid parameters are errors; unmet preconditions are failed checks of the plan.

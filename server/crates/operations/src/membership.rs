@@ -20,15 +20,12 @@ pub(crate) use hosts::{addresses_of, has_address, host_of, is_loopback_url};
 pub(crate) use planning_context::{ClusterMember, PlanningContext, load_record, quorum_check};
 pub(crate) use reconfigure::{guarded_restart, while_running, write_and_restart};
 
-use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall},
-    plan::{Lane, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    clusters::{MemberRole, quorum::MembershipChange},
-    operations::plan::{Check, Verdict},
-};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, MemberCall};
+use crate::plan::{Lane, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::clusters::MemberRole;
+use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// The maximum lag of a learner at promotion, in Raft entries. etcd itself requires only 90% of the leader's log, which
 /// can be a million entries behind.

@@ -3,28 +3,24 @@
 //! A member list is accepted only if a majority confirmed it and all members that returned one agree. Health is never
 //! cached. `domain::quorum` decides which changes are safe.
 
-use crate::{
-    context::Planner,
-    effect::{ClusterTarget, MemberRef, MemberTarget},
-    error::OperationError,
-    route,
-};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, MemberRef, MemberTarget};
+use crate::error::OperationError;
+use crate::route;
 use futures::future::{join_all, select_ok};
-use quorate_domain::{
-    HostId, MemberId,
-    clusters::{
-        ClusterMemberRecord, ConnectionMode, MemberRole, client_url,
-        quorum::{MemberState, Roster},
-    },
-    etcd::version::Version,
-    hosts::HostSummary,
-    names::split_url,
-};
+use quorate_domain::clusters::quorum::{MemberState, Roster};
+use quorate_domain::clusters::{ClusterMemberRecord, ConnectionMode, MemberRole, client_url};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::split_url;
+use quorate_domain::{HostId, MemberId};
 use quorate_etcd::{
     Access, Consistency, EtcdError, ListedMember, MemberClient, MemberEndpoint, MemberList, StatusReply,
 };
 use quorate_store::StoreError;
-use std::{collections::BTreeMap, slice::from_ref, time::Duration};
+use std::collections::BTreeMap;
+use std::slice::from_ref;
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout for one request to a member.
@@ -331,7 +327,8 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{clusters::MemberStatus, json_u64::JsonU64};
+    use quorate_domain::clusters::MemberStatus;
+    use quorate_domain::json_u64::JsonU64;
 
     fn listed(id: u64, learner: bool) -> ListedMember {
         ListedMember {

@@ -1,22 +1,16 @@
 //! Detects the Patroni clusters that use an etcd cluster. This is informational: planning continues if etcd does not
 //! respond or requires a login.
 
-use crate::{
-    context::Planner,
-    effect::{ClusterTarget, MemberTarget},
-    error::PlanError,
-    kinds, membership,
-    plan::Plan,
-};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::error::PlanError;
+use crate::plan::Plan;
+use crate::{kinds, membership};
 use futures::future::select_ok;
-use quorate_domain::{
-    ClusterId,
-    clusters::{
-        ClusterMemberRecord, ClusterRecord,
-        patroni::{self, PatroniScope},
-    },
-    operations::OperationKind,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::patroni::{self, PatroniScope};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::operations::OperationKind;
 use std::time::Duration;
 use tokio::time::timeout;
 

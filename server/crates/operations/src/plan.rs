@@ -2,14 +2,10 @@
 
 mod digest;
 
-use crate::{
-    effect::{Action, Condition, Effect, LaneLocation, Run},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    ClusterId, HostId,
-    operations::plan::{Check, Confirmation, OperationClass, Verdict},
-};
+use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
+use crate::steps::ReversibleActions;
+use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
+use quorate_domain::{ClusterId, HostId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -15,15 +15,13 @@ pub(crate) use lanes::{Provision, ProvisionHost};
 pub(crate) use release::{Recipient, ResolvedRelease, resolve, resolve_archives};
 pub(crate) use survey::{Survey, SurveyedHost, default_peer_address, gather, ownership, survey_hosts};
 
-use crate::{context::Planner, error::PlanError, plan::Login};
-use quorate_domain::{
-    HostId,
-    hosts::{Elevation, HostSummary, Trust},
-    operations::{
-        install::InstallMember,
-        plan::{Check, Verdict},
-    },
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::plan::Login;
+use quorate_domain::HostId;
+use quorate_domain::hosts::{Elevation, HostSummary, Trust};
+use quorate_domain::operations::install::InstallMember;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Loads the hosts of `members`, in the same order. An unregistered host is a validation error.
 pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> Result<Vec<HostSummary>, PlanError> {

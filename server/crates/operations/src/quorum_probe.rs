@@ -1,9 +1,7 @@
 //! Checks whether a cluster has quorum, without waiting long for members that are known to be off.
 
-use crate::{
-    context::Planner,
-    effect::{ClusterTarget, MemberTarget},
-};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, MemberTarget};
 use futures::future::join_all;
 use quorate_domain::clusters::quorum::quorum;
 use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply};

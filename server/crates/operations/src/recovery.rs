@@ -1,6 +1,7 @@
 //! Decides what to do with unfinished operations after a console restart. Pure; `engine` applies the decisions.
 
-use quorate_domain::{OperationId, operations::OperationState};
+use quorate_domain::OperationId;
+use quorate_domain::operations::OperationState;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnfinishedOperation {

@@ -1,14 +1,10 @@
 //! Renders a plan for review, from the same data that the executor runs. Nothing is added or hidden.
 
-use crate::{
-    effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_command},
-    plan::{Lane, Plan, Step},
-    runbook, shell,
-};
-use quorate_domain::{
-    operations::plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView},
-    plural::pluralize,
-};
+use crate::effect::{Action, AuthCall, Condition, Effect, LaneLocation, SnapshotWork, downgrade_command};
+use crate::plan::{Lane, Plan, Step};
+use crate::{runbook, shell};
+use quorate_domain::operations::plan::{DiffChange, DiffLine, EffectView, PlanStep, PlanView};
+use quorate_domain::plural::pluralize;
 use similar::{ChangeTag, TextDiff};
 
 pub fn plan_view(plan: &Plan) -> PlanView {

@@ -5,19 +5,17 @@ mod alarms;
 
 pub(crate) use alarms::{InheritedAlarms, smallest_quota};
 
-use crate::{context::Planner, effect::SnapshotRef, error::PlanError};
-use quorate_domain::{
-    ClusterId, SnapshotId,
-    backups::snapshots::{RevisionBump, Snapshot, V2_OMITTED, calculate_bump},
-    clusters::ClusterRecord,
-    etcd::version::Version,
-    json_u64::JsonU64,
-    operations::{
-        format_thousands,
-        plan::{Check, Verdict},
-    },
-    plural::pluralize,
-};
+use crate::context::Planner;
+use crate::effect::SnapshotRef;
+use crate::error::PlanError;
+use quorate_domain::backups::snapshots::{RevisionBump, Snapshot, V2_OMITTED, calculate_bump};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::format_thousands;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::pluralize;
+use quorate_domain::{ClusterId, SnapshotId};
 use quorate_remote::STAGING_DIR;
 
 /// The revision bump when the writes since the snapshot cannot be estimated.
@@ -235,10 +233,8 @@ pub(crate) fn snapshot_ref(snapshot: &Snapshot) -> (SnapshotRef, bool) {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use quorate_domain::{
-        Timestamp, VaultId,
-        backups::snapshots::{ContentSummary, SnapshotState},
-    };
+    use quorate_domain::backups::snapshots::{ContentSummary, SnapshotState};
+    use quorate_domain::{Timestamp, VaultId};
 
     /// A verified snapshot from etcd 3.5.16 at revision 1000.
     pub(crate) fn sample() -> Snapshot {

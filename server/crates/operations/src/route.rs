@@ -1,14 +1,15 @@
 //! Routes the console's connection to a member's client port: directly, or through the SSH connection to its host. With
 //! a tunnel, TLS still verifies the host name in the URL.
 
-use quorate_domain::{
-    clusters::ConnectionMode,
-    names::{is_loopback, split_url},
-};
+use quorate_domain::clusters::ConnectionMode;
+use quorate_domain::names::{is_loopback, split_url};
 use quorate_etcd::Via;
 use quorate_remote::{Command, Host};
-use std::{net::IpAddr, sync::Arc, time::Duration};
-use tokio::{net::lookup_host, time::timeout};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::lookup_host;
+use tokio::time::timeout;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -1,18 +1,14 @@
 //! Renders a plan as a shell script that runs without the console, with the same effects in the same order. A lab test
 //! runs the script and expects the same end state.
 
-use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork},
-    plan::{Lane, Login, Plan, Step},
-    service,
-    shell::{command_line, quote},
-    steps::retire::Retirement,
-};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, KeysCall, LaneLocation, Run, SshKeyWork};
+use crate::plan::{Lane, Login, Plan, Step};
+use crate::service;
+use crate::shell::{command_line, quote};
+use crate::steps::retire::Retirement;
 use etcdctl::etcdctl_command;
-use quorate_domain::{
-    HostId,
-    operations::{Progress, StepState},
-};
+use quorate_domain::HostId;
+use quorate_domain::operations::{Progress, StepState};
 use std::fmt::Write as _;
 
 mod alarms;

@@ -4,16 +4,12 @@
 
 pub mod systemd;
 
-use crate::{
-    effect::{Action, Condition, Effect, Run},
-    steps::ReversibleActions,
-};
+use crate::effect::{Action, Condition, Effect, Run};
+use crate::steps::ReversibleActions;
 use async_trait::async_trait;
-use quorate_domain::{
-    Timestamp,
-    backups::snapshots::SurvivorState,
-    clusters::{Layout, UnitState},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::SurvivorState;
+use quorate_domain::clusters::{Layout, UnitState};
 use quorate_remote::{Host, JournalEntry, JournalStart, RemoteError};
 use systemd::Systemd;
 

@@ -1,22 +1,21 @@
 //! Checks and steps that `compact`, `defragment`, `reclaim_space` and `repair_corruption` share.
 
-use crate::{
-    context::Planner,
-    effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, SpaceCall},
-    membership::{self, ClusterMember, PlanningContext, alarms},
-    plan::{Lane, Plan, Step},
-    steps::ReversibleActions,
-};
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, SpaceCall};
+use crate::membership::{self, ClusterMember, PlanningContext, alarms};
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
 use futures::future::join_all;
-use quorate_domain::{
-    MemberId,
-    clusters::{MemberStatus, NOSPACE, quorum::MembershipChange, space::fragmentation},
-    operations::plan::{Check, Verdict},
-    plural::format_bytes,
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::clusters::space::fragmentation;
+use quorate_domain::clusters::{MemberStatus, NOSPACE};
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::format_bytes;
 use quorate_etcd::{MemberClient, Range, RangeEnd};
 use quorate_remote::{Command, Host};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The timeout for etcd reads during planning.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
@@ -205,7 +204,8 @@ fn defragment_step(
 #[cfg(test)]
 pub(crate) mod sample {
     use super::*;
-    use quorate_domain::{fixtures::member_status, json_u64::JsonU64};
+    use quorate_domain::fixtures::member_status;
+    use quorate_domain::json_u64::JsonU64;
     use quorate_etcd::StatusReply;
 
     /// A cluster at revision 5000 with 100 MiB in use, whose members report `errors`.

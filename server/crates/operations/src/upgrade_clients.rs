@@ -5,12 +5,11 @@ mod v2_files;
 
 pub(crate) use v2::{V2Data, v2_data};
 
-use crate::{context::Planner, membership::PlanningContext};
-use quorate_domain::{
-    clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
-    etcd::version::Version,
-    operations::plan::{Check, Verdict},
-};
+use crate::context::Planner;
+use crate::membership::PlanningContext;
+use quorate_domain::clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::plan::{Check, Verdict};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);

@@ -1,16 +1,16 @@
 //! A CA with its key, and the certificates that it issues.
 
-use crate::{
-    KeyPair, ORGANIZATION, PkiError,
-    certificate::{check_both_usages, parse, to_pem, verify_as_server},
-    pair::{LoadedKeyPair, load},
-};
+use crate::certificate::{check_both_usages, parse, to_pem, verify_as_server};
+use crate::pair::{LoadedKeyPair, load};
+use crate::{KeyPair, ORGANIZATION, PkiError};
 use quorate_domain::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod,
     KeyUsagePurpose, SignatureAlgorithm,
 };
-use rustls::{SignatureScheme, pki_types::CertificateDer, sign::Signer};
+use rustls::SignatureScheme;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::Signer;
 use std::fmt::Display;
 use time::{Duration, OffsetDateTime};
 use x509_parser::extensions::ParsedExtension;

@@ -1,15 +1,16 @@
 //! Reads certificates and follows their chains.
 
 use crate::{ORGANIZATION, PkiError, encode};
-use quorate_domain::{Timestamp, pki::CertificateInfo};
-use rustls::{
-    RootCertStore,
-    client::verify_server_cert_signed_by_trust_anchor,
-    pki_types::{CertificateDer, UnixTime, pem::PemObject},
-    server::ParsedCertificate,
-};
+use quorate_domain::Timestamp;
+use quorate_domain::pki::CertificateInfo;
+use rustls::RootCertStore;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::ParsedCertificate;
 use sha2::{Digest, Sha256};
-use std::{net::IpAddr, time::Duration};
+use std::net::IpAddr;
+use std::time::Duration;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The certificates in `pem`, at least one. Other blocks are ignored.

@@ -1,16 +1,14 @@
 //! A certificate chain with its private key.
 
-use crate::{
-    PkiError,
-    certificate::{check_both_usages, check_dates, decode, is_signed_by, parse, to_pem, trusts, verify_as_server},
-    encode,
+use crate::certificate::{
+    check_both_usages, check_dates, decode, is_signed_by, parse, to_pem, trusts, verify_as_server,
 };
+use crate::{PkiError, encode};
 use quorate_domain::Timestamp;
-use rustls::{
-    crypto::ring::sign::any_supported_type,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    sign::SigningKey,
-};
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::SigningKey;
 use secrecy::SecretString;
 use std::sync::Arc;
 use x509_parser::x509::X509Version;

@@ -3,7 +3,8 @@
 use super::*;
 use quorate_domain::Timestamp;
 use secrecy::ExposeSecret;
-use std::{fs, process::Command};
+use std::fs;
+use std::process::Command;
 
 const DAY: i64 = 86_400_000;
 const P256: &str = "ecparam -genkey -name prime256v1";

@@ -2,10 +2,8 @@
 //! a listener never stops.
 
 use std::time::Duration;
-use tokio::{
-    net::{UnixListener, UnixStream},
-    time::sleep,
-};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::time::sleep;
 
 /// Gives other tasks time to release file descriptors.
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -3,24 +3,20 @@
 //! Its socket has mode 0600 in a 0700 directory, and ssh never gets a private key in any other way. Each host's SSH
 //! configuration selects the keys that are offered to it.
 
-use crate::{accept::next_connection, error::RemoteError, key::ConsoleKey};
-use ssh_agent_lib::{
-    agent::{self, ListeningSocket, Session, listen},
-    async_trait,
-    error::AgentError,
-    proto::{Extension, Identity, ProtoError, PublicCredential, SignRequest},
-    ssh_key::{Signature, SigningKey},
-};
-use std::{
-    fs, io,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    sync::{Arc, PoisonError, RwLock},
-};
-use tokio::{
-    net::{UnixListener, UnixStream},
-    task::JoinHandle,
-};
+use crate::accept::next_connection;
+use crate::error::RemoteError;
+use crate::key::ConsoleKey;
+use ssh_agent_lib::agent::{self, ListeningSocket, Session, listen};
+use ssh_agent_lib::async_trait;
+use ssh_agent_lib::error::AgentError;
+use ssh_agent_lib::proto::{Extension, Identity, ProtoError, PublicCredential, SignRequest};
+use ssh_agent_lib::ssh_key::{Signature, SigningKey};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::{fs, io};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinHandle;
 
 /// The keys of an agent; clones share them.
 #[derive(Clone, Default)]

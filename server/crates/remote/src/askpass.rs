@@ -1,14 +1,17 @@
 //! Passes a password or passphrase to an OpenSSH program through a pipe, never through an argument, environment
 //! variable or file. Only the first prompt is answered, so a wrong password is tried once.
 
-use crate::{connection::write_private, error::RemoteError, host::password_line, ssh_config};
+use crate::connection::write_private;
+use crate::error::RemoteError;
+use crate::host::password_line;
+use crate::ssh_config;
 use secrecy::{ExposeSecret, SecretString};
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
-use tokio::{io::AsyncWriteExt, net::unix::pipe, process};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use tokio::io::AsyncWriteExt;
+use tokio::net::unix::pipe;
+use tokio::process;
 
 /// This much fits in a pipe without a reader, and is longer than any password.
 const MAX_SECRET_BYTES: usize = 1024;

@@ -4,16 +4,14 @@
 //! file. The scripts lock the file, because hosts can share a home directory and one machine can be registered twice.
 //! `core::ssh_keys` decides when a key may be removed.
 
-use crate::{
-    agent::{Agent, Keyring},
-    command::Command,
-    connection::Connection,
-    error::RemoteError,
-    host::Host,
-    key::ConsoleKey,
-    pool::HostPool,
-    target::{Login, Target},
-};
+use crate::agent::{Agent, Keyring};
+use crate::command::Command;
+use crate::connection::Connection;
+use crate::error::RemoteError;
+use crate::host::Host;
+use crate::key::ConsoleKey;
+use crate::pool::HostPool;
+use crate::target::{Login, Target};
 use quorate_domain::hosts::KeyInstallResult;
 use std::slice;
 
@@ -187,12 +185,10 @@ impl Host {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{
-        fs,
-        os::unix::fs::{PermissionsExt, symlink},
-        path::Path,
-        process::{self, Child, Stdio},
-    };
+    use std::fs;
+    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::path::Path;
+    use std::process::{self, Child, Stdio};
 
     /// Starts a script in the local shell.
     fn start(home: &Path, script: &str, args: &[&str]) -> Child {

@@ -3,8 +3,11 @@
 //! Both programs run with `LC_ALL=C`, so their messages are untranslated. An unknown message becomes a generic error
 //! that includes the text, never a specific but wrong error.
 
-use crate::{command::Output, error::RemoteError, target::Target};
-use quorate_domain::{hosts::Elevation, names::url_host};
+use crate::command::Output;
+use crate::error::RemoteError;
+use crate::target::Target;
+use quorate_domain::hosts::Elevation;
+use quorate_domain::names::url_host;
 use std::time::Duration;
 
 /// Determines from ssh's log why the login failed.

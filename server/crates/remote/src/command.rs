@@ -3,9 +3,12 @@
 //! A command is a list of arguments that arrive literally, whatever the login shell is. Its deadline also kills the
 //! remote process. A password is never an argument.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use quorate_domain::hosts::Elevation;
-use std::{borrow::Cow, fmt, time::Duration};
+use std::borrow::Cow;
+use std::fmt;
+use std::time::Duration;
 
 /// How many bytes of stderr are kept.
 pub(crate) const STDERR_CAP: usize = 64 << 10;
@@ -204,7 +207,8 @@ pub(crate) fn portable(argv: Vec<String>) -> Vec<String> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use std::{os::unix::ffi::OsStrExt, process};
+    use std::os::unix::ffi::OsStrExt;
+    use std::process;
 
     fn wrapped(elevation: Elevation, input: Input) -> String {
         wrap(&["id".into(), "-u".into()], elevation, Duration::from_millis(1500), &input).join(" ")

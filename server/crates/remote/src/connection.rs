@@ -3,28 +3,25 @@
 //! The directory with the control socket has mode 0700 and is removed with the connection. ssh exits when idle
 //! (`ControlPersist`), so it does not outlive a crashed console for long.
 
-use crate::{
-    agent::Keyring,
-    classify,
-    error::RemoteError,
-    import::list_agent_keys,
-    ssh_config::{self, ALIAS, CONNECT_SECONDS, ConfigFiles, JumpProxy},
-    target::{Login, Target},
-};
+use crate::agent::Keyring;
+use crate::classify;
+use crate::error::RemoteError;
+use crate::import::list_agent_keys;
+use crate::ssh_config::{self, ALIAS, CONNECT_SECONDS, ConfigFiles, JumpProxy};
+use crate::target::{Login, Target};
 use openssh::Session;
-use std::{
-    fs,
-    io::Write,
-    ops::Deref,
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-    process::Stdio,
-    sync::Arc,
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+use std::fs;
+use std::io::Write;
+use std::ops::Deref;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 use tempfile::TempDir;
-use tokio::{process, time::timeout};
+use tokio::process;
+use tokio::time::timeout;
 
 /// The directories, agent sockets and keyrings that all connections of a pool share.
 #[derive(Clone)]
@@ -232,8 +229,10 @@ pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), RemoteError> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{key::ConsoleKey, pool::HostPool};
-    use quorate_domain::{HostId, hosts::Elevation};
+    use crate::key::ConsoleKey;
+    use crate::pool::HostPool;
+    use quorate_domain::HostId;
+    use quorate_domain::hosts::Elevation;
 
     #[tokio::test]
     async fn logins_with_the_same_key_use_separate_key_files() {

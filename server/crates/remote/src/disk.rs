@@ -1,7 +1,9 @@
 //! Measures the sync latency of the data directory's disk. It never runs on a host with a running etcd, because it
 //! would slow that etcd's disk. Its temporary file is removed.
 
-use crate::{command::Command, error::RemoteError, host::Host};
+use crate::command::Command;
+use crate::error::RemoteError;
+use crate::host::Host;
 use quorate_domain::hosts::DiskLatency;
 use std::time::Duration;
 

@@ -2,7 +2,9 @@
 //! `classify` derives them from the output of ssh and sudo.
 
 use quorate_domain::hosts::HostKey;
-use std::{io, sync::Arc, time::Duration};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Any error of this crate. `host` is the host's name in the console.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -5,8 +5,12 @@ mod parse;
 
 pub use parse::{ClockSample, parse};
 
-use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::{Timestamp, hosts::HostFacts, operations::install::Footprint};
+use crate::command::Command;
+use crate::error::RemoteError;
+use crate::host::Host;
+use quorate_domain::Timestamp;
+use quorate_domain::hosts::HostFacts;
+use quorate_domain::operations::install::Footprint;
 use std::time::Duration;
 use tokio::time::Instant;
 

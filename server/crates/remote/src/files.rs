@@ -4,9 +4,12 @@
 //! afterwards. Root installs the file with a sync and an atomic rename, so a reader sees either the old or the new
 //! file. `send_file` is the exception: the caller provides the directory and cleans it up.
 
-use crate::{command::Command, error::RemoteError, host::Host};
+use crate::command::Command;
+use crate::error::RemoteError;
+use crate::host::Host;
 use rand::RngCore;
-use std::{path::Path, time::Duration};
+use std::path::Path;
+use std::time::Duration;
 use tokio::fs::File;
 
 /// Where uploads are staged until root installs them. Unlike `/tmp`, this is always on disk.

@@ -1,6 +1,7 @@
 //! The command that opens a port in a host's firewall. The console shows it and never changes a firewall itself.
 
-use crate::{command::Command, host::Host};
+use crate::command::Command;
+use crate::host::Host;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 /// $1 an address or name of this host. Prints `ufw`, or `firewalld` and the zone that filters traffic to that address.

@@ -5,33 +5,23 @@
 
 mod session;
 
-use crate::{
-    classify,
-    command::{Command, Input, Output, wrap},
-    connection::{Connection, SharedConnection, SshRuntime},
-    error::RemoteError,
-    root_shell::{RootShellError, RootShells},
-    scan::{scan_keys, scan_through, verify_host_key},
-    target::Target,
-    tunnel::Tunnels,
-};
-use quorate_domain::{
-    HostId,
-    hosts::{Elevation, HostKey},
-};
+use crate::classify;
+use crate::command::{Command, Input, Output, wrap};
+use crate::connection::{Connection, SharedConnection, SshRuntime};
+use crate::error::RemoteError;
+use crate::root_shell::{RootShellError, RootShells};
+use crate::scan::{scan_keys, scan_through, verify_host_key};
+use crate::target::Target;
+use crate::tunnel::Tunnels;
+use quorate_domain::HostId;
+use quorate_domain::hosts::{Elevation, HostKey};
 use secrecy::{ExposeSecret, SecretString};
-use std::{
-    future::Future,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
-use tokio::{
-    sync::{Mutex, Semaphore, SemaphorePermit},
-    time::{Instant, timeout},
-};
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
 const MAX_SESSIONS: usize = 8;

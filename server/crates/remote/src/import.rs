@@ -3,31 +3,29 @@
 //! A private key and its passphrase are never written to disk. ssh-add reads the key from stdin and the passphrase from
 //! a pipe, and passes the decrypted key to a temporary agent. This supports every format that OpenSSH reads.
 
-use crate::{
-    agent::Agent,
-    askpass::{Askpass, is_single_line},
-    error::RemoteError,
-    key::ConsoleKey,
-    pool::HostPool,
-};
+use crate::agent::Agent;
+use crate::askpass::{Askpass, is_single_line};
+use crate::error::RemoteError;
+use crate::key::ConsoleKey;
+use crate::pool::HostPool;
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use secrecy::{ExposeSecret, SecretString};
-use ssh_agent_lib::{
-    agent::Session,
-    async_trait,
-    client::Client,
-    error::AgentError,
-    proto::{AddIdentity, Identity, PrivateCredential},
-    ssh_key::{HashAlg, PrivateKey, PublicKey, private::KeypairData},
-};
-use std::{
-    io,
-    path::Path,
-    process::Stdio,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
-use tokio::{io::AsyncWriteExt, net::UnixStream, process, time::timeout};
+use ssh_agent_lib::agent::Session;
+use ssh_agent_lib::async_trait;
+use ssh_agent_lib::client::Client;
+use ssh_agent_lib::error::AgentError;
+use ssh_agent_lib::proto::{AddIdentity, Identity, PrivateCredential};
+use ssh_agent_lib::ssh_key::private::KeypairData;
+use ssh_agent_lib::ssh_key::{HashAlg, PrivateKey, PublicKey};
+use std::io;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
+use tokio::process;
+use tokio::time::timeout;
 
 /// Key derivation from a passphrase can take thousands of rounds.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -176,7 +174,8 @@ impl ConsoleKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{fs, process::Command};
+    use std::fs;
+    use std::process::Command;
     use tempfile::TempDir;
 
     const PASSPHRASE: &str = "hush, \"hush\" $(x)";

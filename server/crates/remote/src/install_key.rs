@@ -3,20 +3,20 @@
 //! The host key must already be trusted. The password goes to ssh through a pipe, never through an argument,
 //! environment variable or file. It is tried once and not stored.
 
-use crate::{
-    askpass::Askpass,
-    authorized_keys::{ADD_KEY_SCRIPT, algorithm_and_key},
-    classify,
-    command::portable,
-    connection::{configure_ssh, connect_error, write_private},
-    error::RemoteError,
-    host::Host,
-    key::ConsoleKey,
-    ssh_config::{self, ALIAS, CONNECT_SECONDS},
-};
+use crate::askpass::Askpass;
+use crate::authorized_keys::{ADD_KEY_SCRIPT, algorithm_and_key};
+use crate::classify;
+use crate::command::portable;
+use crate::connection::{configure_ssh, connect_error, write_private};
+use crate::error::RemoteError;
+use crate::host::Host;
+use crate::key::ConsoleKey;
+use crate::ssh_config::{self, ALIAS, CONNECT_SECONDS};
 use quorate_domain::hosts::KeyInstallResult;
 use secrecy::SecretString;
-use std::{fs, process::Stdio, time::Duration};
+use std::fs;
+use std::process::Stdio;
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// Allows for sshd's name lookups and PAM's delay after a wrong password.

@@ -4,12 +4,10 @@
 //! before the unit starts, and the result is renamed into it. Together they determine the job's state, and a job never
 //! starts twice. The operation's step decides what to do about a lost job.
 
-use crate::{
-    command::{Command, timeout_arg},
-    error::RemoteError,
-    host::{Host, OutputSink},
-    proxy,
-};
+use crate::command::{Command, timeout_arg};
+use crate::error::RemoteError;
+use crate::host::{Host, OutputSink};
+use crate::proxy;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

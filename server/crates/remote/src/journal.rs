@@ -1,6 +1,8 @@
 //! Reads a unit's journal. Each read continues at a cursor, in journal order, so a slow reader lags but misses nothing.
 
-use crate::{command::Command, error::RemoteError, host::Host};
+use crate::command::Command;
+use crate::error::RemoteError;
+use crate::host::Host;
 use serde::Deserialize;
 use std::time::Duration;
 

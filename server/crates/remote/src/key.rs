@@ -2,14 +2,13 @@
 //! only as a `SecretString` for encrypted storage. `agent` signs with it.
 
 use crate::error::RemoteError;
-use quorate_domain::hosts::{self, ssh_key::SshPublicKey};
+use quorate_domain::hosts::ssh_key::SshPublicKey;
+use quorate_domain::hosts::{self};
 use rand::RngCore;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest, Sha256};
-use ssh_agent_lib::ssh_key::{
-    HashAlg, LineEnding, PrivateKey,
-    private::{EcdsaKeypair, Ed25519Keypair, KeypairData},
-};
+use ssh_agent_lib::ssh_key::private::{EcdsaKeypair, Ed25519Keypair, KeypairData};
+use ssh_agent_lib::ssh_key::{HashAlg, LineEnding, PrivateKey};
 use std::sync::Arc;
 use zeroize::Zeroize;
 

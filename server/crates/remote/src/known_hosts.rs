@@ -3,11 +3,16 @@
 //! ssh-keygen decides which lines match a host, so patterns, ports and hashed names mean the same as in ssh. An invalid
 //! line is reported, never skipped.
 
-use crate::{error::RemoteError, scan::host_key};
+use crate::error::RemoteError;
+use crate::scan::host_key;
 use quorate_domain::hosts::HostKey;
 use ssh_agent_lib::ssh_key::known_hosts::{self, Entry};
-use std::{io, process::Stdio, time::Duration};
-use tokio::{io::AsyncWriteExt, process, time::timeout};
+use std::io;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::process;
+use tokio::time::timeout;
 
 /// ssh-keygen reads a file of several MiB almost instantly.
 const DEADLINE: Duration = Duration::from_secs(10);

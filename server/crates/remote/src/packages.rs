@@ -1,7 +1,9 @@
 //! Queries a host's package manager for etcd packages. It uses only cached metadata and changes nothing.
 //! `domain::packages` maps packages to releases.
 
-use crate::{command::Command, error::RemoteError, host::Host};
+use crate::command::Command;
+use crate::error::RemoteError;
+use crate::host::Host;
 use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
 use std::time::Duration;
 

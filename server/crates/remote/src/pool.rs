@@ -3,30 +3,24 @@
 //! The runtime directory has mode 0700 and belongs to one console, because `serve` locks the data directory.
 //! Connections left by an earlier console are closed at start-up.
 
-use crate::{
-    agent::{Agent, Keyring},
-    askpass::is_single_line,
-    connection::SshRuntime,
-    error::RemoteError,
-    host::Host,
-    key::ConsoleKey,
-    ssh_config,
-    target::{Login, Target},
-};
+use crate::agent::{Agent, Keyring};
+use crate::askpass::is_single_line;
+use crate::connection::SshRuntime;
+use crate::error::RemoteError;
+use crate::host::Host;
+use crate::key::ConsoleKey;
+use crate::ssh_config;
+use crate::target::{Login, Target};
 use openssh::Session;
-use quorate_domain::{
-    HostId,
-    hosts::{HostKey, KeyInstallResult},
-};
+use quorate_domain::HostId;
+use quorate_domain::hosts::{HostKey, KeyInstallResult};
 use secrecy::{ExposeSecret, SecretString};
-use std::{
-    collections::HashMap,
-    fs,
-    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::collections::HashMap;
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// A Unix socket path is limited to 107 bytes, and ssh appends 17 while binding.

@@ -1,8 +1,11 @@
 //! Tests whether a host can reach ports on other hosts. It only opens and closes TCP connections, all in parallel, with
 //! a two-second timeout. `domain::preflight` evaluates the results.
 
-use crate::{command::Command, error::RemoteError, host::Host};
-use quorate_domain::{hosts::PortReachability, names::check_address};
+use crate::command::Command;
+use crate::error::RemoteError;
+use crate::host::Host;
+use quorate_domain::hosts::PortReachability;
+use quorate_domain::names::check_address;
 use std::time::Duration;
 
 /// Arguments: host port host port … Prints `n status text` for each, all tried at once.

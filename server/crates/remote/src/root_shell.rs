@@ -5,23 +5,17 @@
 //! marker. A shell whose exchange was interrupted is never reused. If the shell is unavailable, `host` runs the command
 //! in its own session, which also diagnoses sudo failures.
 
-use crate::{
-    command::{Command, Output, START_MARKER, STDERR_CAP, shell, timeout_arg},
-    connection::SharedConnection,
-    host::{Host, password_line},
-};
+use crate::command::{Command, Output, START_MARKER, STDERR_CAP, shell, timeout_arg};
+use crate::connection::SharedConnection;
+use crate::host::{Host, password_line};
 use openssh::{Child, ChildStderr, ChildStdin, ChildStdout};
 use quorate_domain::hosts::Elevation;
 use rand::RngCore;
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError, Weak},
-    time::Duration,
-};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::{Instant, sleep, timeout},
-};
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Reads and runs commands. A request is a line `MARK LIMIT ARGUMENTS BYTES`, then one line per argument (with `\\` and
 /// an escaped `n` for a backslash and a newline), then the input bytes. Completion is reported as the line `MARK

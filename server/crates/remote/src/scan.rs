@@ -1,17 +1,21 @@
 //! Fetches and verifies host keys. Only the key exchange runs: no login is attempted and no key is trusted. A user
 //! decides which keys to pin.
 
-use crate::{
-    connection::{SharedConnection, SshRuntime, connect_error, ssh_command, write_private},
-    error::RemoteError,
-    ssh_config::{self, ALIAS},
-    target::Target,
-};
+use crate::connection::{SharedConnection, SshRuntime, connect_error, ssh_command, write_private};
+use crate::error::RemoteError;
+use crate::ssh_config::{self, ALIAS};
+use crate::target::Target;
 use futures::future::join_all;
-use quorate_domain::{hosts::HostKey, names::check_address};
+use quorate_domain::hosts::HostKey;
+use quorate_domain::names::check_address;
 use ssh_agent_lib::ssh_key::{HashAlg, PublicKey};
-use std::{fs, io, path::Path, process::Stdio, time::Duration};
-use tokio::{net::TcpStream, process, time::timeout};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use std::{fs, io};
+use tokio::net::TcpStream;
+use tokio::process;
+use tokio::time::timeout;
 
 /// Returns the host keys of `address`, Ed25519 first. Once the port accepts a connection, the key exchange may take
 /// three times `deadline`. Cancelling kills ssh-keyscan.

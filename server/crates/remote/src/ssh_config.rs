@@ -4,11 +4,10 @@
 //! login key is offered, and only the console's own tunnels are forwarded. A jump host is used through its own
 //! connection, with its own configuration and pinned keys.
 
-use crate::{error::RemoteError, target::Target};
-use std::{
-    fmt::Write,
-    path::{Path, PathBuf},
-};
+use crate::error::RemoteError;
+use crate::target::Target;
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
 
 /// The host name on ssh's command line. The real address is in the configuration.
 pub(crate) const ALIAS: &str = "quorate";
@@ -253,7 +252,8 @@ pub(crate) fn checked_path(path: &Path) -> Result<&str, RemoteError> {
 mod tests {
     use super::*;
     use crate::target::{Login, authority, revoked};
-    use quorate_domain::{HostId, hosts::Elevation};
+    use quorate_domain::HostId;
+    use quorate_domain::hosts::Elevation;
 
     fn target() -> Target {
         Target {

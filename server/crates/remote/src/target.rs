@@ -2,9 +2,12 @@
 //! neither can be logged.
 
 use crate::key::ConsoleKey;
-use quorate_domain::{HostId, hosts::Elevation, names::url_host};
+use quorate_domain::HostId;
+use quorate_domain::hosts::Elevation;
+use quorate_domain::names::url_host;
 use secrecy::{ExposeSecret, SecretString};
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
+use std::sync::Arc;
 
 /// The credentials for a login.
 #[derive(Clone)]

@@ -3,25 +3,22 @@
 //! The local end is a 0600 Unix socket with a stable path, because a TCP port would expose etcd to every local user.
 //! Each new connection uses the host's current SSH connection, so a tunnel survives a reconnect.
 
-use crate::{accept::next_connection, connection::SharedConnection, error::RemoteError, host::Host};
+use crate::accept::next_connection;
+use crate::connection::SharedConnection;
+use crate::error::RemoteError;
+use crate::host::Host;
 use openssh::{ForwardType, Socket};
-use std::{
-    collections::HashMap,
-    fmt, fs, io,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
-use tokio::{
-    io::copy_bidirectional,
-    net::{UnixListener, UnixStream},
-    task::JoinHandle,
-    time::timeout,
-};
+use std::collections::HashMap;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{fmt, fs, io};
+use tokio::io::copy_bidirectional;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 const FORWARD_DEADLINE: Duration = Duration::from_secs(20);
 

@@ -1,19 +1,15 @@
 //! Fills the data directory of a stopped console for the fleet benchmark: `many_clusters DATA_DIR COUNT NOW_MILLIS
 //! URL..`. The clusters share the same real members and have no hosts. The first one gets a full metric history.
 
-use quorate_domain::{
-    ClusterId, Timestamp,
-    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme},
-    etcd::version::Version,
-    json_u64::JsonU64,
-    monitoring::history::Sample,
-};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::monitoring::history::Sample;
+use quorate_domain::{ClusterId, Timestamp};
 use quorate_store::{HISTORY_FILE, MasterKey, MetricStore, Store};
-use std::{
-    env,
-    error::Error,
-    path::{Path, PathBuf},
-};
+use std::env;
+use std::error::Error;
+use std::path::{Path, PathBuf};
 
 fn record(n: u32, urls: &[String]) -> ClusterRecord {
     let member = |(index, url): (usize, &String)| ClusterMemberRecord {

@@ -9,18 +9,12 @@ pub use chain::AuditAnchor;
 pub use cursors::AuditCursor;
 pub use search::AuditRedaction;
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::Cells,
-        tx::{Db, Query},
-    },
-};
+use crate::database::cells::Cells;
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
 use chain::{ChainVerifier, HASH_FORMAT};
-use quorate_domain::{
-    Timestamp,
-    audit::{AuditEvent, AuditFilter, AuditOutcome, AuditVerdict},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::audit::{AuditEvent, AuditFilter, AuditOutcome, AuditVerdict};
 use sqlx::sqlite::SqliteRow;
 
 /// The number of rows that one query reads when scanning the log.

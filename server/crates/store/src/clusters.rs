@@ -5,19 +5,13 @@ pub(crate) mod events;
 pub(crate) mod fleet;
 pub(crate) mod revision_marks;
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ClusterId, HostId, SecretId,
-    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
-    etcd::version::Version,
-    json_u64::JsonU64,
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, HostId, SecretId};
 use sqlx::sqlite::SqliteRow;
 
 // The members are read in the same statement, so that the result is consistent.

@@ -3,7 +3,8 @@
 
 use quorate_domain::OperationId;
 use sqlx::error::ErrorKind;
-use std::{io, path::PathBuf};
+use std::io;
+use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {

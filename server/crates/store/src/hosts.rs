@@ -6,17 +6,11 @@ pub(crate) mod events;
 pub(crate) mod ssh_keys;
 pub(crate) mod tasks;
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    HostId, SecretId, SshKeyId, Timestamp,
-    hosts::{Contact, Elevation, HostFacts, HostSummary, Trust, jump},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::hosts::{Contact, Elevation, HostFacts, HostSummary, Trust, jump};
+use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 

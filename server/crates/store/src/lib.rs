@@ -50,10 +50,8 @@ pub use keys::files::{StoredKeyFile, UPLOADED};
 pub use keys::undo::{PreviousValue, UndoRecord};
 pub use monitoring::history::{HISTORY_FILE, MetricStore};
 pub use operations::approvals::{ApprovalDecision, ApprovalRow};
-pub use operations::{
-    NewOperation, OperationRow,
-    output::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutput},
-};
+pub use operations::output::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutput};
+pub use operations::{NewOperation, OperationRow};
 pub use pki::CertificateName;
 pub use secrets::CLUSTER_ACCESS;
 pub use secrets::master_key::MasterKey;

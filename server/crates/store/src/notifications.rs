@@ -1,19 +1,13 @@
 //! Notification channels and their delivery queues. A channel's secrets are in the table `secrets`, so key rotation
 //! covers them.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    SecretId, Timestamp,
-    ids::ChannelId,
-    monitoring::findings::Alert,
-    notifications::{Channel, ChannelKind, ChannelSettings},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::ids::ChannelId;
+use quorate_domain::monitoring::findings::Alert;
+use quorate_domain::notifications::{Channel, ChannelKind, ChannelSettings};
+use quorate_domain::{SecretId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 

@@ -8,17 +8,12 @@ mod lists;
 mod log;
 pub(crate) mod output;
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ClusterId, HostId, OperationId, Timestamp,
-    operations::{OperationState, Progress, plan::OperationClass},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::operations::{OperationState, Progress};
+use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 /// An operation to insert.

@@ -1,14 +1,13 @@
 //! A cluster's CAs and uploaded member certificates. Their private keys are encrypted.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-    secrets::{encrypted_from_row, encryption::EncryptionContext},
-};
-use quorate_domain::{ClusterId, SecretId, clusters::Scheme, pki::CaSlot};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::EncryptionContext;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::clusters::Scheme;
+use quorate_domain::pki::CaSlot;
+use quorate_domain::{ClusterId, SecretId};
 use secrecy::SecretString;
 
 pub(crate) const PURPOSE: &str = "private key of a certificate";

@@ -5,14 +5,10 @@ pub(crate) mod encryption;
 pub(crate) mod master_key;
 pub(crate) mod rotate;
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::Cells,
-        tx::{Db, Query},
-    },
-    secrets::encryption::{EncryptedValue, EncryptionContext},
-};
+use crate::database::cells::Cells;
+use crate::database::tx::{Db, Query};
+use crate::secrets::encryption::{EncryptedValue, EncryptionContext};
+use crate::{Result, Store, Tx};
 use quorate_domain::{SecretId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;

@@ -1,16 +1,14 @@
 //! The console's settings, stored as plain JSON or encrypted. Secrets must use encrypted settings, which are bound to
 //! their name.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-    secrets::{encrypted_from_row, encryption::EncryptionContext},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::EncryptionContext;
+use crate::{Result, Store, Tx};
 use secrecy::SecretString;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 const READING: &str = "reading a setting";
 

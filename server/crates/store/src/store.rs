@@ -1,32 +1,22 @@
 //! Opens the database. Reader connections cannot write (`query_only`), a single connection writes, and the master key
 //! is verified before anything else is done.
 
-use crate::{
-    MasterKey, Result, StoreError, Tx,
-    database::{
-        data_dir,
-        migrations::MIGRATOR,
-        tx::{Db, Query},
-    },
-    secrets::{
-        encryption::{Cipher, EncryptedValue, EncryptionContext},
-        rotate,
-    },
-};
+use crate::database::data_dir;
+use crate::database::migrations::MIGRATOR;
+use crate::database::tx::{Db, Query};
+use crate::secrets::encryption::{Cipher, EncryptedValue, EncryptionContext};
+use crate::secrets::rotate;
+use crate::{MasterKey, Result, StoreError, Tx};
 use secrecy::SecretString;
-use sqlx::{
-    ConnectOptions, Executor, Row, SqliteConnection, SqlitePool,
-    migrate::MigrateError,
-    sqlite::{
-        SqliteAutoVacuum, SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteRow, SqliteSynchronous,
-    },
+use sqlx::migrate::MigrateError;
+use sqlx::sqlite::{
+    SqliteAutoVacuum, SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteRow, SqliteSynchronous,
 };
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use sqlx::{ConnectOptions, Executor, Row, SqliteConnection, SqlitePool};
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// How long a statement waits for another process that is writing.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,12 +5,10 @@ use crate::error::TempEtcdError;
 use flate2::read::GzDecoder;
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_remote::releases;
-use std::{
-    fs::{self, OpenOptions},
-    io,
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-};
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 
 /// The files to extract. etcd 3.4 has no `etcdutl`, and uses `etcdctl` to restore.
@@ -113,7 +111,8 @@ fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use flate2::{Compression, write::GzEncoder};
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
 
     fn archive(directory: &Path, files: &[(&str, &str)]) -> PathBuf {
         let path = directory.join("archive.tar.gz");

@@ -3,7 +3,8 @@
 use quorate_domain::etcd::version::Version;
 use quorate_etcd::EtcdError;
 use quorate_remote::RemoteError;
-use std::{io, path::Path};
+use std::io;
+use std::path::Path;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TempEtcdError {

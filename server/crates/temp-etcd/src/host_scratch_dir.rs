@@ -4,10 +4,13 @@
 //! Both paths derive from a name that the caller stores, so that leftovers can always be found. They are removed only
 //! after the unit has stopped.
 
-use crate::{error::TempEtcdError, local::MEMBER_NAME};
+use crate::error::TempEtcdError;
+use crate::local::MEMBER_NAME;
 use quorate_domain::etcd::version::Arch;
 use quorate_remote::{Command, Host, RemoteError};
-use std::{path::Path, sync::Arc, time::Duration};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Prints the architecture, the free space for each directory, and whether systemd is running. `$1` is the scratch
 /// directory and `$2` the upload directory.

@@ -3,21 +3,20 @@
 //! For the URL `unix://<name>:<port>`, etcd (3.4 to 3.6) creates the socket `<name>:<port>` in its working directory.
 //! This relative path avoids the length limit of socket paths.
 
-use crate::{binaries::Binaries, error::TempEtcdError, leases, scratch_dir::ScratchDir};
+use crate::binaries::Binaries;
+use crate::error::TempEtcdError;
+use crate::leases;
+use crate::scratch_dir::ScratchDir;
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{Access, EtcdError, MemberClient, MemberEndpoint, Range};
-use std::{
-    fs::File,
-    os::fd::AsRawFd,
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
-use tokio::{
-    process::{Child, Command},
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::process::{Child, Command};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 pub(crate) const MEMBER_NAME: &str = "throwaway";
 /// The nice increment, which keeps the console responsive.

@@ -4,20 +4,19 @@
 //! the lowest CPU, disk and memory priority, so that a member on the same host is not affected. It runs as a transient
 //! unit with a time limit, which deletes the database even if the console never returns.
 
-use crate::{
-    error::TempEtcdError,
-    host_scratch_dir::HostScratchDir,
-    leases,
-    local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe},
-};
-use quorate_domain::{etcd::version::Version, json_u64::JsonU64};
+use crate::error::TempEtcdError;
+use crate::host_scratch_dir::HostScratchDir;
+use crate::leases;
+use crate::local::{MEMBER_NAME, error_line, etcd_arguments, exit_message, probe};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{Access, EtcdError, MemberClient, MemberEndpoint};
-use quorate_remote::{Command, releases::Release};
-use std::{path::Path, time::Duration};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use quorate_remote::Command;
+use quorate_remote::releases::Release;
+use std::path::Path;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 /// `$1` is the scratch directory, `$2` the unit, `$3` the time limit in seconds and `$4` the archive's SHA-256. The
 /// other arguments go to the unit's script. None contains anything that systemd would expand.

@@ -4,21 +4,15 @@
 //! unrelated process is killed.
 
 use crate::error::TempEtcdError;
-use nix::{
-    sys::{
-        signal::{Signal, kill},
-        statvfs::statvfs,
-    },
-    unistd::Pid,
-};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::statvfs::statvfs;
+use nix::unistd::Pid;
 use rand::Rng;
-use std::{
-    fs::{self, DirBuilder},
-    io,
-    os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 /// The name prefix of scratch directories. Other entries of the parent directory are never touched.
@@ -178,10 +172,8 @@ fn find_processes(is_target: &dyn Fn(&Path) -> bool) -> Vec<Pid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{
-        os::unix::fs::PermissionsExt,
-        process::{Command, Stdio},
-    };
+    use std::os::unix::fs::PermissionsExt;
+    use std::process::{Command, Stdio};
 
     #[tokio::test]
     async fn scratch_dirs_are_private_and_cleanup_spares_other_files() {

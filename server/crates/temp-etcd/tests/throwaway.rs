@@ -1,17 +1,14 @@
 //! Snapshots of real clusters, restored into temporary etcd processes. These tests make no assertions about timing.
 
-use quorate_domain::{etcd::version::Version, json_u64::JsonU64};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{Access, ContentAt, GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write, content};
 use quorate_temp_etcd::{Binaries, ScratchDir, TempEtcd, TempEtcdError, clean_up_leftovers};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION, etcd_binary},
-    until::until,
-};
-use std::{
-    fs,
-    os::unix::fs::{PermissionsExt, symlink},
-    path::{Path, PathBuf},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION, etcd_binary};
+use quorate_testkit::until::until;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 fn binaries(version: &str) -> Binaries {

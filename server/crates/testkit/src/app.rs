@@ -6,17 +6,13 @@
 use crate::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
-use tokio::{
-    io::AsyncWriteExt,
-    net::TcpSocket,
-    process::{Child, Command},
-};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpSocket;
+use tokio::process::{Child, Command};
 
 /// The name of the admin user that every `App` has.
 pub const ADMIN: &str = "tester";

@@ -20,12 +20,10 @@ use quorate_domain::MemberId;
 use quorate_etcd::{
     Consistency, EtcdError, MemberClient, MemberEndpoint, RawCredentials, StatusReply, bootstrap_member_id, etcd_client,
 };
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 /// The default etcd version for tests.
 pub const VERSION: &str = "3.5.16";

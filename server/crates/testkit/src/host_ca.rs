@@ -2,7 +2,9 @@
 //! sshd's configuration. Only the leased host is changed, and the next lease wipes it.
 
 use crate::lab::{Lab, LabHost};
-use std::{fs, path::PathBuf, process::Command};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 use tempfile::TempDir;
 
 /// Resets systemd's start limit first, because tests restart sshd many times within seconds.

@@ -1,13 +1,14 @@
 //! A real OpenID Connect provider (`end2end/lib/provider.mjs`), and a client that logs in to it like a browser.
 //! Dropping the provider stops it.
 
-use reqwest::{Client, Response, Url, redirect::Policy};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response, Url};
 use serde_json::Value;
-use std::{path::Path, process::Stdio, time::Duration};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
-    process::{Child, ChildStdin, ChildStdout, Command},
-};
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 /// The ID of the provider's only client.
 pub const CLIENT_ID: &str = "quorate";

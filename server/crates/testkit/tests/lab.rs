@@ -1,12 +1,12 @@
 //! Tests of the lab itself: leases are exclusive and freshly wiped, and each injected fault has its documented effect.
 
 mod lab {
-    use quorate_testkit::{
-        lab::{Lab, LabHost},
-        until::until,
-    };
+    use quorate_testkit::lab::{Lab, LabHost};
+    use quorate_testkit::until::until;
     use std::time::Duration;
-    use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpStream;
+    use tokio::time::timeout;
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 

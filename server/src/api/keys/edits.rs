@@ -4,25 +4,20 @@
 //! `Idempotency-Key`. A conflict returns 409 with the current value.
 
 use super::parse_key;
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{
-    Json,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Body, Caller, Id, Ids, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use quorate_core::{keys::MovePermit, permit::act};
-use quorate_domain::{
-    ClusterId, KeyUndoId, Scope,
-    json_u64::JsonU64,
-    keys::{DeleteKey, EditOutcome, EditResult, Key, KeyUndo, MergeQuery, MergeResult, MoveKey, PutKey, RestoreKey},
+use quorate_core::keys::MovePermit;
+use quorate_core::permit::act;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    DeleteKey, EditOutcome, EditResult, Key, KeyUndo, MergeQuery, MergeResult, MoveKey, PutKey, RestoreKey,
 };
+use quorate_domain::{ClusterId, KeyUndoId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

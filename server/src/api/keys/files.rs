@@ -4,25 +4,22 @@
 //! at all. Masked values are omitted unless `reveal` is set, which is recorded in the audit log.
 
 use super::parse_key;
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-    transfers::files::{DownloadQuery, UploadQuery, download_response, export_response, store_upload},
-};
-use axum::{Json, body::Body as RawBody, extract::State, response::Response};
+use crate::api::caller::{Body, Caller, Id, Ids, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use crate::transfers::files::{DownloadQuery, UploadQuery, download_response, export_response, store_upload};
+use axum::Json;
+use axum::body::Body as RawBody;
+use axum::extract::State;
+use axum::response::Response;
 use http::StatusCode;
-use quorate_core::{
-    keys::{ExportQuery, FileFormat},
-    permit::act,
+use quorate_core::keys::{ExportQuery, FileFormat};
+use quorate_core::permit::act;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    ComparePage, CompareQuery, CompareValueQuery, ImportPreview, Key, KeyFile, PreviewQuery, ValueDiff,
 };
-use quorate_domain::{
-    ClusterId, KeyFileId, Problem, Scope,
-    json_u64::JsonU64,
-    keys::{ComparePage, CompareQuery, CompareValueQuery, ImportPreview, Key, KeyFile, PreviewQuery, ValueDiff},
-};
+use quorate_domain::{ClusterId, KeyFileId, Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

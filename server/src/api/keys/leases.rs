@@ -2,20 +2,15 @@
 //!
 //! The console never renews a lease by itself, so a duplicate lease from a repeated request expires on its own.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id, Ids, Params},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id, Ids, Params};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, LeaseId, Scope,
-    keys::{GrantLease, Lease, LeasePage},
-};
+use quorate_domain::keys::{GrantLease, Lease, LeasePage};
+use quorate_domain::{ClusterId, LeaseId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

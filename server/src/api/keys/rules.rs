@@ -1,16 +1,14 @@
 //! `/api/v1/users/{id}/key-rules`: per-user key access rules. See `KeyRule` for their meaning.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use http::StatusCode;
 use quorate_core::permit::act;
-use quorate_domain::{UserId, keys::KeyRule};
+use quorate_domain::UserId;
+use quorate_domain::keys::KeyRule;
 
 /// List a user's key rules
 ///

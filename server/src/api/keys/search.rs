@@ -3,19 +3,14 @@
 //! Each response covers as much as fits in a budget and includes a cursor. A client cancels by not requesting the next
 //! page.
 
-use crate::{
-    api::{
-        caller::{Body, Caller, Id},
-        problem::ApiProblem,
-    },
-    state::AppState,
-};
-use axum::{Json, extract::State};
+use crate::api::caller::{Body, Caller, Id};
+use crate::api::problem::ApiProblem;
+use crate::state::AppState;
+use axum::Json;
+use axum::extract::State;
 use quorate_core::permit::act;
-use quorate_domain::{
-    ClusterId, Scope,
-    keys::{Key, KeySearch, KeyUsage, SearchPage},
-};
+use quorate_domain::keys::{Key, KeySearch, KeyUsage, SearchPage};
+use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 use utoipa::ToSchema;
 

@@ -4,29 +4,21 @@
 //! recorded in the audit log.
 
 use super::parse_key;
-use crate::{
-    api::{
-        caller::{Caller, Id, Params},
-        problem::ApiProblem,
-    },
-    events,
-    state::AppState,
-    transfers::keys::{attachment, value_etag},
-};
-use axum::{
-    Json,
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use crate::api::caller::{Caller, Id, Params};
+use crate::api::problem::ApiProblem;
+use crate::events;
+use crate::state::AppState;
+use crate::transfers::keys::{attachment, value_etag};
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode, header};
 use quorate_core::permit::{Permit, act};
-use quorate_domain::{
-    ClusterId, Problem, Scope,
-    json_u64::JsonU64,
-    keys::{
-        DiffQuery, HistoryPage, HistoryQuery, Key, ReplicationCheck, ValueDiff, ValueFormat, ValueQuery, ValueView,
-    },
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    DiffQuery, HistoryPage, HistoryQuery, Key, ReplicationCheck, ValueDiff, ValueFormat, ValueQuery, ValueView,
 };
+use quorate_domain::{ClusterId, Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -2,25 +2,20 @@
 
 use super::{ServeProcess, quorate, run, run_with_stdin, stderr_text, temp_dir};
 use crate::support::{PASSWORD, until};
-use quorate_domain::{
-    ClusterId, OperationId, Timestamp,
-    operations::{LogKind, plan::OperationClass},
-};
+use quorate_domain::operations::LogKind;
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_store::{MasterKey, NewOperation, Store};
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
-use std::{
-    fs,
-    io::Write,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::{Output, Stdio},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// A console backup and its master key, stored outside the data directory.

@@ -1,24 +1,21 @@
 //! Opens the data directory that each release wrote (`end2end/release/record-data.mjs`) and uses everything in it.
 
 use super::releases;
-use crate::{second_factor::totp_code, support::App};
+use crate::second_factor::totp_code;
+use crate::support::App;
 use hmac::{Hmac, Mac};
 use quorate_core::clock::TestClock;
 use quorate_domain::Timestamp;
-use quorate_testkit::{
-    etcd::{SETTLE_TIMEOUT, VERSION, etcd_binary},
-    until::until,
-};
+use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION, etcd_binary};
+use quorate_testkit::until::until;
 use reqwest::{Client, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 /// `expected.json`: what the release itself reported about its data.

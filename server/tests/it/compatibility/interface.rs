@@ -3,15 +3,15 @@
 //! A fact of the form `X requires Y` is the exception: it may disappear, but it must not appear for a released `X`.
 
 use super::{openapi, releases};
-use crate::{
-    keys::ClusterFixture,
-    support::{App, until},
-};
+use crate::keys::ClusterFixture;
+use crate::support::{App, until};
 use quorate_domain::Role;
 use quorate_server::settings::Settings;
 use reqwest::Method;
 use serde_json::Value;
-use std::{collections::BTreeSet, fs, path::Path};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
 
 pub type Facts = BTreeSet<String>;
 

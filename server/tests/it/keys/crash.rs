@@ -2,10 +2,8 @@
 //! only once, and the file of saved keys must be complete.
 
 use quorate_etcd::{GuardedTxn, Pair, PutLease, Range, RangeEnd, Write};
-use quorate_testkit::{
-    app::{App, text},
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tempfile::TempDir;

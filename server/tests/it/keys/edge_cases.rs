@@ -1,11 +1,10 @@
 //! Names and values that break other tools.
 
 use super::{ClusterFixture, error_field, parse_u64, send_json};
-use base64::{Engine, engine::general_purpose::STANDARD};
-use quorate_domain::{
-    Role,
-    keys::{Key, MAX_KEY_BYTES},
-};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use quorate_domain::Role;
+use quorate_domain::keys::{Key, MAX_KEY_BYTES};
 use quorate_testkit::etcd::CALL_TIMEOUT;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
 //! Format detection, parsing options and large values, over HTTP.
 
-use super::{ClusterFixture, error_field, files::run_operation, send_json};
+use super::files::run_operation;
+use super::{ClusterFixture, error_field, send_json};
 use quorate_domain::Role;
 use quorate_testkit::etcd::{EtcdCluster, VERSION};
 use reqwest::{Method, StatusCode};

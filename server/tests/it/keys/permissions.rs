@@ -3,10 +3,8 @@
 use super::{ClusterFixture, send_json};
 use crate::streams::read_until;
 use quorate_domain::Role;
-use quorate_etcd::{
-    GuardedTxn, PutLease, Write,
-    etcd_client::{Permission, UserAddOptions},
-};
+use quorate_etcd::etcd_client::{Permission, UserAddOptions};
+use quorate_etcd::{GuardedTxn, PutLease, Write};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SecuredEtcd};
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;

@@ -1,7 +1,8 @@
 //! Reading keys: paging across compactions, search, history and comparison across members.
 
 use super::{ClusterFixture, error_field, parse_u64, send_json};
-use crate::{streams::read_until, support::until};
+use crate::streams::read_until;
+use crate::support::until;
 use quorate_domain::Role;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use reqwest::{Method, StatusCode};

@@ -3,12 +3,12 @@
 
 use super::{ClusterFixture, send_json};
 use crate::support::PASSWORD;
-use quorate_core::{actor::Actor, permit::act};
-use quorate_domain::{
-    HostId, Role, Scope, Timestamp,
-    auth::tokens::CreateToken,
-    hosts::{EtcdFacts, HostFacts, PortInUse, history::HostEventKind},
-};
+use quorate_core::actor::Actor;
+use quorate_core::permit::act;
+use quorate_domain::auth::tokens::CreateToken;
+use quorate_domain::hosts::history::HostEventKind;
+use quorate_domain::hosts::{EtcdFacts, HostFacts, PortInUse};
+use quorate_domain::{HostId, Role, Scope, Timestamp};
 use quorate_store::NewHostEvent;
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;

@@ -6,7 +6,8 @@ use quorate_domain::Role;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 impl ClusterFixture {
     /// Takes a snapshot and waits until it is good.

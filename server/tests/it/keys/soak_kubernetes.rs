@@ -4,11 +4,15 @@
 use super::{ClusterFixture, parse_u64};
 use crate::support::send_json;
 use quorate_domain::Role;
-use quorate_testkit::{pki::Pki, until::until};
+use quorate_testkit::pki::Pki;
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use reqwest_with_tls::{Certificate, Client};
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, fs, net::TcpListener, time::Duration};
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpListener;
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 

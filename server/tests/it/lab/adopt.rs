@@ -1,12 +1,12 @@
 //! Adoption leaves an existing cluster unchanged, and later operations change only layouts that the console
 //! understands.
 
-use super::{
-    TIMEOUT,
-    cluster::LabCluster,
-    foreign::{Layout, PASSWORD, UnmanagedCluster},
-};
-use quorate_testkit::{app::text, pki::Pki, until::until};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::foreign::{Layout, PASSWORD, UnmanagedCluster};
+use quorate_testkit::app::text;
+use quorate_testkit::pki::Pki;
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

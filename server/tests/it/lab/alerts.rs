@@ -1,11 +1,10 @@
 //! Findings and alerts of clusters on real hosts, with no browser open.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
 use crate::notifications::WebhookReceiver;
-use quorate_testkit::{
-    app::text,
-    until::{until, until_some},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
 async fn add_webhook(cluster: &LabCluster) -> WebhookReceiver {

@@ -1,6 +1,8 @@
 //! etcd users, roles and `set_authentication`, verified with etcdctl.
 
-use super::{TIMEOUT, cluster::LabCluster, soak::ABORT_AFTER_ENV};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::soak::ABORT_AFTER_ENV;
 use quorate_testkit::app::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

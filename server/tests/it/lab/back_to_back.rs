@@ -1,7 +1,9 @@
 //! Operations that start back to back. Each must see the result of the previous operation.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, until::until_some};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::until::until_some;
 use serde_json::{Value, json};
 
 impl LabCluster {

@@ -1,6 +1,7 @@
 //! Issued certificates on real hosts.
 
-use super::{TIMEOUT, cluster::LabCluster};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
 use quorate_testkit::app::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

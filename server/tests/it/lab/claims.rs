@@ -1,9 +1,7 @@
 //! A running operation claims its hosts and its cluster name.
 
-use super::{
-    LabEnv, TIMEOUT,
-    mirror::{Fault, Mirror},
-};
+use super::mirror::{Fault, Mirror};
+use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

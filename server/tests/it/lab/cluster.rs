@@ -1,7 +1,9 @@
 //! A cluster fixture for lab tests, with helpers to query it and run operations.
 
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::{app::text, lab::LabHost, until::until};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::LabHost;
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
 /// A cluster on the first hosts of a `LabEnv`. The remaining hosts are spare.

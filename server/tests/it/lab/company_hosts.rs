@@ -1,12 +1,11 @@
 //! Hosts with company restrictions: banners, `requiretty`, `secure_path`, umask 077, `noexec`, no Ed25519, and
 //! firewalls.
 
-use super::{LabEnv, cluster::LabCluster};
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, logins},
-    until::until,
-};
+use super::LabEnv;
+use super::cluster::LabCluster;
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, logins};
+use quorate_testkit::until::until;
 use reqwest::Method;
 use serde_json::json;
 

@@ -1,7 +1,9 @@
 //! Finding the hosts of adopted members, connecting to them, and changing hosts and connection settings later.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, until::until};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -1,11 +1,10 @@
 //! An install continues after the console process is killed or a host is lost.
 
-use super::{LabEnv, TIMEOUT, soak::ABORT_AFTER_ENV};
-use quorate_testkit::{
-    app::text,
-    lab::{Lab, LabHost, logins},
-    until::until,
-};
+use super::soak::ABORT_AFTER_ENV;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::until;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Installation with real dnf from a local repository.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
 use serde_json::json;
 
 const PACKAGE_STATE: &str = "rpm --query --queryformat '%{EVR}\\n' etcd; dnf --quiet versionlock list";

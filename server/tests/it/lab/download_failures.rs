@@ -2,10 +2,8 @@
 //! before
 //! its archive is verified.
 
-use super::{
-    LabEnv, TIMEOUT,
-    mirror::{Fault, Mirror},
-};
+use super::mirror::{Fault, Mirror};
+use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 

@@ -2,12 +2,11 @@
 //! keep
 //! running, and the drill must leave nothing behind.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{
-    app::text,
-    lab::{LabHost, logins},
-    until::{until, until_some},
-};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::{LabHost, logins};
+use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -1,11 +1,10 @@
 //! A fixture for adoption tests: three members that were installed without the console, with client and peer TLS and
 //! authentication enabled.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{
-    app::text,
-    pki::{PemPair, Pki},
-};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::pki::{PemPair, Pki};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

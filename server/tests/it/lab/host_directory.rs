@@ -1,6 +1,7 @@
 //! The console's directory on hosts: separate from a console's data directory, and compatible with version 0.1.0.
 
-use super::{TIMEOUT, cluster::LabCluster};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

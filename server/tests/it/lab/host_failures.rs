@@ -1,10 +1,8 @@
 //! Invalid input and failures when connecting to a host. Each has its own actionable message.
 
 use super::LabEnv;
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, logins},
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, logins};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -1,12 +1,11 @@
 //! Removing a member whose host is down. The host is cleaned up on the next contact, unless its etcd may belong to
 //! another cluster.
 
-use super::{TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{
-    app::text,
-    lab::LabHost,
-    until::{until, until_some},
-};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use quorate_testkit::app::text;
+use quorate_testkit::lab::LabHost;
+use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

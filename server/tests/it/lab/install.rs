@@ -1,10 +1,13 @@
 //! Installing a cluster on fresh hosts, through the operation and through its runbook.
 
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::{app::text, until::until};
+use quorate_testkit::app::text;
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
-use std::{process::Stdio, time::Duration};
-use tokio::{io::AsyncWriteExt, process::Command};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_fresh_hosts_become_a_healthy_cluster() {

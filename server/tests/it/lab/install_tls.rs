@@ -1,6 +1,9 @@
 //! Installing with mutual TLS, and the daily backup of a new cluster.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step, soak::ABORT_AFTER_ENV};
+use super::cluster::LabCluster;
+use super::crash::sigkill_in_every_step;
+use super::soak::ABORT_AFTER_ENV;
+use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,6 +1,8 @@
 //! New members copy the layout of an adopted cluster.
 
-use super::{TIMEOUT, cluster::LabCluster, soak::ABORT_AFTER_ENV};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::soak::ABORT_AFTER_ENV;
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 

@@ -1,7 +1,8 @@
 //! Reading member logs from the hosts' journals, with cursors and explanations of known errors.
 
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::{app::text, until::until};
+use quorate_testkit::app::text;
+use quorate_testkit::until::until;
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread")]

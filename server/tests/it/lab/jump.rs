@@ -1,11 +1,9 @@
 //! A host behind a jump host is added, trusted, installed and monitored while all direct connections are blocked.
 
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, LabHost, logins},
-    until::until,
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;

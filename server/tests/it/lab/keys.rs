@@ -1,6 +1,7 @@
 //! Keys on an installed cluster: bulk operations, and saves while a host loses power.
 
-use super::{TIMEOUT, cluster::LabCluster};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
 use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};

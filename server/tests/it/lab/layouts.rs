@@ -1,6 +1,7 @@
 //! Clusters that `end2end/lab/layouts.sh` builds without the console.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use reqwest::Method;
 use serde_json::{Value, json};

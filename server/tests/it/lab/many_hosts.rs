@@ -2,14 +2,13 @@
 //! faults.
 
 use super::LabEnv;
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, logins},
-    until::until,
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, logins};
+use quorate_testkit::until::until;
 use reqwest::Method;
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 

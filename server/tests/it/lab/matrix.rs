@@ -1,10 +1,16 @@
 //! Every operation on every layout of `layouts.sh`, verified with etcdctl and by a reboot of all members.
 
-use super::{TIMEOUT, cluster::LabCluster};
-use futures::{FutureExt, future::join_all};
-use quorate_testkit::{app::text, etcd::link_etcd_binaries, lab::LabHost, until::until};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use futures::FutureExt;
+use futures::future::join_all;
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::link_etcd_binaries;
+use quorate_testkit::lab::LabHost;
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
-use std::{panic::AssertUnwindSafe, time::Instant};
+use std::panic::AssertUnwindSafe;
+use std::time::Instant;
 
 const QUOTA: &str = "4294967296";
 

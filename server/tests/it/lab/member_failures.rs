@@ -1,7 +1,9 @@
 //! Failures during a membership change. When a host dies or is partitioned midway, the cluster stays available, and the
 //! operation reports the cause and continues after the repair.
 
-use super::{TIMEOUT, cluster::LabCluster, soak::ABORT_AFTER_ENV};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::soak::ABORT_AFTER_ENV;
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 

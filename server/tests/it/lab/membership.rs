@@ -1,7 +1,10 @@
 //! Adding, removing, replacing and restarting members on real hosts, through the public API.
 
-use super::{TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, lab::LabHost, until::until};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use quorate_testkit::app::text;
+use quorate_testkit::lab::LabHost;
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

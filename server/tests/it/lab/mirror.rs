@@ -2,11 +2,9 @@
 //! while the archive is downloaded.
 
 use quorate_testkit::lab::Lab;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-    sync::watch,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 /// The fault to inject into the archive download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,10 @@
 //! Installing etcd from distribution packages. The cluster matches one installed from an archive, and a rollback leaves
 //! nothing running.
 
-use super::{LabEnv, TIMEOUT, install::install_by_runbook};
-use quorate_testkit::{app::text, lab::LabHost};
+use super::install::install_by_runbook;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::LabHost;
 use reqwest::Method;
 use serde_json::{Value, json};
 

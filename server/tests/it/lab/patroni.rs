@@ -2,18 +2,16 @@
 
 use super::TIMEOUT;
 use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
-use quorate_testkit::{app::text, lab::Lab, until::until};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::Lab;
+use quorate_testkit::until::until;
 use serde_json::Value;
-use std::{
-    fs::{self, File},
-    net::TcpListener,
-    os::unix::{
-        fs::{MetadataExt, chown},
-        process::CommandExt,
-    },
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 const NOBODY: u32 = 65534;

@@ -2,12 +2,10 @@
 //! because mounting needs the same privileges as the lab.
 
 use crate::support::PASSWORD;
-use std::{
-    io::Write,
-    os::unix::fs::MetadataExt,
-    path::Path,
-    process::{Command, Output, Stdio},
-};
+use std::io::Write;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
 
 /// Runs the binary in a mount namespace of its own in which `dir` is read-only.
 fn quorate_read_only(dir: &Path, args: &[&str]) -> Output {

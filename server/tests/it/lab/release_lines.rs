@@ -1,12 +1,11 @@
 //! One pass through the main features on the current release of each etcd minor version.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{
-    app::{App, text},
-    etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
-    lab::logins,
-    until::{until, until_some},
-};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
+use quorate_testkit::lab::logins;
+use quorate_testkit::until::{until, until_some};
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -2,11 +2,11 @@
 //! and
 //! console crashes in every step. The lab tests of the `operations` crate cover the details on the hosts.
 
-use super::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
-use quorate_testkit::{
-    app::text,
-    until::{until, until_some},
-};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::crash::sigkill_in_every_step;
+use quorate_testkit::app::text;
+use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,9 @@
 //! Quorum recovery of clusters with a voter that was added by hand and never started.
 
-use super::{TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, until::until};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use quorate_testkit::app::text;
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
 /// Nothing listens on this port of the host itself.

@@ -1,12 +1,12 @@
 //! In-place restore through a real console: two concurrent starts, and a crash in every step. The lab tests of the
 //! `operations` crate verify the restored data in detail.
 
-use super::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
-use quorate_testkit::{
-    app::text,
-    etcd::{VERSION, link_etcd_binaries},
-    until::until_some,
-};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::crash::sigkill_in_every_step;
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{VERSION, link_etcd_binaries};
+use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -1,7 +1,9 @@
 //! Restore and recovery of unusual data: empty, full, very large, or with v2 keys.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, until::until_some};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::text;
+use quorate_testkit::until::until_some;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! Rotation of the console's SSH key on real hosts: a jump host without root, a host behind it, and a host that is down
 //! and is updated later. Also covers console crashes in every step, and rollback.
 
-use super::{LabEnv, TIMEOUT, crash::sigkill_in_every_step, jump::block_console};
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, LabHost, logins},
-    until::until,
-};
+use super::crash::sigkill_in_every_step;
+use super::jump::block_console;
+use super::{LabEnv, TIMEOUT};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -2,10 +2,8 @@
 //! nowhere.
 
 use super::TIMEOUT;
-use quorate_testkit::{
-    app::{ADMIN, App, PASSWORD, text},
-    lab::{Lab, logins},
-};
+use quorate_testkit::app::{ADMIN, App, PASSWORD, text};
+use quorate_testkit::lab::{Lab, logins};
 use reqwest::{Client, Method, RequestBuilder, StatusCode, header};
 use serde_json::json;
 use std::path::Path;

@@ -2,7 +2,9 @@
 //! quorum
 //! recovery. It is also killed in every step of a restore to a new cluster and of a return from a restore.
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
+use super::cluster::LabCluster;
+use super::crash::sigkill_in_every_step;
+use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 

@@ -2,16 +2,17 @@
 
 mod checks;
 
-use super::{LabEnv, TIMEOUT, cluster::LabCluster};
+use super::cluster::LabCluster;
+use super::{LabEnv, TIMEOUT};
 use checks::{Outage, Writer, now};
 use futures::future::join_all;
-use quorate_testkit::{
-    app::{is_active, text},
-    etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
-    lab::{LabHost, logins},
-    until::until,
-};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use quorate_testkit::app::{is_active, text};
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
+use quorate_testkit::lab::{LabHost, logins};
+use quorate_testkit::until::until;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;

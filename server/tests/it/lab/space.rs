@@ -1,11 +1,12 @@
 //! Compaction, defragmentation, and the NOSPACE and CORRUPT alarms, on adopted clusters with a 16 MiB quota.
 
-use super::{TIMEOUT, alerts::finding, cluster::LabCluster, crash::sigkill_in_every_step};
-use quorate_testkit::{
-    app::text,
-    etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
-    until::{until, until_some},
-};
+use super::TIMEOUT;
+use super::alerts::finding;
+use super::cluster::LabCluster;
+use super::crash::sigkill_in_every_step;
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
+use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 use tokio::process::Command;
 

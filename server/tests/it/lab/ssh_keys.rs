@@ -1,13 +1,14 @@
 //! Logging in to a host that lacks the console's own key, with an imported key and with an SSH agent.
 
-use quorate_testkit::{
-    app::{App, text},
-    lab::{Lab, LabHost, logins},
-    until::until_some,
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::{fs, path::Path, process::Stdio, time::Duration};
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
 use tokio::process::Command;
 
 /// Generates a key pair and returns the public key line.

@@ -3,7 +3,8 @@
 mod soak;
 mod soak_patroni;
 
-use super::{TIMEOUT, cluster::LabCluster};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
 

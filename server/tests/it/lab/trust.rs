@@ -2,20 +2,16 @@
 //! that
 //! is granted during a key scan.
 
-use quorate_testkit::{
-    app::{App, text},
-    host_ca::HostCa,
-    lab::{Lab, LabHost, logins},
-    until::until,
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::host_ca::HostCa;
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
-    sync::watch,
-};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);
 

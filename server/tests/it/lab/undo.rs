@@ -1,11 +1,9 @@
 //! Rollback restores the previous state exactly, at whichever step boundary the operation stopped.
 
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::{
-    app::text,
-    lab::{Lab, LabHost},
-    until::until,
-};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::{Lab, LabHost};
+use quorate_testkit::until::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 

@@ -2,11 +2,9 @@
 //! outside the data directory, reach other hosts, and survive routine administration.
 
 use super::TIMEOUT;
-use quorate_testkit::{
-    app::text,
-    lab::{Lab, LabHost, logins},
-    until::{until, until_some},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::{until, until_some};
 use reqwest_with_tls::{Client, Method};
 use serde_json::{Value, json};
 use std::path::Path;

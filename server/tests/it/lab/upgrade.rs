@@ -2,12 +2,11 @@
 
 mod soak;
 
-use super::{TIMEOUT, cluster::LabCluster};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
 use futures::future::join_all;
-use quorate_testkit::{
-    app::text,
-    etcd::{ETCD_3_5, ETCD_3_6},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6};
 use serde_json::{Value, json};
 
 /// The configuration files of every layout, and the binaries.

@@ -1,14 +1,10 @@
 //! Upgrades with clients that they could break, and the settings that the editor writes for them.
 
-use super::{
-    TIMEOUT,
-    cluster::LabCluster,
-    patroni::{LOGIN, Patroni},
-};
-use quorate_testkit::{
-    app::text,
-    etcd::{ETCD_3_6, ETCD_3_7},
-};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use super::patroni::{LOGIN, Patroni};
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{ETCD_3_6, ETCD_3_7};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

@@ -1,7 +1,9 @@
 //! Version checks of uploaded snapshots against the installed etcd.
 
-use super::{TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, until::until_some};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use quorate_testkit::app::text;
+use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 

@@ -1,7 +1,10 @@
 //! Changing a member's URLs on real hosts. etcd, every configuration file and the console must use the new URLs.
 
-use super::{TIMEOUT, cluster::LabCluster};
-use quorate_testkit::{app::text, lab::LabHost, until::until};
+use super::TIMEOUT;
+use super::cluster::LabCluster;
+use quorate_testkit::app::text;
+use quorate_testkit::lab::LabHost;
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
 const CONF: &str = "cat /etc/etcd/etcd.conf";

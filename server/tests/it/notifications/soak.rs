@@ -3,19 +3,18 @@
 use super::{BINARY, CHANNELS, alert, enqueue};
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::monitoring::findings::Severity;
-use quorate_testkit::{
-    app::{App, text},
-    etcd::{EtcdCluster, SETTLE_TIMEOUT},
-    pki::Pki,
-    until::{until, until_some},
-};
+use quorate_testkit::app::{App, text};
+use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::pki::Pki;
+use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use std::{fs, net::SocketAddr, path::Path, time::Duration};
-use tokio::{
-    net::{TcpSocket, TcpStream},
-    process::{Child, Command},
-};
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::process::{Child, Command};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/prometheus-rules.yml");
 const SMTP_SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/smtp_server.py");

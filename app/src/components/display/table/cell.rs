@@ -1,11 +1,9 @@
 //! Table cells. A cell's value determines how it is displayed, sorted and searched.
 
-use crate::components::display::{
-    badge::{Tone, badge},
-    copy::copy_id,
-    icon::Icon,
-    time,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::copy::copy_id;
+use crate::components::display::icon::Icon;
+use crate::components::display::time;
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;

@@ -1,17 +1,15 @@
 //! The numbered step list, used both in a plan review and for a running operation.
 
 use super::{OperationSignals, latest_progress, step_label, step_times};
-use crate::{
-    clock::Clock,
-    components::{display::badge::badge, keyed::keyed, operations::effects::effect_list},
-    data::{Boxed, memo},
-    format,
-};
+use crate::clock::Clock;
+use crate::components::display::badge::badge;
+use crate::components::keyed::keyed;
+use crate::components::operations::effects::effect_list;
+use crate::data::{Boxed, memo};
+use crate::format;
 use leptos::prelude::*;
-use quorate_domain::operations::{
-    OutputLine, StepState,
-    plan::{PlanStep, PlanView},
-};
+use quorate_domain::operations::plan::{PlanStep, PlanView};
+use quorate_domain::operations::{OutputLine, StepState};
 
 /// With `run`, each step also shows its state, duration and output.
 pub(crate) fn step_list(plan: &PlanView, run: Option<&OperationSignals>) -> AnyView {

@@ -4,22 +4,17 @@
 //! page's HTML source.
 
 use super::{card, form_task, next_page, plain_card};
-use crate::{
-    components::{
-        auth::enrolment::{CODE_HINT, enrol_form, recovery_codes},
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-        },
-        task::Task,
-    },
-    data::Boxed,
-    pages::navigate_with_reload,
-    routes, rpc,
-    session::SecretInput,
-};
-use leptos::{prelude::*, server_fn::ServerFn};
+use crate::components::auth::enrolment::{CODE_HINT, enrol_form, recovery_codes};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::pages::navigate_with_reload;
+use crate::session::SecretInput;
+use crate::{routes, rpc};
+use leptos::prelude::*;
+use leptos::server_fn::ServerFn;
 use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment};
 
 /// The page that asks for the second factor's code.

@@ -1,22 +1,16 @@
 //! The current user's two-factor authentication: enrolment, removal and recovery codes. Each change requires recent
 //! reauthentication.
 
-use crate::{
-    components::{
-        auth::enrolment::{enrol_form, recovery_codes},
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-        },
-        layout::toast::Toasts,
-        load::load,
-        task::Task,
-    },
-    data::{Boxed, PageData},
-    format, rpc,
-    session::{SecretInput, Session},
-};
+use crate::components::auth::enrolment::{enrol_form, recovery_codes};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData};
+use crate::session::{SecretInput, Session};
+use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment, TwoFactorStatus};
 

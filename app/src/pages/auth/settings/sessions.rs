@@ -1,21 +1,16 @@
 //! Session tables: the current user's sessions and, for admins, those of one user or of all users.
 
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::button::Button,
-        layout::toast::Toasts,
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::Button;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{SessionId, auth::users::SessionSummary};
+use quorate_domain::SessionId;
+use quorate_domain::auth::users::SessionSummary;
 
 const COLUMNS: [Column; 5] = [
     Column::text("Browser"),

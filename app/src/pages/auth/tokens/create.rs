@@ -1,28 +1,21 @@
 //! The form that creates an API token. It preselects the default lifetime, and warns before creating a token that never
 //! expires.
 
-use crate::{
-    components::{
-        display::{copy::CopyBox, icon::Icon},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select},
-            form::form,
-        },
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::Boxed,
-    error::AppError,
-    pages::auth::users::role_options,
-    rpc,
-    session::Session,
-};
+use crate::components::display::copy::CopyBox;
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::forms::form::form;
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::error::AppError;
+use crate::pages::auth::users::role_options;
+use crate::rpc;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, Problem, Role, UserId,
-    auth::tokens::{CreateToken, DEFAULT_LIFETIME_DAYS, TokenExpiry},
-};
+use quorate_domain::auth::tokens::{CreateToken, DEFAULT_LIFETIME_DAYS, TokenExpiry};
+use quorate_domain::{ClusterId, Problem, Role, UserId};
 
 /// The select value for a custom expiry date.
 const CUSTOM_DATE: &str = "date";

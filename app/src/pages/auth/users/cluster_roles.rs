@@ -3,21 +3,18 @@
 //! Saving writes every role shown, and the form is reloaded each time the dialog opens. `domain::access` defines what
 //! the roles mean.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Select,
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{ClusterId, ClusterRole, RoleAssignment, auth::users::UserSummary};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Select;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::auth::users::UserSummary;
+use quorate_domain::{ClusterId, ClusterRole, RoleAssignment};
 
 const INTRO: &str = "A cluster role overrides the user's console role in that cluster. “No access” hides the cluster from lists, \
  events and host pages. Saving ends all of the user's sessions.";

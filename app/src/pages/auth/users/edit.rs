@@ -3,29 +3,22 @@
 //! Deletion needs confirmation. Only another admin can change an admin's own account.
 
 use super::{InviteLink, role_options, show_link};
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            confirm::ConfirmDialog,
-            field::Select,
-        },
-        layout::toast::Toasts,
-        task::Task,
-    },
-    data::Boxed,
-    error::AppError,
-    pages::auth::settings::sessions,
-    rpc,
-    session::Session,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::Select;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::error::AppError;
+use crate::pages::auth::settings::sessions;
+use crate::rpc;
+use crate::session::Session;
 use leptos::prelude::*;
-use quorate_domain::{
-    Role, UserId,
-    auth::users::{SessionSummary, UserState, UserSummary},
-};
-use std::{future::Future, pin::Pin};
+use quorate_domain::auth::users::{SessionSummary, UserState, UserSummary};
+use quorate_domain::{Role, UserId};
+use std::future::Future;
+use std::pin::Pin;
 
 type ActionFuture = Pin<Box<dyn Future<Output = Result<(), AppError>>>>;
 

@@ -3,27 +3,21 @@
 //! Saving writes every rule shown, and the rules are reloaded each time the dialog opens. `domain::keys` defines what
 //! rules mean, and `core::keys::rules` decides who may set them.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{CheckBox, Field, Select},
-        },
-        keyed::keyed,
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    rpc,
-};
-use leptos::{ev, prelude::*};
-use quorate_domain::{
-    ClusterId, ClusterRole, Problem, Role, UserId,
-    auth::users::UserSummary,
-    keys::{Key, KeyRule},
-    problem::FieldError,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::rpc;
+use leptos::ev;
+use leptos::prelude::*;
+use quorate_domain::auth::users::UserSummary;
+use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, ClusterRole, Problem, Role, UserId};
 
 const INTRO: &str = "In a cluster with key rules, the user can access only keys under the listed prefixes. Without rules, the \
  user's role applies. Rules never restrict a cluster's admins.";

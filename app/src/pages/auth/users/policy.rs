@@ -1,18 +1,12 @@
 //! The login policy panel: which users must use two-factor authentication.
 
-use crate::{
-    components::{
-        display::problem::ProblemBox,
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Select,
-        },
-        layout::toast::Toasts,
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Select;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
 

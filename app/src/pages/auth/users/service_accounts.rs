@@ -2,30 +2,19 @@
 //! tokens are managed on the API tokens page.
 
 use super::{actions, role_text};
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            empty::empty_state,
-            table::{Cell, Column, DataTable, Row},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-            form::form,
-        },
-        layout::toast::Toasts,
-        task::Task,
-    },
-    format,
-    pages::auth::users::role_options,
-    routes, rpc,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::empty::empty_state;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::form;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::pages::auth::users::role_options;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Role,
-    auth::users::{UserState, UserSummary},
-};
+use quorate_domain::Role;
+use quorate_domain::auth::users::{UserState, UserSummary};
 
 const COLUMNS: [Column; 6] = [
     Column::text("Name"),

@@ -1,21 +1,13 @@
 //! Status messages, table rows and storage warnings for console backups. The domain crate decides whether a backup is
 //! overdue.
 
-use crate::{
-    components::display::{
-        badge::Tone,
-        table::{Cell, Row},
-    },
-    format,
-    pages::backups::vaults::location_text,
-};
-use quorate_domain::{
-    Timestamp,
-    backups::{
-        console_backup::{ConsoleBackup, ConsoleBackupHealth},
-        snapshots::{SnapshotState, Vault, VaultLocation},
-    },
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::table::{Cell, Row};
+use crate::format;
+use crate::pages::backups::vaults::location_text;
+use quorate_domain::Timestamp;
+use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleBackupHealth};
+use quorate_domain::backups::snapshots::{SnapshotState, Vault, VaultLocation};
 
 /// Returns the status messages, most severe first.
 pub(super) fn status_messages(health: &ConsoleBackupHealth, now: Timestamp) -> Vec<(Tone, String)> {
@@ -102,7 +94,8 @@ pub(super) fn storage_warning(vault: &Vault) -> String {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{ConsoleBackupId, json_u64::JsonU64};
+    use quorate_domain::ConsoleBackupId;
+    use quorate_domain::json_u64::JsonU64;
 
     const HOUR: i64 = 3_600_000;
     const NOW: Timestamp = Timestamp(100 * HOUR);

@@ -3,16 +3,14 @@
 //! They may contain secrets, so they are loaded only on request, and each view is recorded in the audit log. They are
 //! rendered as plain text only.
 
-use crate::{
-    components::{display::problem::ProblemBox, forms::button::Button, task::Task},
-    data::Boxed,
-    rpc,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::Button;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{
-    SnapshotId,
-    backups::snapshots::{MemberFiles, SnapshotBundle},
-};
+use quorate_domain::SnapshotId;
+use quorate_domain::backups::snapshots::{MemberFiles, SnapshotBundle};
 
 pub(super) fn panel(id: SnapshotId) -> AnyView {
     let (task, bundle) = (Task::new(), RwSignal::new(None::<SnapshotBundle>));

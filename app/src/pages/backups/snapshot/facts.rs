@@ -1,11 +1,11 @@
 //! The details and verification panels of a snapshot. Unknown values are shown as unknown.
 
 use super::super::list::origin_cell;
-use crate::{
-    components::display::{facts::fact_list, icon::Icon, table::Cell},
-    data::Boxed,
-    format, routes,
-};
+use crate::components::display::facts::fact_list;
+use crate::components::display::icon::Icon;
+use crate::components::display::table::Cell;
+use crate::data::Boxed;
+use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
 
@@ -114,7 +114,8 @@ pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
 mod tests {
     use super::*;
     use crate::sample;
-    use quorate_domain::{backups::snapshots::SnapshotState, json_u64::JsonU64};
+    use quorate_domain::backups::snapshots::SnapshotState;
+    use quorate_domain::json_u64::JsonU64;
 
     #[test]
     fn progress_text_shows_transferred_bytes() {

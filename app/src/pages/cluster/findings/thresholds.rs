@@ -1,23 +1,15 @@
 //! The form for a cluster's thresholds.
 
-use crate::{
-    components::{
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-            form::{dialog_buttons, form},
-        },
-        layout::toast::Toasts,
-        task::Task,
-    },
-    data::Boxed,
-    rpc,
-};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    monitoring::findings::{ThresholdField, Thresholds},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::monitoring::findings::{ThresholdField, Thresholds};
 
 /// Renders the form inside the dialog that `open` controls.
 pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView {

@@ -1,28 +1,18 @@
 //! The consistency check, with a link to repair a member whose data differs.
 
 use super::{has_alarm, start_button};
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row},
-        },
-        forms::button::{Button, ButtonVariant},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    live::ClusterSignal,
-    rpc,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{
-    clusters::{
-        CORRUPT,
-        space::{ConsistencyReport, ConsistencyVerdict, MemberHash},
-    },
-    operations::OperationKind,
-};
+use quorate_domain::clusters::CORRUPT;
+use quorate_domain::clusters::space::{ConsistencyReport, ConsistencyVerdict, MemberHash};
+use quorate_domain::operations::OperationKind;
 
 const COLUMNS: [Column; 3] = [Column::text("Member"), Column::text("Hash"), Column::number("Compact revision")];
 

@@ -1,26 +1,17 @@
 //! The largest and the most written prefixes.
 
 use super::has_alarm;
-use crate::{
-    components::{
-        display::{
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row},
-        },
-        forms::button::Button,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::ClusterSignal,
-    routes, rpc,
-};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::Button;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::{CORRUPT, ClusterView},
-    keys::{KeyUsage, PrefixUsage},
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::{CORRUPT, ClusterView};
+use quorate_domain::keys::{KeyUsage, PrefixUsage};
 
 const COLUMNS: [Column; 4] =
     [Column::text("Prefix"), Column::number("Keys"), Column::number("Size"), Column::number("Writes")];

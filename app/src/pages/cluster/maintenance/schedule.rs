@@ -1,29 +1,24 @@
 //! The defragmentation schedule and its form.
 
-use super::{super::security::Fetched, parse_number};
-use crate::{
-    components::{
-        display::{facts::fact_list, problem::ProblemBox, table::Cell},
-        forms::{
-            button::Button,
-            confirm::ConfirmDialog,
-            field::Field,
-            form::{dialog_buttons, form},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format,
-    live::ClusterSignal,
-    pages::backups::cron,
-    routes, rpc,
-};
+use super::super::security::Fetched;
+use super::parse_number;
+use crate::components::display::facts::fact_list;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::Cell;
+use crate::components::forms::button::Button;
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::Field;
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::pages::backups::cron;
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    json_u64::JsonU64,
-    operations::defrag_schedule::{DefragSchedule, DefragSettings},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::defrag_schedule::{DefragSchedule, DefragSettings};
 
 type FetchedSchedule = Fetched<Option<DefragSchedule>>;
 

@@ -1,35 +1,23 @@
 //! Each member's database size against the quota, and the operations that free space.
 
 use super::{has_alarm, parse_number, start_button};
-use crate::{
-    components::{
-        display::{
-            badge::Tone,
-            icon::Icon,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant},
-            field::Field,
-            form::{dialog_buttons, form},
-        },
-        layout::dialog::Dialog,
-        task::Task,
-    },
-    data::{Boxed, memo},
-    format, kinds,
-    live::ClusterSignal,
-    navigate::Navigator,
-};
+use crate::components::display::badge::Tone;
+use crate::components::display::icon::Icon;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::Field;
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::navigate::Navigator;
+use crate::{format, kinds};
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId,
-    clusters::{
-        CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE,
-        space::{DEFAULT_KEEP_REVISIONS, fragmentation},
-    },
-    operations::OperationKind,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::space::{DEFAULT_KEEP_REVISIONS, fragmentation};
+use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberView, NOSPACE};
+use quorate_domain::operations::OperationKind;
 
 const COLUMNS: [Column; 7] = [
     Column::text("Member"),

@@ -1,39 +1,26 @@
 //! The cluster's CA, automatic renewal, and member certificates that were issued elsewhere.
 
-use super::{
-    Fetched,
-    certificates::{date, status_cell},
-    confirm_deletion,
-};
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            facts::fact_list,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::{CheckBox, Field, TextArea},
-            form::{dialog_buttons, form},
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        task::Task,
-    },
-    data::{Boxed, memo},
-    kinds,
-    live::ClusterSignal,
-    rpc,
-    session::SecretInput,
-};
+use super::certificates::{date, status_cell};
+use super::{Fetched, confirm_deletion};
+use crate::clock::Clock;
+use crate::components::display::facts::fact_list;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::{CheckBox, Field, TextArea};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::session::SecretInput;
+use crate::{kinds, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    Timestamp,
-    clusters::Scheme,
-    operations::OperationKind,
-    pki::{CertificateInfo, ClusterPki},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::Scheme;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::pki::{CertificateInfo, ClusterPki};
 
 const COLUMNS: [Column; 5] = [
     Column::text("Member"),

@@ -1,28 +1,20 @@
 //! The certificates that members serve and the console uses, with their expiry.
 
 use super::Fetched;
-use crate::{
-    clock::Clock,
-    components::{
-        display::{
-            badge::Tone,
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row},
-        },
-        forms::button::{Button, ButtonVariant, link_button},
-    },
-    data::{Boxed, memo},
-    kinds,
-    live::ClusterSignal,
-};
+use crate::clock::Clock;
+use crate::components::display::badge::Tone;
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::data::{Boxed, memo};
+use crate::kinds;
+use crate::live::ClusterSignal;
 use leptos::prelude::*;
-use quorate_domain::{
-    Timestamp,
-    clusters::{ClusterView, Scheme},
-    monitoring::findings::{Inspection, Severity, Thresholds, expiring_certificates},
-    operations::OperationKind,
-    pki::{CertificateInfo, CertificateStatus, CertificateUse, Validity},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::{ClusterView, Scheme};
+use quorate_domain::monitoring::findings::{Inspection, Severity, Thresholds, expiring_certificates};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::pki::{CertificateInfo, CertificateStatus, CertificateUse, Validity};
 
 const COLUMNS: [Column; 6] = [
     Column::text("Certificate"),

@@ -1,28 +1,19 @@
 //! The Connect panel: a client certificate and configuration for common clients.
 
 use super::certificates::date;
-use crate::{
-    components::{
-        display::{copy::CopyBox, icon::Icon},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-            form::form,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    live::ClusterSignal,
-    routes, rpc,
-};
+use crate::components::display::copy::CopyBox;
+use crate::components::display::icon::Icon;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::form;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::ClusterSignal;
+use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    clusters::{
-        ClusterView, MemberRole, MemberView, Scheme, client_url,
-        connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE},
-    },
-    pki::{ClientCertificate, ClusterPki, NewClientCertificate},
-};
+use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
+use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Scheme, client_url};
+use quorate_domain::pki::{ClientCertificate, ClusterPki, NewClientCertificate};
 
 const ETCDCTL: &str = "etcdctl";
 const PATRONI: &str = "Patroni";

@@ -1,34 +1,22 @@
 //! etcd's roles and their permissions.
 
-use super::{
-    Fetched, confirm_deletion,
-    users::{DELETE, EDIT, dialog_title, name_taken},
-};
-use crate::{
-    components::{
-        display::table::{Cell, Column, DataTable, Row},
-        forms::{
-            button::{Button, ButtonVariant},
-            field::{Field, Select},
-            form::{dialog_buttons, form},
-        },
-        keyed::keyed,
-        layout::{
-            dialog::{Dialog, open_while_some},
-            toast::Toasts,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    rpc,
-};
+use super::users::{DELETE, EDIT, dialog_title, name_taken};
+use super::{Fetched, confirm_deletion};
+use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::keyed::keyed;
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::rpc;
 use leptos::prelude::*;
-use quorate_domain::{
-    Problem,
-    etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, ROOT},
-    keys::Key,
-};
+use quorate_domain::Problem;
+use quorate_domain::etcd::auth::{EtcdAccess, EtcdAuth, EtcdPermission, EtcdRole, ROOT};
+use quorate_domain::keys::Key;
 
 const COLUMNS: [Column; 3] = [Column::text("Role"), Column::unsorted("Permissions"), Column::actions()];
 

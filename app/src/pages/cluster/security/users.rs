@@ -1,34 +1,22 @@
 //! etcd's authentication switch and users.
 
 use super::{Fetched, confirm_deletion, roles};
-use crate::{
-    components::{
-        display::{
-            badge::{Tone, badge},
-            problem::ProblemBox,
-            table::{Cell, Column, DataTable, Row, RowAction},
-        },
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            field::{CheckBox, Field},
-            form::{dialog_buttons, form},
-        },
-        layout::{
-            dialog::{Dialog, open_while_some},
-            toast::Toasts,
-        },
-        task::Task,
-    },
-    data::{Boxed, memo},
-    error::AppError,
-    routes, rpc,
-    session::SecretInput,
-};
+use crate::components::display::badge::{Tone, badge};
+use crate::components::display::problem::ProblemBox;
+use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::field::{CheckBox, Field};
+use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::error::AppError;
+use crate::session::SecretInput;
+use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    ClusterId, Problem,
-    etcd::auth::{EtcdAuth, EtcdUser, ROOT},
-};
+use quorate_domain::etcd::auth::{EtcdAuth, EtcdUser, ROOT};
+use quorate_domain::{ClusterId, Problem};
 
 const COLUMNS: [Column; 3] = [Column::text("User"), Column::text("Roles"), Column::actions()];
 pub(super) const EDIT: RowAction = RowAction { id: "edit", label: "Edit…" };

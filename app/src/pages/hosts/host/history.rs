@@ -2,22 +2,16 @@
 //!
 //! Reloading never duplicates an event, and an operation is shown in its current state.
 
-use crate::{
-    components::{
-        clusters::timeline::timeline_item,
-        display::badge::Tone,
-        forms::button::{Button, ButtonVariant},
-        keyed::keyed,
-        task::Task,
-    },
-    data::Boxed,
-    routes, rpc,
-};
+use crate::components::clusters::timeline::timeline_item;
+use crate::components::display::badge::Tone;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::keyed::keyed;
+use crate::components::task::Task;
+use crate::data::Boxed;
+use crate::{routes, rpc};
 use leptos::prelude::*;
-use quorate_domain::{
-    HostId,
-    hosts::history::{HistoryCursor, HostEvent, HostEventKind},
-};
+use quorate_domain::HostId;
+use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
 
 fn tone(event: &HostEvent) -> Tone {
     use HostEventKind as K;

@@ -2,14 +2,13 @@
 //!
 //! Both sides stay at the revisions of the first response. The counts are complete even if the list is truncated.
 
-use super::super::{export::parse_revision, new_key::parse_prefix};
+use super::super::export::parse_revision;
+use super::super::new_key::parse_prefix;
 use crate::format;
-use quorate_domain::{
-    ClusterId,
-    json_u64::JsonU64,
-    keys::{ComparePage, CompareQuery, DifferenceKind, KeyDifference},
-    problem::FieldError,
-};
+use quorate_domain::ClusterId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ComparePage, CompareQuery, DifferenceKind, KeyDifference};
+use quorate_domain::problem::FieldError;
 
 /// The maximum number of differences to list. Further differences are only counted.
 const MAX_LISTED: usize = 5000;

@@ -4,7 +4,8 @@
 //! numbering.
 
 use crate::format;
-use quorate_domain::{LeaseId, keys::LeasePage};
+use quorate_domain::LeaseId;
+use quorate_domain::keys::LeasePage;
 
 /// The start of a page: the last lease before it, and the number of leases before it.
 type PageStart = (Option<LeaseId>, u64);
@@ -67,7 +68,8 @@ impl LeasePager {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{json_u64::JsonU64, keys::Lease};
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::keys::Lease;
 
     fn page(count: usize, next: Option<u64>) -> LeasePage {
         let lease = Lease { id: LeaseId(1), ttl: 1, granted: 1, keys: Vec::new(), key_count: Some(0) };

@@ -2,15 +2,13 @@
 //! there are many.
 
 use super::{LeasesPageState, key_count_text, key_links};
-use crate::{
-    components::{
-        forms::{confirm::ConfirmDialog, field::Field},
-        layout::{dialog::open_while_some, toast::Toasts},
-        task::Task,
-    },
-    data::memo,
-    format, rpc,
-};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::Field;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::layout::toast::Toasts;
+use crate::components::task::Task;
+use crate::data::memo;
+use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::Lease;
 

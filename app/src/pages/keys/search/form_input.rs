@@ -2,11 +2,9 @@
 //! sent.
 
 use crate::pages::keys::leases::parse_lease_id;
-use quorate_domain::{
-    Problem, Timestamp,
-    json_u64::JsonU64,
-    keys::{Key, KeySearch, MatchMode},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeySearch, MatchMode};
+use quorate_domain::{Problem, Timestamp};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SearchInput {

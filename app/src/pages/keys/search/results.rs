@@ -1,12 +1,8 @@
 //! The accumulated results of a search and their status line. An incomplete search is always reported as incomplete.
 
-use crate::{
-    format,
-    pages::keys::{
-        scan_progress::ScanProgress,
-        tree::{Row, RowKind},
-    },
-};
+use crate::format;
+use crate::pages::keys::scan_progress::ScanProgress;
+use crate::pages::keys::tree::{Row, RowKind};
 use quorate_domain::keys::{Hit, Key, KeySearch, SearchPage};
 
 #[derive(Clone, Debug, Default, PartialEq)]

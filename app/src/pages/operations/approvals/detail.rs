@@ -4,32 +4,29 @@
 //! the user decides.
 
 use super::status;
-use crate::{
-    components::{
-        display::{badge::badge, facts::fact_list, icon::Icon, table::Cell},
-        forms::{
-            button::{Button, ButtonVariant, link_button},
-            confirm::ConfirmDialog,
-            field::Field,
-            form::form,
-        },
-        layout::{dialog::Dialog, toast::Toasts},
-        load::load,
-        operations::plan_review::review_body,
-        task::Task,
-    },
-    data::{Boxed, PageData, memo},
-    live::Live,
-    navigate::Navigator,
-    pages::{not_found_error, path_id, tab_title},
-    routes, rpc,
-};
-use leptos::{prelude::*, task::spawn_local};
-use quorate_domain::{
-    ApprovalId,
-    clusters::live::LiveMessage,
-    operations::approval::{ApprovalDetail, ApprovalRequest, ApprovalState, Decision},
-};
+use crate::components::display::badge::badge;
+use crate::components::display::facts::fact_list;
+use crate::components::display::icon::Icon;
+use crate::components::display::table::Cell;
+use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::field::Field;
+use crate::components::forms::form::form;
+use crate::components::layout::dialog::Dialog;
+use crate::components::layout::toast::Toasts;
+use crate::components::load::load;
+use crate::components::operations::plan_review::review_body;
+use crate::components::task::Task;
+use crate::data::{Boxed, PageData, memo};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::pages::{not_found_error, path_id, tab_title};
+use crate::{routes, rpc};
+use leptos::prelude::*;
+use leptos::task::spawn_local;
+use quorate_domain::ApprovalId;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::operations::approval::{ApprovalDetail, ApprovalRequest, ApprovalState, Decision};
 
 /// Whether the current plan still matches the reviewed plan.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,16 +5,16 @@ mod system;
 
 use super::fits_header;
 use crate::error::VaultError;
-use object_store::{
-    CredentialProvider,
-    aws::{AwsCredential, AwsCredentialProvider},
-};
+use object_store::CredentialProvider;
+use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use reqsign_aws_core::{
     AssumeRoleWithWebIdentityCredentialProvider, Credential, DefaultCredentialProvider, ECSCredentialProvider,
     IMDSv2CredentialProvider, ProcessCredentialProvider,
 };
 use reqsign_core::{Context, ProvideCredentialDyn, SigningCredential};
-use std::{collections::HashMap, error::Error, sync::Arc};
+use std::collections::HashMap;
+use std::error::Error;
+use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// The chain and the buckets that may use it. Clones share their cached credentials.

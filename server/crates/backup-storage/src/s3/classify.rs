@@ -2,7 +2,8 @@
 //! never contain a signature or a key, because they never include the request.
 
 use crate::error::VaultError;
-use object_store::{Error, client::HttpError};
+use object_store::Error;
+use object_store::client::HttpError;
 use quorate_domain::backups::snapshots::S3Credentials;
 use std::error::Error as _;
 

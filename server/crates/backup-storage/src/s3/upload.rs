@@ -2,17 +2,14 @@
 //! because the bucket then keeps invisible parts.
 
 use super::Bucket;
-use crate::{error::VaultError, sink::Sink};
+use crate::error::VaultError;
+use crate::sink::Sink;
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
-use std::{
-    io::{self, Write},
-    time::Duration,
-};
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::JoinSet,
-    time::timeout,
-};
+use std::io::{self, Write};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 /// With S3's limit of 10,000 parts, this allows 80 GB. etcd databases are at most 8 to 16 GB.
 const PART_BYTES: usize = 8 * 1024 * 1024;

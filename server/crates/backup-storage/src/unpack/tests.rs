@@ -1,9 +1,12 @@
 //! `testdata/generate.sh` writes the sample archives with common tools.
 
 use super::*;
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use quorate_bolt as bolt;
-use std::{fs, io::Write, path::Path};
+use std::fs;
+use std::io::Write;
+use std::path::Path;
 
 fn sample(name: &str) -> Vec<u8> {
     fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name)).expect(name)

@@ -4,7 +4,8 @@
 //! them.
 
 use super::archive::{invalid, read_up_to};
-use flate2::{CrcReader, bufread::DeflateDecoder};
+use flate2::CrcReader;
+use flate2::bufread::DeflateDecoder;
 use std::io::{self, BufRead, Read};
 
 const FILE: u32 = 0x0403_4b50;

@@ -1,7 +1,10 @@
 //! The AWS credential chain. Chains are built only by `Aws::chain`, which points instance metadata and STS at a
 //! loopback server and ignores the environment of the test process.
 
-use axum::{Router, body::to_bytes, extract::Request, http::StatusCode};
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::Request;
+use axum::http::StatusCode;
 use quorate_backup_storage::{AwsChain, Vault, VaultError, VaultSecrets};
 use quorate_domain::backups::snapshots::{S3Credentials, VaultLocation};
 use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY, Server};

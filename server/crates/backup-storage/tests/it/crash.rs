@@ -2,11 +2,10 @@
 
 use crate::support::{chunks, files, listed_names, local_vault, noise, private_dir};
 use quorate_backup_storage::{ContentKind, VaultError};
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until};
-use std::{
-    path::Path,
-    process::{Command, Output},
-};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until;
+use std::path::Path;
+use std::process::{Command, Output};
 
 const DIR_VARIABLE: &str = "QUORATE_VAULT_CRASH_DIR";
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";

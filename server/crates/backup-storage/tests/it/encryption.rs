@@ -4,7 +4,8 @@ use crate::support::{
     SECRET_ACCESS_KEY, Server, chunks, files, local_vault, local_vault_with_keys, noise, private_dir, read_to_end,
     s3_vault_with_keys,
 };
-use age::{secrecy::ExposeSecret, x25519::Identity};
+use age::secrecy::ExposeSecret;
+use age::x25519::Identity;
 use quorate_backup_storage::{ContentKind, VaultError, names, recipient_of};
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db.age";

@@ -3,10 +3,8 @@
 use crate::support::{chunks, files, listed_names, local_vault, noise, private_dir, read_to_end};
 use quorate_backup_storage::{ContentKind, Vault, VaultError, names as named};
 use quorate_domain::VaultId;
-use quorate_testkit::{
-    etcd::SETTLE_TIMEOUT,
-    until::{until, until_some},
-};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::{until, until_some};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";

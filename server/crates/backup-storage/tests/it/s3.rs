@@ -6,7 +6,8 @@ use crate::support::{
 };
 use quorate_backup_storage::{ContentKind, FileSummary, Vault, VaultError};
 use quorate_domain::VaultId;
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until;
 
 fn vault_on(server: &Server) -> Vault {
     s3_vault(server.address, BUCKET, SECRET_ACCESS_KEY).unwrap()

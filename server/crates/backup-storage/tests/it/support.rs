@@ -5,7 +5,10 @@ use futures::{Stream, TryStreamExt, stream};
 use quorate_backup_storage::{Vault, VaultError, VaultSecrets};
 use quorate_domain::backups::snapshots::VaultLocation;
 use secrecy::SecretString;
-use std::{convert::Infallible, net::SocketAddr, os::unix::fs::PermissionsExt, path::Path};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use tempfile::TempDir;
 
 pub(crate) use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server};

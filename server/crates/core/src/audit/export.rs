@@ -1,14 +1,14 @@
 //! Exports the audit log as a file. The file contains the matching records, oldest first, up to and including the
 //! record of the export itself, redacted for the reader. CSV cells are escaped so that they are never formulas.
 
-use crate::{
-    audit::{Audit, AuditDraft},
-    error::{CoreError, chain},
-    permit::{Permit, act},
-};
+use crate::audit::{Audit, AuditDraft};
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
 use quorate_domain::audit::{AuditEvent, AuditFilter};
 use quorate_store::{AuditRedaction, Store};
-use std::{borrow::Cow, io, str::FromStr};
+use std::borrow::Cow;
+use std::io;
+use std::str::FromStr;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -157,7 +157,8 @@ fn encode_csv(lines: &[[Cow<'_, str>; 9]]) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{Timestamp, audit::AuditOutcome};
+    use quorate_domain::Timestamp;
+    use quorate_domain::audit::AuditOutcome;
 
     fn row(object: &str, detail: &str) -> AuditEvent {
         AuditEvent {

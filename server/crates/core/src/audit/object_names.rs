@@ -1,7 +1,9 @@
 //! Names clusters and keys in audit records. A key is replaced by its SHA-256 if the cluster's settings require that.
 
-use crate::{audit::Audit, error::CoreError};
-use quorate_domain::{ClusterId, Scope, keys::Key};
+use crate::audit::Audit;
+use crate::error::CoreError;
+use quorate_domain::keys::Key;
+use quorate_domain::{ClusterId, Scope};
 use sha2::{Digest, Sha256};
 
 /// The maximum length of a list of key names. The list shares a 400-character field with other text.

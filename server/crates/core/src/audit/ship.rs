@@ -3,18 +3,15 @@
 //! retried with exponential backoff, and the UI shows the failure.
 
 use super::{syslog, webhook};
-use crate::{
-    audit::Audit,
-    config::audit_sinks::{AuditSink, delivery_problem},
-    error::{CoreError, chain},
-    jobs::Jobs,
-};
-use quorate_domain::{
-    Problem,
-    audit::{AuditFilter, AuditShipping},
-};
+use crate::audit::Audit;
+use crate::config::audit_sinks::{AuditSink, delivery_problem};
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use quorate_domain::Problem;
+use quorate_domain::audit::{AuditFilter, AuditShipping};
 use quorate_store::AuditCursor;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 const BATCH_SIZE: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

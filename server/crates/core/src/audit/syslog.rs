@@ -5,21 +5,19 @@
 //! the console's shutdown, which shows that the server read to the end.
 
 use crate::config::audit_sinks::{SyslogServer, SyslogTransport, delivery_problem};
-use quorate_domain::{
-    Problem,
-    audit::{AuditEvent, AuditOutcome},
-};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
-};
+use quorate_domain::Problem;
+use quorate_domain::audit::{AuditEvent, AuditOutcome};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
-use std::{fmt::Write as _, io, sync::Arc, time::Duration};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::{TcpStream, UdpSocket},
-    time::timeout,
-};
+use std::fmt::Write as _;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// The timeout for connecting and for sending a batch.

@@ -2,7 +2,8 @@
 //! reports how many were dropped. Attempts on an existing user are always recorded; `auth` limits those.
 
 use super::AuditDraft;
-use crate::{audit::Audit, error::CoreError};
+use crate::audit::Audit;
+use crate::error::CoreError;
 use quorate_domain::Timestamp;
 use std::sync::{Mutex, PoisonError};
 

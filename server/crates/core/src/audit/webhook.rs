@@ -6,13 +6,13 @@
 //! with the secret.
 
 use super::export::encode_ndjson;
-use crate::{
-    config::audit_sinks::{WebhookUrl, delivery_problem},
-    error::root_cause,
-};
+use crate::config::audit_sinks::{WebhookUrl, delivery_problem};
+use crate::error::root_cause;
 use hmac::{Hmac, Mac};
-use quorate_domain::{Problem, Timestamp, audit::AuditEvent};
-use reqwest::{Certificate, Client, RequestBuilder, redirect::Policy};
+use quorate_domain::audit::AuditEvent;
+use quorate_domain::{Problem, Timestamp};
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, RequestBuilder};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 use std::time::Duration;

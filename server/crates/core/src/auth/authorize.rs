@@ -1,15 +1,11 @@
 //! Issues permits, and checks re-authentication and typed confirmations. Every denial is audited.
 
-use crate::{
-    actor::{Actor, AuthMethod},
-    auth::Auth,
-    error::CoreError,
-    permit::{Act, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of},
-};
-use quorate_domain::{
-    ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId,
-    operations::plan::OperationClass,
-};
+use crate::actor::{Actor, AuthMethod};
+use crate::auth::Auth;
+use crate::error::CoreError;
+use crate::permit::{Act, Permit, RunPermit, account_denial, action_name, hidden_cluster_error, scope_of};
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId};
 
 impl Auth {
     /// Maps the scope of an opened snapshot to the scope of its cluster. This counts as activity on the snapshot.

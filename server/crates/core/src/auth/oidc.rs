@@ -23,17 +23,13 @@ pub(crate) use attempt::UsedAttempts;
 pub use attempt::{OidcAttempt, OidcCallback, OidcOutcome, OidcRedirect};
 pub(crate) use enrollment::EnrollmentWindows;
 
-use crate::{
-    audit::AuditDraft,
-    auth::Auth,
-    error::CoreError,
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
 use provider::{OidcError, Provider, VerifiedIdentity};
-use quorate_domain::{
-    Problem, Role,
-    auth::oidc::{Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy},
-};
+use quorate_domain::auth::oidc::{Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy};
+use quorate_domain::{Problem, Role};
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::PoisonError;
 

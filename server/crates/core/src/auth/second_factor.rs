@@ -3,23 +3,18 @@
 
 mod totp;
 
-use crate::{
-    actor::{Actor, AuthMethod},
-    audit::AuditDraft,
-    auth::{
-        Auth,
-        sessions::{LoggedIn, PENDING_LOGIN_TTL_MILLIS, PendingLogin},
-        users::{load_user, throttle::Attempt},
-    },
-    error::CoreError,
-    permit::{Permit, act},
-    random,
-};
-use quorate_domain::{
-    Problem, ProblemKind, UserId,
-    audit::AuditOutcome,
-    auth::users::{LoginPolicy, RecoveryCodes, TotpEnrolment, TwoFactorStatus},
-};
+use crate::actor::{Actor, AuthMethod};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::auth::sessions::{LoggedIn, PENDING_LOGIN_TTL_MILLIS, PendingLogin};
+use crate::auth::users::load_user;
+use crate::auth::users::throttle::Attempt;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use crate::random;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::users::{LoginPolicy, RecoveryCodes, TotpEnrolment, TwoFactorStatus};
+use quorate_domain::{Problem, ProblemKind, UserId};
 use quorate_store::{SecondFactorRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 

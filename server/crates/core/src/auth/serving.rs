@@ -1,9 +1,7 @@
 //! The console's listener and certificate, as reported by the server.
 
-use crate::{
-    auth::Auth,
-    permit::{Permit, act},
-};
+use crate::auth::Auth;
+use crate::permit::{Permit, act};
 use quorate_domain::auth::serving::ServingInfo;
 use std::sync::PoisonError;
 

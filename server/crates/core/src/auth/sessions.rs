@@ -6,17 +6,16 @@ mod list;
 
 pub use list::describe_user_agent;
 
-use crate::{
-    actor::{Actor, AuthMethod},
-    audit::AuditDraft,
-    auth::{
-        Auth,
-        users::{KnownBrowser, throttle::Attempt},
-    },
-    error::CoreError,
-    jobs::Jobs,
-};
-use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId, audit::AuditOutcome, auth::users::LoginStep};
+use crate::actor::{Actor, AuthMethod};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::auth::users::KnownBrowser;
+use crate::auth::users::throttle::Attempt;
+use crate::error::CoreError;
+use crate::jobs::Jobs;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::users::LoginStep;
+use quorate_domain::{Problem, ProblemKind, SessionId, Timestamp, UserId};
 use quorate_store::{SessionRow, UserRow};
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};

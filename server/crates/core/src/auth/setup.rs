@@ -1,21 +1,15 @@
 //! One-time codes for the first admin and for invitations. Only a hash is stored. A code expires on use or after 30
 //! minutes, and its 80 bits make a rate limit unnecessary.
 
-use crate::{
-    audit::AuditDraft,
-    auth::{
-        Auth,
-        sessions::{LoggedIn, LoginMethod, LoginOutcome},
-        users::passwords,
-    },
-    error::CoreError,
-    random,
-};
-use quorate_domain::{
-    Problem, ProblemKind, Role, UserId,
-    audit::AuditOutcome,
-    auth::users::{OneTimeCode, UserState, check_user_name},
-};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::auth::sessions::{LoggedIn, LoginMethod, LoginOutcome};
+use crate::auth::users::passwords;
+use crate::error::CoreError;
+use crate::random;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::users::{OneTimeCode, UserState, check_user_name};
+use quorate_domain::{Problem, ProblemKind, Role, UserId};
 use quorate_store::{CodePurpose, CodeRow, Tx, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 

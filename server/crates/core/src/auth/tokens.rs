@@ -1,24 +1,20 @@
 //! API tokens. A token is shown once and stored as a hash. It never exceeds its owner's current role, and stops working
 //! when it expires, is revoked or its owner is disabled. The first use after that is audited.
 
-use crate::{
-    actor::{Actor, AuthMethod, token_label},
-    audit::AuditDraft,
-    auth::Auth,
-    error::CoreError,
-    permit::{Permit, act},
-    random,
-};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use crate::actor::{Actor, AuthMethod, token_label};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use crate::random;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::tokens::{CreateToken, MAX_CLUSTERS_PER_TOKEN, TokenExpiry, TokenSummary};
+use quorate_domain::auth::users::{UserKind, UserState};
+use quorate_domain::problem::FieldError;
 use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind, Rights, Role, Scope, Timestamp, TokenId, TokenScope, UserId,
-    audit::AuditOutcome,
-    auth::{
-        tokens::{CreateToken, MAX_CLUSTERS_PER_TOKEN, TokenExpiry, TokenSummary},
-        users::{UserKind, UserState},
-    },
-    names,
-    problem::FieldError,
+    Action, ClusterId, Problem, ProblemKind, Rights, Role, Scope, Timestamp, TokenId, TokenScope, UserId, names,
 };
 use quorate_store::{TokenRow, UserRow};
 use secrecy::SecretString;

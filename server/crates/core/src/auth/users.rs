@@ -12,23 +12,17 @@ mod unlock;
 
 pub use signed_cookies::{KNOWN_BROWSER_TTL_SECONDS, KnownBrowser};
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    auth::{
-        Auth,
-        oidc::{EnrollmentWindows, UsedAttempts},
-        sessions::{LoggedIn, LoginMethod, LoginOutcome},
-    },
-    error::CoreError,
-    permit::{Permit, act},
-    random,
-};
-use quorate_domain::{
-    ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleAssignment, UserId,
-    audit::AuditOutcome,
-    auth::users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name},
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::auth::oidc::{EnrollmentWindows, UsedAttempts};
+use crate::auth::sessions::{LoggedIn, LoginMethod, LoginOutcome};
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use crate::random;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::users::{OneTimeCode, UserKind, UserState, UserSummary, check_user_name};
+use quorate_domain::{ClusterId, ClusterRole, Problem, ProblemKind, Rights, Role, RoleAssignment, UserId};
 use quorate_store::{Tx, UserRow};
 use secrecy::SecretString;
 use throttle::Attempt;

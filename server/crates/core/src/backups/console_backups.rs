@@ -1,28 +1,23 @@
 //! Backups of the console's database, to backup storage or to a file. Each is verified before upload and read back
 //! afterwards where possible. Retention deletes only this console's own backups.
 
-use crate::{
-    Actor,
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    backups::{Backups, snapshots::calendar, storage::vault_problem},
-    error::{CoreError, chain},
-    jobs::Jobs,
-    permit::{Permit, act},
-};
+use crate::Actor;
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::backups::Backups;
+use crate::backups::snapshots::calendar;
+use crate::backups::storage::vault_problem;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::permit::{Permit, act};
 use futures::TryStreamExt;
 use quorate_backup_storage::{ContentKind, Vault as Storage, VaultError, names};
-use quorate_domain::{
-    ConsoleBackupId, Problem, ProblemKind, Timestamp, VaultId,
-    backups::{
-        console_backup::{
-            ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule,
-            NewConsoleSchedule,
-        },
-        snapshots::SnapshotState,
-    },
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
+use quorate_domain::backups::console_backup::{
+    ConsoleBackup, ConsoleBackupHealth, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
 };
+use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ConsoleBackupId, Problem, ProblemKind, Timestamp, VaultId};
 use quorate_store::{BackupStamp, DatabaseBackup, StoreError, VaultRow};
 use std::time::Duration;
 use tokio::fs::File;

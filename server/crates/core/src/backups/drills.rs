@@ -4,24 +4,18 @@
 mod on_hosts;
 mod verify_content;
 
-use crate::{
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    backups::{
-        Backups,
-        snapshots::{locked, next_drill},
-        temporary_etcd::{DrillCancellation, TempEtcdFailure},
-    },
-    error::{CoreError, chain},
-    jobs::Jobs,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, ClusterVisibility, HostId, Problem,
-    backups::snapshots::{ContentSummary, Drill, NewDrill, Snapshot, SnapshotState},
-    ids::{DrillId, SnapshotId},
-    json_u64::JsonU64,
-    plural::pluralize,
-};
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::backups::Backups;
+use crate::backups::snapshots::{locked, next_drill};
+use crate::backups::temporary_etcd::{DrillCancellation, TempEtcdFailure};
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::permit::{Permit, act};
+use quorate_domain::backups::snapshots::{ContentSummary, Drill, NewDrill, Snapshot, SnapshotState};
+use quorate_domain::ids::{DrillId, SnapshotId};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::plural::pluralize;
+use quorate_domain::{ClusterId, ClusterVisibility, HostId, Problem};
 use quorate_etcd::{ContentAt, content};
 use std::time::Duration;
 use tokio::time::Instant;

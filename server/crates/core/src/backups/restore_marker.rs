@@ -1,7 +1,9 @@
 //! Records that the database was restored from a console backup.
 
-use crate::{backups::Backups, error::CoreError};
-use quorate_domain::{HostTaskId, backups::console_backup::ConsoleRestore};
+use crate::backups::Backups;
+use crate::error::CoreError;
+use quorate_domain::HostTaskId;
+use quorate_domain::backups::console_backup::ConsoleRestore;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const RESTORED_SETTING: &str = "restored";

@@ -23,24 +23,19 @@ pub(crate) use readers::SnapshotReadGuard;
 pub(crate) use schedules::{next_drill, next_run};
 pub use upload::NewUpload;
 
-use crate::{
-    audit::AuditDraft,
-    backups::{Backups, storage::vault_problem},
-    error::CoreError,
-    permit::{Act, Permit, act},
-};
-use quorate_domain::{
-    ClusterId, OperationId, ScheduleId, SnapshotId, Timestamp, VaultId,
-    backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation},
-    clusters::live::LiveMessage,
-};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::storage::vault_problem;
+use crate::error::CoreError;
+use crate::permit::{Act, Permit, act};
+use quorate_domain::backups::snapshots::{BackupHealth, Snapshot, SnapshotState, VaultLocation};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{ClusterId, OperationId, ScheduleId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{SnapshotFilter, StoreError};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

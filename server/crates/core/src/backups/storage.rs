@@ -5,19 +5,15 @@ mod access_key;
 mod overlap;
 mod relocate;
 
-use crate::{
-    audit::AuditDraft,
-    backups::Backups,
-    error::{CoreError, chain},
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
 use quorate_backup_storage::{Vault as Storage, VaultError, VaultSecrets};
-use quorate_domain::{
-    Problem, ProblemKind, SecretId, VaultId,
-    backups::snapshots::{NewVault, Vault, VaultLocation},
-    json_u64::JsonU64,
-    plural::pluralize,
-};
+use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::plural::pluralize;
+use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
 use quorate_store::{StoreError, Tx, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 use secrecy::{ExposeSecret, SecretString};
 

@@ -1,31 +1,24 @@
 //! Runs snapshots in a temporary etcd on the console's machine. Its files are below the data directory and are removed
 //! at shutdown and at start. Drills and content checks run one at a time.
 
-use crate::{
-    backups::Backups,
-    error::{CoreError, chain},
-    permit::{Act, Permit},
-};
-use quorate_domain::{
-    Problem, ProblemKind, SecretId,
-    backups::snapshots::Snapshot,
-    etcd::version::{Arch, Version},
-    ids::{DrillId, SnapshotId},
-};
+use crate::backups::Backups;
+use crate::error::{CoreError, chain};
+use crate::permit::{Act, Permit};
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::ids::{DrillId, SnapshotId};
+use quorate_domain::{Problem, ProblemKind, SecretId};
 use quorate_etcd::Access;
 use quorate_remote::releases;
 use quorate_temp_etcd::{Binaries, ScratchDir, TempEtcd, TempEtcdError, clean_up_leftovers};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout},
-};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 /// The maximum number of cleanup passes at shutdown.
 const MAX_CLEANUP_PASSES: usize = 5;

@@ -1,12 +1,10 @@
 //! Client certificates and logins of clusters. They are validated, stored encrypted and referenced by ID. Those that
 //! nothing has used for a day are deleted.
 
-use crate::{
-    audit::AuditDraft,
-    clusters::Clusters,
-    error::CoreError,
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::clusters::Clusters;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
 use quorate_domain::{Problem, SecretId};
 use quorate_etcd::{Access, RawCredentials};
 use quorate_store::CLUSTER_ACCESS;

@@ -1,20 +1,15 @@
 //! Cluster labels, saved filters and the last hour's metrics. Users see only their own filters.
 
-use crate::{
-    audit::AuditDraft,
-    clusters::Clusters,
-    error::{CoreError, chain},
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, HostId, Problem, ProblemKind,
-    clusters::{
-        ClusterRecord, ClusterView,
-        fleet::{ClusterNotes, Filter, SavedFilter, normalize_labels, search_text},
-    },
-    monitoring::trend::Trend,
-};
-use std::{collections::BTreeMap, sync::Arc};
+use crate::audit::AuditDraft;
+use crate::clusters::Clusters;
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::fleet::{ClusterNotes, Filter, SavedFilter, normalize_labels, search_text};
+use quorate_domain::clusters::{ClusterRecord, ClusterView};
+use quorate_domain::monitoring::trend::Trend;
+use quorate_domain::{ClusterId, HostId, Problem, ProblemKind};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 impl Clusters {
     /// Returns the latest views of the clusters that match a filter.

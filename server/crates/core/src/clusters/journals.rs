@@ -1,26 +1,21 @@
 //! Reads and follows the journals of a cluster's members. New lines are fetched only after the previous ones were
 //! delivered, so a slow browser uses no extra memory.
 
-use crate::{
-    clusters::Clusters,
-    error::CoreError,
-    live::LiveSubscription,
-    permit::{Permit, act},
-};
+use crate::clusters::Clusters;
+use crate::error::CoreError;
+use crate::live::LiveSubscription;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId, Problem, Timestamp,
-    clusters::{
-        ClusterMemberRecord, ClusterRecord,
-        journal::{JournalLine, MemberJournal},
-        live::LiveMessage,
-    },
-};
+use quorate_domain::clusters::journal::{JournalLine, MemberJournal};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::{ClusterId, Problem, Timestamp};
 use quorate_etcd::LogLine;
 use quorate_operations::service;
 use quorate_remote::{JournalEntry, JournalStart};
 use std::time::Duration;
-use tokio::{sync::mpsc, time::sleep};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
 
 /// The number of earlier lines that are sent when following starts.
 const INITIAL_LINES: u32 = 200;

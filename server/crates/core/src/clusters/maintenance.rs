@@ -1,17 +1,13 @@
 //! Maintenance windows. They block other users' operations and automatic changes to members, but not snapshots or
 //! fencing. Their start and end are audited.
 
-use crate::{
-    audit::AuditDraft,
-    clusters::Clusters,
-    error::CoreError,
-    jobs::Jobs,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, Problem, ProblemKind, UserId,
-    clusters::fleet::{Maintenance, MaintenancePhase, NewMaintenance},
-};
+use crate::audit::AuditDraft;
+use crate::clusters::Clusters;
+use crate::error::CoreError;
+use crate::jobs::Jobs;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::fleet::{Maintenance, MaintenancePhase, NewMaintenance};
+use quorate_domain::{ClusterId, Problem, ProblemKind, UserId};
 use std::time::Duration;
 
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);

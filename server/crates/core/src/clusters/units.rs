@@ -1,11 +1,11 @@
 //! Polls the state of the members' systemd units.
 
-use crate::{clusters::Clusters, jobs::Jobs};
-use futures::{StreamExt, future::join_all, stream};
-use quorate_domain::{
-    ClusterId, HostId,
-    clusters::{ClusterMemberRecord, ClusterRecord, Layout, UnitState},
-};
+use crate::clusters::Clusters;
+use crate::jobs::Jobs;
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, UnitState};
+use quorate_domain::{ClusterId, HostId};
 use quorate_operations::service;
 use std::time::Duration;
 

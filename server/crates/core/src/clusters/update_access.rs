@@ -1,6 +1,7 @@
 //! Changes a cluster's credentials in place, so that stored plans, which refer to them by ID, keep working.
 
-use crate::{clusters::Clusters, error::CoreError};
+use crate::clusters::Clusters;
+use crate::error::CoreError;
 use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
 use quorate_store::CLUSTER_ACCESS;

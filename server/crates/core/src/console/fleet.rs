@@ -1,11 +1,10 @@
 //! The backup status for the cluster list.
 
-use crate::{
-    console::Console,
-    error::CoreError,
-    permit::{Permit, act},
-};
-use quorate_domain::{ClusterId, backups::snapshots::BackupHealth};
+use crate::console::Console;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::BackupHealth;
 
 /// With more clusters than this, the cached status is used, because querying it for every page would be too slow.
 const QUERY_LIMIT: usize = 100;

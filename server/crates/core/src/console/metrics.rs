@@ -4,18 +4,14 @@
 mod channels;
 mod text;
 
-use crate::{
-    console::Console,
-    error::CoreError,
-    jobs::LastRun,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    backups::snapshots::BackupHealth,
-    clusters::{ClusterView, HealthLevel, MemberRole, Reachability},
-    monitoring::findings::Finding,
-};
+use crate::console::Console;
+use crate::error::CoreError;
+use crate::jobs::LastRun;
+use crate::permit::{Permit, act};
+use quorate_domain::backups::snapshots::BackupHealth;
+use quorate_domain::clusters::{ClusterView, HealthLevel, MemberRole, Reachability};
+use quorate_domain::monitoring::findings::Finding;
+use quorate_domain::{ClusterId, Timestamp};
 use std::collections::BTreeMap;
 use text::MetricsWriter;
 

@@ -1,26 +1,18 @@
 //! Prepares a database that was restored from a console backup, in one transaction and before anything acts on its
 //! outdated rows.
 
-use crate::{
-    audit::AuditDraft,
-    backups::{
-        console_backups,
-        restore_marker::{RESTORED_SETTING, RestoreMarker},
-        snapshots::{next_drill, next_run},
-    },
-    console::Console,
-    error::{CoreError, chain},
-    operations::approvals::void_open_requests,
-};
-use quorate_domain::{
-    HostTaskId, OperationId, Timestamp,
-    backups::{
-        console_backup::{ConsoleRestore, ConsoleSchedule},
-        snapshots::Schedule,
-    },
-    operations::{LogKind, Progress},
-    plural::pluralize,
-};
+use crate::audit::AuditDraft;
+use crate::backups::console_backups;
+use crate::backups::restore_marker::{RESTORED_SETTING, RestoreMarker};
+use crate::backups::snapshots::{next_drill, next_run};
+use crate::console::Console;
+use crate::error::{CoreError, chain};
+use crate::operations::approvals::void_open_requests;
+use quorate_domain::backups::console_backup::{ConsoleRestore, ConsoleSchedule};
+use quorate_domain::backups::snapshots::Schedule;
+use quorate_domain::operations::{LogKind, Progress};
+use quorate_domain::plural::pluralize;
+use quorate_domain::{HostTaskId, OperationId, Timestamp};
 use quorate_store::{OperationRow, Tx};
 
 /// The error for a snapshot that was in progress when the console backup was taken. It may have completed since, so its

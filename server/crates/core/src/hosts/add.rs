@@ -2,19 +2,17 @@
 //! the hosts are inspected in the background.
 
 use super::{check_password, conflict_to_field_error, describe_route, known_hosts};
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostId, Problem, Timestamp,
-    clusters::fleet::normalize_labels,
-    hosts::{Contact, Elevation, HostSummary, NewHost, Trust, ca::KnownHostsLines, history::HostEventKind, jump},
-    names::{SshTarget, check_name},
-    problem::FieldError,
-};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::fleet::normalize_labels;
+use quorate_domain::hosts::ca::KnownHostsLines;
+use quorate_domain::hosts::history::HostEventKind;
+use quorate_domain::hosts::{Contact, Elevation, HostSummary, NewHost, Trust, jump};
+use quorate_domain::names::{SshTarget, check_name};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{HostId, Problem, Timestamp};
 use quorate_store::NewHostEvent;
 use secrecy::SecretString;
 use std::collections::HashSet;

@@ -2,21 +2,15 @@
 //! hosts or on none.
 
 use super::history;
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostId, Problem,
-    clusters::{
-        fleet::{HostSelection, normalize_labels, update_labels},
-        live::LiveMessage,
-    },
-    hosts::HostSummary,
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::fleet::{HostSelection, normalize_labels, update_labels};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::{HostId, Problem};
 
 impl Hosts {
     /// Lists the hosts that match a filter, by name.

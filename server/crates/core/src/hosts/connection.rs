@@ -1,11 +1,10 @@
 //! Builds the SSH target for a host and its jump hosts: address, pinned keys and decrypted secrets. No target is
 //! returned if the key of the host or of any jump host is untrusted or has changed.
 
-use crate::{error::chain, hosts::Hosts};
-use quorate_domain::{
-    HostId,
-    hosts::{Elevation, HostSummary, Trust, jump},
-};
+use crate::error::chain;
+use crate::hosts::Hosts;
+use quorate_domain::HostId;
+use quorate_domain::hosts::{Elevation, HostSummary, Trust, jump};
 use quorate_remote::{Host, Target, authority, revoked};
 use quorate_store::HostCaRow;
 use std::sync::Arc;

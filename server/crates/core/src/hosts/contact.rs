@@ -1,19 +1,19 @@
 //! Connects to hosts outside operations, to install the console's key and to gather facts. Nothing is sent to an
 //! untrusted host. A host key that differs from the pinned key is evaluated by `trust`.
 
-use super::{connection::untrusted_reason, history, trust_verdict::PresentedKeys};
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
+use super::connection::untrusted_reason;
+use super::history;
+use super::trust_verdict::PresentedKeys;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    HostId, Problem, ProblemKind,
-    audit::AuditOutcome,
-    hosts::{Contact, DEFAULT_DATA_DIR, DEFAULT_PORTS, HostFacts, HostKey, HostSummary, KeyInstallResult, Trust},
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::hosts::{
+    Contact, DEFAULT_DATA_DIR, DEFAULT_PORTS, HostFacts, HostKey, HostSummary, KeyInstallResult, Trust,
 };
+use quorate_domain::{HostId, Problem, ProblemKind};
 use quorate_remote::{Command, Host, RemoteError, disk, facts, packages};
 use secrecy::SecretString;
 use std::time::Duration;

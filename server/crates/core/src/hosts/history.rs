@@ -2,18 +2,12 @@
 //! written in the same transaction. Events about hidden clusters are not returned.
 
 use super::describe_route;
-use crate::{
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostId, Problem, Timestamp,
-    hosts::{
-        HostSummary,
-        history::{HistoryCursor, HostEvent, change_events},
-    },
-};
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::history::{HistoryCursor, HostEvent, change_events};
+use quorate_domain::{HostId, Problem, Timestamp};
 use quorate_store::{NewHostEvent, Tx};
 
 const MAX_EVENTS: u32 = 200;

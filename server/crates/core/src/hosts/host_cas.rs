@@ -1,23 +1,18 @@
 //! SSH certificate authorities for host keys. An authority applies only to its address patterns, and removing it
 //! revokes the trust that depends on it.
 
-use crate::{
-    audit::AuditDraft,
-    error::{CoreError, capitalize},
-    hosts::{Hosts, record_changes},
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostCaId, Problem,
-    hosts::{
-        HostSummary, Trust,
-        ca::{HostCa, NewHostCa, normalize_patterns},
-        ssh_key::SshPublicKey,
-    },
-    names::check_name,
-    plural::pluralize,
-};
-use quorate_remote::{host_key, known_hosts::KnownHostsLine};
+use crate::audit::AuditDraft;
+use crate::error::{CoreError, capitalize};
+use crate::hosts::{Hosts, record_changes};
+use crate::permit::{Permit, act};
+use quorate_domain::hosts::ca::{HostCa, NewHostCa, normalize_patterns};
+use quorate_domain::hosts::ssh_key::SshPublicKey;
+use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::names::check_name;
+use quorate_domain::plural::pluralize;
+use quorate_domain::{HostCaId, Problem};
+use quorate_remote::host_key;
+use quorate_remote::known_hosts::KnownHostsLine;
 use quorate_store::{HostCaRow, Tx};
 
 impl Hosts {

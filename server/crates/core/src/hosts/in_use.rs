@@ -1,7 +1,9 @@
 //! Refuses changes to a host that restore drills depend on.
 
-use crate::{error::CoreError, hosts::Hosts};
-use quorate_domain::{HostId, backups::snapshots::Schedule};
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::Schedule;
 
 impl Hosts {
     /// Fails while a drill is running on the host.

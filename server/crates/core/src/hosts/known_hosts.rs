@@ -1,29 +1,19 @@
 //! Pasted known_hosts lines. Their keys are stored with the matching hosts, because a host may present its keys much
 //! later; `trust_verdict` evaluates them. If any line cannot be parsed, it is reported and nothing is changed.
 
-use super::{
-    history,
-    trust_verdict::{CertificateStatus, PresentedKeys},
-};
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Problem,
-    hosts::{
-        Contact, HostKey, HostSummary, Trust,
-        ca::{KnownHostsImportResult, KnownHostsLines, normalize_patterns},
-    },
-    plural::pluralize,
-};
-use quorate_remote::{
-    KnownHosts,
-    known_hosts::{KnownHostsLine, Marker},
-};
+use super::history;
+use super::trust_verdict::{CertificateStatus, PresentedKeys};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::Problem;
+use quorate_domain::hosts::ca::{KnownHostsImportResult, KnownHostsLines, normalize_patterns};
+use quorate_domain::hosts::{Contact, HostKey, HostSummary, Trust};
+use quorate_domain::plural::pluralize;
+use quorate_remote::KnownHosts;
+use quorate_remote::known_hosts::{KnownHostsLine, Marker};
 use quorate_store::{PastedKeys, Tx};
 
 /// A file with a thousand hosts is a few hundred KiB.

@@ -1,11 +1,12 @@
 //! Refreshes the facts of an operation's hosts when it ends.
 
 use super::history;
-use crate::{
-    error::{CoreError, chain},
-    hosts::Hosts,
-};
-use quorate_domain::{HostId, Timestamp, clusters::live::LiveMessage, hosts::HostFacts, operations::OperationSummary};
+use crate::error::{CoreError, chain};
+use crate::hosts::Hosts;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::HostFacts;
+use quorate_domain::operations::OperationSummary;
+use quorate_domain::{HostId, Timestamp};
 
 impl Hosts {
     /// Probes the hosts in the background. Unlike a check, this writes nothing to them, because the next operation may

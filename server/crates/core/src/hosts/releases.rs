@@ -1,16 +1,12 @@
 //! Checks which etcd releases a download source has, with one small request per version.
 
-use crate::{
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    Problem,
-    etcd::version::{Arch, OFFERED, Version, VersionOffer},
-    operations::install::check_download_url,
-};
+use quorate_domain::Problem;
+use quorate_domain::etcd::version::{Arch, OFFERED, Version, VersionOffer};
+use quorate_domain::operations::install::check_download_url;
 use quorate_remote::releases;
 use std::time::Duration;
 

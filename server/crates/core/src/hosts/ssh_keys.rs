@@ -3,20 +3,14 @@
 
 mod rotation;
 
-use crate::{
-    audit::AuditDraft,
-    error::{CoreError, capitalize},
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Problem, SecretId, SshKeyId,
-    hosts::{
-        HostSummary,
-        ssh_key::{SshKey, check_socket},
-    },
-    names::check_name,
-};
+use crate::audit::AuditDraft;
+use crate::error::{CoreError, capitalize};
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::ssh_key::{SshKey, check_socket};
+use quorate_domain::names::check_name;
+use quorate_domain::{Problem, SecretId, SshKeyId};
 use quorate_remote::{ConsoleKey, KeyImportError, Login, list_agent_keys};
 use quorate_store::{SshKeyKind, SshKeyRow};
 use secrecy::{ExposeSecret, SecretString};

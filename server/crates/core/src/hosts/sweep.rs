@@ -6,20 +6,14 @@
 //! restart.
 
 use super::tasks::HostTasks;
-use crate::{
-    audit::AuditDraft,
-    error::{CoreError, chain},
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostId,
-    clusters::{
-        fleet::{BulkCheckProgress, HostSelection},
-        live::LiveMessage,
-    },
-    plural::pluralize,
-};
+use crate::audit::AuditDraft;
+use crate::error::{CoreError, chain};
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::HostId;
+use quorate_domain::clusters::fleet::{BulkCheckProgress, HostSelection};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::plural::pluralize;
 use std::collections::VecDeque;
 
 pub(super) const MAX_CONCURRENT_HOSTS: usize = 16;

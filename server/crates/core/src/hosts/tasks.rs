@@ -3,10 +3,8 @@
 
 use super::sweep::{MAX_CONCURRENT_HOSTS, Sweep};
 use quorate_domain::HostId;
-use std::{
-    collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(crate) struct HostTasks {

@@ -3,24 +3,19 @@
 //! and keys from a previous address are discarded. This module never logs in; ssh checks each connection against the
 //! pinned keys (see `connection`).
 
-use super::{
-    history,
-    trust_verdict::{CertificateStatus, PresentedKeys, TrustSource, TrustVerdict, evaluate_trust},
-};
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    hosts::Hosts,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    HostId, Problem, ProblemKind, Timestamp,
-    audit::AuditOutcome,
-    hosts::{Contact, HostKey, HostSummary, Trust},
-};
+use super::history;
+use super::trust_verdict::{CertificateStatus, PresentedKeys, TrustSource, TrustVerdict, evaluate_trust};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use crate::permit::{Permit, act};
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::hosts::{Contact, HostKey, HostSummary, Trust};
+use quorate_domain::{HostId, Problem, ProblemKind, Timestamp};
 use quorate_remote::{KnownHosts, RemoteError, Target};
 use quorate_store::{PastedKeys, Tx};
-use std::{fmt::Write, time::Duration};
+use std::fmt::Write;
+use std::time::Duration;
 
 /// A key scan needs one TCP connection per key type.
 const SCAN_DEADLINE: Duration = Duration::from_secs(8);

@@ -2,10 +2,8 @@
 //! themselves: ssh verifies a certificate on every connection. A key that matches no pinned key, pasted line or CA must
 //! be trusted by a user.
 
-use quorate_domain::{
-    HostCaId,
-    hosts::{HostKey, Trust},
-};
+use quorate_domain::HostCaId;
+use quorate_domain::hosts::{HostKey, Trust};
 use quorate_store::PastedKeys;
 
 /// The keys and certificate that a host presents.

@@ -3,22 +3,20 @@
 //! Results contain only keys that the caller may see, and masked values are never searched. Each search call is limited
 //! in time or bytes, so the client can show progress and cancel.
 
-use super::{client::KeyClient, run_blocking};
-use crate::{
-    error::{CoreError, chain},
-    jobs::Jobs,
-    keys::Keys,
-    permit::{Permit, act},
-};
+use super::client::KeyClient;
+use super::run_blocking;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
 use async_trait::async_trait;
-use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind, Timestamp,
-    json_u64::JsonU64,
-    keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, KeySearch, SearchPage, Source},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, KeySearch, SearchPage, Source};
+use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Timestamp};
 use quorate_etcd::{MemberClient, RangeEnd};
 use quorate_keys::{IndexMaintainer, IndexSource, Matcher, VisibleKeys, pager};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The timeout of etcd requests for a page or for one search call.
@@ -293,7 +291,8 @@ pub(super) fn ranges_outside(prefixes: &[Key]) -> Vec<(Vec<u8>, RangeEnd)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{collection::vec, prelude::*};
+    use proptest::collection::vec;
+    use proptest::prelude::*;
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
         vec(prop_oneof![Just(0), Just(b'a'), Just(255)], 0..4)

@@ -4,18 +4,14 @@
 //! the operation could touch.
 
 use super::rules::may_access_key;
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, KeyFileId, OperationId, Problem, ProblemKind, Scope,
-    keys::{CopyKeysParams, Key},
-    operations::{OperationKind, OperationParams},
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::keys::{CopyKeysParams, Key};
+use quorate_domain::operations::{OperationKind, OperationParams};
+use quorate_domain::{Action, ClusterId, KeyFileId, OperationId, Problem, ProblemKind, Scope};
 use quorate_operations::Plan;
 use serde_json::Value;
 

@@ -4,25 +4,17 @@
 //! Connections are cached, because opening an SSH tunnel takes about a second.
 
 use super::edit::read::KeyReadError;
-use crate::{
-    context::OpenedSnapshots,
-    error::CoreError,
-    keys::Keys,
-    live::{EndpointResolver, MemberAddress},
-};
-use quorate_domain::{
-    ClusterId, MemberId, Problem, ProblemKind,
-    clusters::{ClusterRecord, ClusterView, MemberRole, MemberView},
-};
+use crate::context::OpenedSnapshots;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::live::{EndpointResolver, MemberAddress};
+use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberRole, MemberView};
+use quorate_domain::{ClusterId, MemberId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient};
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::time::sleep;
 
 /// How long a member has to respond to the status request that precedes its selection.
@@ -287,7 +279,8 @@ pub(crate) fn key_problem(error: EtcdError) -> CoreError {
 mod tests {
     use super::*;
     use crate::live::fixtures::{self, view};
-    use quorate_domain::{Timestamp, clusters::Reachability};
+    use quorate_domain::Timestamp;
+    use quorate_domain::clusters::Reachability;
     use tonic::{Code, Status};
 
     fn member(id: u64, role: MemberRole, is_reachable: bool) -> MemberView {

@@ -4,25 +4,24 @@
 //! the other, because its absence would be meaningless. Values are compared on the server and are not part of the
 //! listing.
 
-use super::{
-    edit::{permitted_key, read::meta_of},
-    export::permitted_cluster,
-    run_blocking,
-    values::{key_not_found, masked_problem},
+use super::edit::permitted_key;
+use super::edit::read::meta_of;
+use super::export::permitted_cluster;
+use super::run_blocking;
+use super::values::{key_not_found, masked_problem};
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    ComparePage, CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference, ValueDiff,
 };
-use crate::{
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId,
-    json_u64::JsonU64,
-    keys::{ComparePage, CompareQuery, CompareValueQuery, DifferenceKind, Key, KeyDifference, ValueDiff},
-};
+use quorate_domain::{Action, ClusterId};
 use quorate_etcd::Pair;
 use quorate_keys::{RangeReader, VisibleKeys, diff};
-use std::{cmp::Ordering, collections::VecDeque, time::Duration};
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The timeout for reading one page from etcd.

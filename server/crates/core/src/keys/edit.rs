@@ -6,20 +6,17 @@
 pub(super) mod read;
 pub(super) mod send;
 
-use crate::{
-    actor::Actor,
-    error::CoreError,
-    keys::{Keys, rules::may_access_key, run_blocking},
-    permit::{Act, Permit, act},
+use crate::actor::Actor;
+use crate::error::CoreError;
+use crate::keys::rules::may_access_key;
+use crate::keys::{Keys, run_blocking};
+use crate::permit::{Act, Permit, act};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_domain::keys::{
+    DeleteKey, EditOutcome, EditResult, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, MoveKey, PutKey, RestoreKey, Syntax,
 };
-use base64::{Engine, prelude::BASE64_STANDARD};
-use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind, Scope,
-    keys::{
-        DeleteKey, EditOutcome, EditResult, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, MoveKey, PutKey, RestoreKey,
-        Syntax,
-    },
-};
+use quorate_domain::{Action, ClusterId, Problem, ProblemKind, Scope};
 use quorate_etcd::{GuardedTxn, Pair, PutLease, Write};
 use quorate_keys::forms;
 use read::to_etcd_revision;
@@ -322,7 +319,8 @@ fn lease_of(put: &PutKey, exists: bool) -> Result<PutLease, CoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{LeaseId, json_u64::JsonU64};
+    use quorate_domain::LeaseId;
+    use quorate_domain::json_u64::JsonU64;
 
     fn put(value: &str) -> PutKey {
         PutKey {

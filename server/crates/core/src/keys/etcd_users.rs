@@ -1,19 +1,15 @@
 //! etcd's own users and roles. They are stored in etcd only, and audit records never contain a password.
 
 use super::client::{KeyClient, key_problem};
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-    random,
-};
-use quorate_domain::{
-    Problem, ProblemKind,
-    audit::AuditOutcome,
-    clusters::ClusterRecord,
-    etcd::auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions},
-};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use crate::random;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::etcd::auth::{EtcdAuth, EtcdPermission, ROOT, check_name, check_password, check_permissions};
+use quorate_domain::{Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient, RawCredentials};
 use secrecy::{ExposeSecret, SecretString};
 

@@ -3,20 +3,20 @@
 //! An export is read at a single revision, which the response reports. Masked keys are included only on request. The
 //! audit record is committed before the first byte is sent.
 
-use super::{browse::ranges_outside, client::key_problem};
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{Action, ClusterId, Scope, json_u64::JsonU64, keys::Key, plural};
+use super::browse::ranges_outside;
+use super::client::key_problem;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::Key;
+use quorate_domain::{Action, ClusterId, Scope, plural};
 use quorate_etcd::{Range, RangeEnd, RangeReply};
-use quorate_keys::{
-    KeyRange, RangeReader, VisibleKeys,
-    files::{EtcdctlHeader, ExportError, FileFormat, KeyFileWriter, KeyRecord},
-};
-use std::{io, time::Duration};
+use quorate_keys::files::{EtcdctlHeader, ExportError, FileFormat, KeyFileWriter, KeyRecord};
+use quorate_keys::{KeyRange, RangeReader, VisibleKeys};
+use std::io;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

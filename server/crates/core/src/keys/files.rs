@@ -4,34 +4,27 @@
 //! number. Each uploaded record keeps its line number. `stored_files` lists, downloads and deletes the files, and
 //! `preview` shows what an import would change.
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
 use futures::{Stream, StreamExt};
-use quorate_domain::{
-    ClusterId, KeyFileId, Problem, ProblemKind,
-    json_u64::JsonU64,
-    keys::{ImportOptions, Key, KeyFile, MAX_FILE_BYTES, MAX_FILE_KEYS, ParseReport},
-    operations::format_thousands,
-    plural::pluralize,
-};
-use quorate_keys::{
-    bulk::{self, PartWriter},
-    files::{ExportError, KeyRecord, read},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ImportOptions, Key, KeyFile, MAX_FILE_BYTES, MAX_FILE_KEYS, ParseReport};
+use quorate_domain::operations::format_thousands;
+use quorate_domain::plural::pluralize;
+use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
+use quorate_keys::bulk::{self, PartWriter};
+use quorate_keys::files::{ExportError, KeyRecord, read};
 use quorate_store::UPLOADED;
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
-use std::{
-    collections::HashMap,
-    io::{self, Read},
-    time::Duration,
-};
-use tokio::{sync::mpsc, time::timeout};
+use std::collections::HashMap;
+use std::io::{self, Read};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// How long to wait for the next chunk of an upload.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

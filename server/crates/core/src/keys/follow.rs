@@ -4,28 +4,20 @@
 //! messages more slowly, and memory use stays bounded. The stream ends when the tab closes or loses read permission.
 //! Masked values are never sent.
 
-use super::{
-    edit::read::{KeyReadError, REQUEST_TIMEOUT},
-    history::key_change,
-};
-use crate::{
-    error::CoreError,
-    keys::Keys,
-    live::LiveSubscription,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, Problem, Scope,
-    clusters::live::LiveMessage,
-    keys::{Key, KeyChange, KeySettings, KeyWatchEvents},
-};
+use super::edit::read::{KeyReadError, REQUEST_TIMEOUT};
+use super::history::key_change;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::live::LiveSubscription;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::keys::{Key, KeyChange, KeySettings, KeyWatchEvents};
+use quorate_domain::{Action, ClusterId, Problem, Scope};
 use quorate_etcd::{KeyWatch, Range, RangeEnd, WatchBatch, WatchEnd, WatchRange, WatchedEvent};
 use quorate_keys::VisibleKeys;
 use std::time::Duration;
-use tokio::{
-    sync::mpsc,
-    time::{Instant, sleep, sleep_until},
-};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until};
 
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_CHANGES_PER_MESSAGE: usize = 200;

@@ -4,24 +4,19 @@
 //! since the key's creation are read revision by revision. Earlier changes, and those of a deleted key, require a
 //! watch, which may take a few seconds, or a minute on request.
 
-use super::edit::{
-    permitted_key,
-    read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision, to_etcd_revision},
-};
-use crate::{
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId,
-    etcd::version::Version,
-    json_u64::JsonU64,
-    keys::{HistoryPage, HistoryQuery, Key, KeyChange, KeyMeta},
-};
+use super::edit::permitted_key;
+use super::edit::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision, to_etcd_revision};
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::ClusterId;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{HistoryPage, HistoryQuery, Key, KeyChange, KeyMeta};
 use quorate_etcd::{EtcdError, MemberClient, Pair, Range, RangeEnd, WatchEnd, WatchRange, WatchedEvent};
 use quorate_keys::forms;
-use std::{collections::VecDeque, time::Duration};
+use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::time::{Instant, interval, timeout_at};
 
 const MAX_PAGE_SIZE: u32 = 200;

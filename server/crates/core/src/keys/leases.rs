@@ -4,21 +4,19 @@
 //! requires permission to delete every attached key, and saves their values first. The audit record gives the number of
 //! keys and the file that holds them.
 
-use super::{edit::read::REQUEST_TIMEOUT, rules::may_access_key};
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    keys::{Keys, client::key_problem},
-    permit::{Permit, act},
-};
+use super::edit::read::REQUEST_TIMEOUT;
+use super::rules::may_access_key;
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::keys::client::key_problem;
+use crate::permit::{Permit, act};
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_domain::{
-    Action, ClusterId, LeaseId, Problem, ProblemKind,
-    audit::AuditOutcome,
-    json_u64::JsonU64,
-    keys::{GrantLease, Key, KeyFile, Lease, LeasePage},
-};
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{GrantLease, Key, KeyFile, Lease, LeasePage};
+use quorate_domain::{Action, ClusterId, LeaseId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, LeaseReply, MemberClient};
 use quorate_keys::VisibleKeys;
 
@@ -263,7 +261,8 @@ fn lease_view(reply: LeaseReply, visible: &VisibleKeys, max_keys: usize) -> Leas
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{Rights, Role, keys::KeyRule};
+    use quorate_domain::keys::KeyRule;
+    use quorate_domain::{Rights, Role};
 
     #[test]
     fn renew_and_revoke_require_permission_for_all_keys() {

@@ -3,19 +3,16 @@
 //! Each member is queried directly with a serializable read. Before a disagreement is reported, lagging members are
 //! queried again at the highest revision that any member returned.
 
-use super::edit::{permitted_key, read::to_api_revision};
-use crate::{
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
+use super::edit::permitted_key;
+use super::edit::read::to_api_revision;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    Scope,
-    clusters::{ClusterRecord, MemberView},
-    json_u64::JsonU64,
-    keys::{Key, MemberReading, ReplicationCheck},
-};
+use quorate_domain::Scope;
+use quorate_domain::clusters::{ClusterRecord, MemberView};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, MemberReading, ReplicationCheck};
 use quorate_etcd::{EtcdError, Range};
 use sha2::{Digest, Sha256};
 use std::time::Duration;

@@ -1,29 +1,25 @@
 //! Snapshots opened for browsing. Each has an ID that no cluster has, and only read permits are issued for it. It
 //! closes after ten idle minutes.
 
-use crate::{
-    audit::AuditDraft,
-    backups::temporary_etcd::TempEtcdStage,
-    context::OpenedSnapshots,
-    error::CoreError,
-    keys::{ExportQuery, FileFormat, Keys, client::KeyClient},
-    permit::{Permit, act, scope_of},
-};
-use quorate_domain::{
-    Action, ClusterId, ClusterVisibility, Problem, ProblemKind, Scope, Timestamp,
-    backups::snapshots::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase, Snapshot},
-    ids::SnapshotId,
-    json_u64::JsonU64,
-    keys::{ImportFormat, KeyFile},
-};
+use crate::audit::AuditDraft;
+use crate::backups::temporary_etcd::TempEtcdStage;
+use crate::context::OpenedSnapshots;
+use crate::error::CoreError;
+use crate::keys::client::KeyClient;
+use crate::keys::{ExportQuery, FileFormat, Keys};
+use crate::permit::{Permit, act, scope_of};
+use quorate_domain::backups::snapshots::{ExtractKeysRequest, OpenedSnapshot, OpeningPhase, Snapshot};
+use quorate_domain::ids::SnapshotId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ImportFormat, KeyFile};
+use quorate_domain::{Action, ClusterId, ClusterVisibility, Problem, ProblemKind, Scope, Timestamp};
 use quorate_temp_etcd::TempEtcd;
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
-use tokio::{task::AbortHandle, time::Instant};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 /// How long a snapshot stays open after its last use.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);

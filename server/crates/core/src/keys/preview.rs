@@ -4,27 +4,20 @@
 //! masked values. One call takes a few seconds at most, regardless of file size. Problems are reported with their line
 //! in the uploaded file.
 
-use super::{
-    edit::permitted_key,
-    rules::may_access_key,
-    run_blocking,
-    values::{key_not_found, masked_problem},
-};
-use crate::{
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, KeyFileId,
-    json_u64::JsonU64,
-    keys::{FileCursor, ImportAction, ImportChange, ImportPreview, Key, PreviewQuery, ValueDiff},
-};
-use quorate_keys::{
-    bulk, diff,
-    files::{KeyRecord, at_record},
-};
-use std::{collections::VecDeque, time::Duration};
+use super::edit::permitted_key;
+use super::rules::may_access_key;
+use super::run_blocking;
+use super::values::{key_not_found, masked_problem};
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{FileCursor, ImportAction, ImportChange, ImportPreview, Key, PreviewQuery, ValueDiff};
+use quorate_domain::{Action, KeyFileId};
+use quorate_keys::files::{KeyRecord, at_record};
+use quorate_keys::{bulk, diff};
+use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The timeout for reading one batch of keys from etcd.

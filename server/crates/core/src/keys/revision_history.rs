@@ -2,15 +2,11 @@
 //!
 //! The history is ordered oldest first. An opened snapshot is not polled and has no history.
 
-use crate::{
-    error::{CoreError, chain},
-    keys::Keys,
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    json_u64::JsonU64,
-    keys::{Key, KeySearch},
-};
+use crate::error::{CoreError, chain};
+use crate::keys::Keys;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeySearch};
+use quorate_domain::{ClusterId, Timestamp};
 use quorate_keys::{ChangedSince, IndexMaintainer, VisibleKeys, changed_since};
 
 impl Keys {

@@ -3,26 +3,20 @@
 //! `domain::access` decides from the actor's rules. Ranges that the console's etcd user cannot read are never
 //! requested.
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    context::OpenedSnapshots,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, Problem, Rights, UserId,
-    keys::{Key, KeyRule, MAX_RULES_PER_USER},
-    problem::FieldError,
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::context::OpenedSnapshots;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::keys::{Key, KeyRule, MAX_RULES_PER_USER};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{Action, ClusterId, Problem, Rights, UserId};
 use quorate_keys::VisibleKeys;
 use quorate_store::Tx;
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long the permissions of the console's etcd user are cached.

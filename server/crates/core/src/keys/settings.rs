@@ -1,17 +1,13 @@
 //! Per-cluster key settings: masked prefixes, undo retention and key hashing in the audit log. Unset settings use the
 //! defaults, and every change is audited.
 
-use crate::{
-    audit::AuditDraft,
-    context::OpenedSnapshots,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, Problem,
-    keys::{Key, KeySettings},
-};
+use crate::audit::AuditDraft;
+use crate::context::OpenedSnapshots;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::keys::{Key, KeySettings};
+use quorate_domain::{Action, ClusterId, Problem};
 
 impl Keys {
     /// Returns the cluster's key settings. A user with restricted key access sees only the masks that overlap the keys

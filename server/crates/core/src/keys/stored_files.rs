@@ -5,22 +5,16 @@
 //! before a new file is rejected.
 
 use super::rules::may_access_key;
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, KeyFileId, Problem, ProblemKind,
-    json_u64::JsonU64,
-    keys::{KeyFile, KeySettings},
-    plural::pluralize,
-};
-use quorate_keys::{
-    bulk::{self, PartWriter},
-    files::KeyRecord,
-};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{KeyFile, KeySettings};
+use quorate_domain::plural::pluralize;
+use quorate_domain::{Action, ClusterId, KeyFileId, Problem, ProblemKind};
+use quorate_keys::bulk::{self, PartWriter};
+use quorate_keys::files::KeyRecord;
 use quorate_store::{StoredKeyFile, Tx};
 use secrecy::ExposeSecret;
 use std::io;

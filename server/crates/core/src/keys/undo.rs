@@ -3,20 +3,15 @@
 //! The previous value is restored only if the key is unchanged since the change. Undo uses the same compare-and-swap as
 //! any write, and stores its own undo record. `edit::send` writes the undo records.
 
-use super::edit::{
-    read::{REQUEST_TIMEOUT, meta_of},
-    send::Edit,
-};
-use crate::{
-    error::CoreError,
-    keys::{Keys, client::key_problem},
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, Problem, ProblemKind, Scope,
-    ids::KeyUndoId,
-    keys::{EditResult, KeyMeta, KeyUndo},
-};
+use super::edit::read::{REQUEST_TIMEOUT, meta_of};
+use super::edit::send::Edit;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::keys::client::key_problem;
+use crate::permit::{Permit, act};
+use quorate_domain::ids::KeyUndoId;
+use quorate_domain::keys::{EditResult, KeyMeta, KeyUndo};
+use quorate_domain::{ClusterId, Problem, ProblemKind, Scope};
 use quorate_etcd::{Pair, PutLease};
 use quorate_store::UndoRecord;
 
@@ -161,7 +156,9 @@ fn undo_status(undo: &KeyUndo, current: Option<&KeyMeta>) -> UndoStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{Timestamp, json_u64::JsonU64, keys::Key};
+    use quorate_domain::Timestamp;
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::keys::Key;
 
     fn meta(mod_revision: u64) -> KeyMeta {
         let (create_revision, version) = (JsonU64(2), JsonU64(1));

@@ -1,10 +1,8 @@
 //! Space and writes by key prefix.
 
-use crate::{
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
 use quorate_domain::keys::KeyUsage;
 use quorate_keys::prefix_usage;
 use std::time::Duration;

@@ -3,26 +3,20 @@
 //! Reads are linearizable and limited to the permit's key. A masked value is returned only with `reveal`, and only
 //! after that has been audited.
 
-use super::{
-    edit::{
-        permitted_key,
-        read::{meta_of, to_api_revision, to_etcd_revision},
-    },
-    rules::may_access_key,
-    run_blocking,
+use super::edit::permitted_key;
+use super::edit::read::{meta_of, to_api_revision, to_etcd_revision};
+use super::rules::may_access_key;
+use super::run_blocking;
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::permit::{Permit, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    DiffQuery, Key, MAX_MERGE_BYTES, MergeQuery, MergeResult, ValueDiff, ValueFormat, ValueQuery, ValueView,
 };
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::CoreError,
-    keys::Keys,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ClusterId, Problem, ProblemKind,
-    json_u64::JsonU64,
-    keys::{DiffQuery, Key, MAX_MERGE_BYTES, MergeQuery, MergeResult, ValueDiff, ValueFormat, ValueQuery, ValueView},
-};
+use quorate_domain::{Action, ClusterId, Problem, ProblemKind};
 use quorate_etcd::{Pair, Range};
 use quorate_keys::{diff, forms, merge};
 use std::time::Duration;

@@ -3,16 +3,14 @@
 //! Every known member is in the view. An unreachable member keeps its last status and the time it became unreachable.
 //! The leader is determined from all responding voters, never from one member's claim alone.
 
-use quorate_domain::{
-    ClusterId, HostId, MemberId, OperationId, Timestamp,
-    clusters::{
-        ClusterMemberRecord, ClusterRecord, ClusterView, HealthReason, MemberRole, MemberStatus, MemberView,
-        Reachability, UnitState,
-        fleet::ClusterNotes,
-        quorum::{Tolerance, quorum},
-    },
-    json_u64::JsonU64,
+use quorate_domain::clusters::fleet::ClusterNotes;
+use quorate_domain::clusters::quorum::{Tolerance, quorum};
+use quorate_domain::clusters::{
+    ClusterMemberRecord, ClusterRecord, ClusterView, HealthReason, MemberRole, MemberStatus, MemberView, Reachability,
+    UnitState,
 };
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::{ListedMember, StatusReply, alarms, bootstrap_member_id};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,10 +4,8 @@
 //! reported as lost if no member is reachable.
 
 use super::assemble::{NOT_POLLED, leader, name_of};
-use quorate_domain::{
-    MemberId,
-    clusters::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability},
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::{ClusterEventKind, ClusterView, MemberRole, MemberView, Reachability};
 
 /// An event that has not been stored yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,10 +1,8 @@
 //! Cluster and member views for tests of member selection.
 
-use quorate_domain::{
-    MemberId, Timestamp,
-    clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability},
-    json_u64::JsonU64,
-};
+use quorate_domain::clusters::{ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{MemberId, Timestamp};
 
 /// A reachable voter that has applied `applied` of 10,000 entries.
 pub(crate) fn member(id: u64, applied: u64) -> MemberView {

@@ -4,22 +4,19 @@
 //! has. A lagging subscription receives the full state instead of the messages that it missed; operation output is
 //! replayed from the store. Each message is serialized once for all tabs.
 
-use super::{sampler::Sampler, serialized_message::SerializedMessage};
+use super::sampler::Sampler;
+use super::serialized_message::SerializedMessage;
 use async_trait::async_trait;
-use quorate_domain::{
-    ClusterId, HostId, OperationId, SnapshotId,
-    backups::snapshots::SnapshotState,
-    clusters::{ClusterView, live::LiveMessage},
-    operations::OutputLine,
-};
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
-use tokio::sync::{
-    broadcast::{self, error::RecvError},
-    mpsc, watch,
-};
+use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::operations::OutputLine;
+use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::broadcast::{self};
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 /// How many messages a subscription may lag before it receives the full state instead.

@@ -5,16 +5,12 @@
 
 use super::{EndpointResolver, MemberAddress};
 use async_trait::async_trait;
-use futures::{
-    FutureExt,
-    future::{BoxFuture, Shared},
-};
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberEndpoint, MemberList, StatusReply};
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// How often a new connection is tested. An open one survives expired certificates and new firewall rules.

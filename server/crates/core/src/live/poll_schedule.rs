@@ -1,11 +1,10 @@
 //! Calculates when clusters are polled and scraped. Each cluster has its own offset, so that clusters are not all
 //! polled at once. The functions are pure, apart from a shared time origin.
 
-use quorate_domain::{
-    ClusterId,
-    clusters::{ClusterView, Reachability},
-};
-use std::{sync::LazyLock, time::Duration};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::{ClusterView, Reachability};
+use std::sync::LazyLock;
+use std::time::Duration;
 use tokio::time::Instant;
 
 pub(super) const WATCHED_INTERVAL: Duration = Duration::from_secs(1);

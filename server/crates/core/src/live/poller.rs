@@ -7,34 +7,29 @@ mod metrics;
 #[cfg(test)]
 mod tests;
 
-use super::{
-    EndpointResolver, MemberAddress,
-    assemble::{KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, leader},
-    events::{events_between, has_polled_members, term_lags},
-    hub::Hub,
-    link::MemberLink,
-    poll_schedule::{
-        IDLE_INTERVAL, LARGE_FLEET, WATCHED_INTERVAL, max_member_list_age, next_poll_at, poll_interval,
-        throttled_interval,
-    },
-    recorder::EventBatch,
-    sampler::Sampler,
+use super::assemble::{KnownMember, Leadership, NOT_POLLED, PolledMember, StatusProbe, ViewContext, assemble, leader};
+use super::events::{events_between, has_polled_members, term_lags};
+use super::hub::Hub;
+use super::link::MemberLink;
+use super::poll_schedule::{
+    IDLE_INTERVAL, LARGE_FLEET, WATCHED_INTERVAL, max_member_list_age, next_poll_at, poll_interval, throttled_interval,
 };
+use super::recorder::EventBatch;
+use super::sampler::Sampler;
+use super::{EndpointResolver, MemberAddress};
 use crate::clock::Clock;
-use quorate_domain::{
-    HostId, MemberId, OperationId, Timestamp,
-    clusters::{
-        ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability,
-        UnitState, fleet::ClusterNotes,
-    },
+use quorate_domain::clusters::fleet::ClusterNotes;
+use quorate_domain::clusters::{
+    ClusterEventKind, ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberView, Reachability, UnitState,
 };
+use quorate_domain::{HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::{MemberList, StatusReply};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::{JoinError, JoinSet},
-    time::{Instant, sleep, sleep_until},
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,10 +1,14 @@
 //! Stores events and then publishes them, in order and with their sequence numbers. A busy store delays events but does
 //! not lose them while the console runs.
 
-use super::{EventSink, NewEvent, hub::Hub};
-use quorate_domain::{ClusterId, Timestamp, clusters::live::LiveMessage};
-use std::{sync::Arc, time::Duration};
-use tokio::{sync::mpsc, time::sleep};
+use super::hub::Hub;
+use super::{EventSink, NewEvent};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::{ClusterId, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);

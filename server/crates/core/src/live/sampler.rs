@@ -1,16 +1,13 @@
 //! The recent metrics of one cluster, in memory: the samples that are not stored yet, and the last hour for findings.
 
-use super::{scrape::MetricsReading, trend::TrendBuffer};
-use quorate_domain::{
-    MemberId, Timestamp,
-    clusters::MemberStatus,
-    monitoring::history::{RecentMemberMetrics, RecentMetrics, Sample},
-};
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use super::scrape::MetricsReading;
+use super::trend::TrendBuffer;
+use quorate_domain::clusters::MemberStatus;
+use quorate_domain::monitoring::history::{RecentMemberMetrics, RecentMetrics, Sample};
+use quorate_domain::{MemberId, Timestamp};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::time::Instant;
 
 const MINUTE: i64 = 60_000;
@@ -140,7 +137,9 @@ impl MemberSamples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{fixtures::member_status, json_u64::JsonU64, monitoring::history::Metric};
+    use quorate_domain::fixtures::member_status;
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::monitoring::history::Metric;
 
     /// One sample per minute, from the database size and the total numbers of fast and slow fsyncs.
     fn sampled(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> (Samples, Timestamp) {

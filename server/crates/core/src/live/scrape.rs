@@ -154,10 +154,8 @@ mod tests {
 
     #[tokio::test]
     async fn parses_the_metrics_of_a_real_member() {
-        use quorate_testkit::{
-            etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-            until::until,
-        };
+        use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+        use quorate_testkit::until::until;
         let etcd = EtcdCluster::start(1).await;
         let client = etcd.client(0);
         let read = async || MetricsReading::parse(&client.metrics(CALL_TIMEOUT).await.expect("metrics"));

@@ -1,7 +1,8 @@
 //! A live message with its cached JSON. It is serialized at most once, on first use, because serialization dominates
 //! the cost with many tabs and clusters.
 
-use quorate_domain::clusters::{delta, live::LiveMessage};
+use quorate_domain::clusters::delta;
+use quorate_domain::clusters::live::LiveMessage;
 use std::sync::{Arc, OnceLock, Weak};
 
 pub struct SerializedMessage {

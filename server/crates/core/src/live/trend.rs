@@ -2,12 +2,10 @@
 //!
 //! A slot holds only data received during it. If the clock moves backwards, later slots are dropped.
 
-use quorate_domain::{
-    Timestamp,
-    clusters::{ClusterView, Reachability},
-    json_u64::JsonU64,
-    monitoring::trend::Trend,
-};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::{ClusterView, Reachability};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::monitoring::trend::Trend;
 use std::collections::{BTreeMap, VecDeque};
 
 const SLOT_MILLIS: i64 = 10_000;

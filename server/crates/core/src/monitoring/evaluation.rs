@@ -2,20 +2,17 @@
 
 use super::Monitoring;
 use crate::error::CoreError;
-use quorate_domain::{
-    ClusterId, Timestamp,
-    clusters::{ClusterView, live::LiveMessage},
-    monitoring::findings::{
-        Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents,
-        Severity, evaluate, paused_operation,
-    },
-    operations::OperationSummary,
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::monitoring::findings::{
+    Alert, ClusterObservation, Evaluation, Finding, FindingCode, FindingSettings, FindingStatus, Incidents, Severity,
+    evaluate, paused_operation,
 };
-use std::{
-    cmp::Reverse,
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use quorate_domain::operations::OperationSummary;
+use quorate_domain::{ClusterId, Timestamp};
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use tokio::sync::MutexGuard;
 
 /// The stored state, which is read once and then kept in step with the database.

@@ -2,14 +2,16 @@
 
 use super::Monitoring;
 use crate::error::{CoreError, chain};
-use futures::{StreamExt, future::join_all, stream};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    clusters::{ClusterMemberRecord, ClusterRecord, ClusterView},
-    monitoring::findings::{Disk, Inspection},
-};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
+use quorate_domain::monitoring::findings::{Disk, Inspection};
+use quorate_domain::{ClusterId, Timestamp};
 use quorate_remote::Command;
-use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);

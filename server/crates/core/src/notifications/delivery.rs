@@ -1,26 +1,23 @@
 //! Drains the queues. Each channel has its own task, so a slow destination delays nothing else. A notification is
 //! removed only after the destination accepted it, so delivery is in order and at least once.
 
-use super::{
-    Notifications, email,
-    message::{self, Message},
-    settings::{Secrets, parse_url},
-};
-use crate::{
-    audit::webhook,
-    error::{CoreError, chain},
-    jobs::Jobs,
-};
-use quorate_domain::{
-    Problem,
-    ids::ChannelId,
-    monitoring::findings::Alert,
-    notifications::{Channel, ChannelKind},
-};
+use super::message::{self, Message};
+use super::settings::{Secrets, parse_url};
+use super::{Notifications, email};
+use crate::audit::webhook;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use quorate_domain::Problem;
+use quorate_domain::ids::ChannelId;
+use quorate_domain::monitoring::findings::Alert;
+use quorate_domain::notifications::{Channel, ChannelKind};
 use quorate_store::StoreError;
 use reqwest::Client;
-use std::{collections::BTreeMap, sync::PoisonError, time::Duration};
-use tokio::{task::JoinHandle, time::Instant};
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tracing::Instrument;
 use url::Url;
 

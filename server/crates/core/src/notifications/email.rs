@@ -1,18 +1,18 @@
 //! Delivery over SMTP.
 
 use super::message::{self, Message};
-use crate::{audit::webhook::TIMEOUT, config::audit_sinks::delivery_problem, random};
-use lettre::{
-    AsyncSmtpTransport, AsyncTransport, Tokio1Executor,
-    message::{Mailbox, header::ContentType},
-    transport::smtp::{
-        self,
-        authentication::Credentials,
-        client::{Certificate, CertificateStore, Tls, TlsParameters},
-        extension::ClientId,
-    },
-};
-use quorate_domain::{Problem, notifications::ChannelSettings};
+use crate::audit::webhook::TIMEOUT;
+use crate::config::audit_sinks::delivery_problem;
+use crate::random;
+use lettre::message::Mailbox;
+use lettre::message::header::ContentType;
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::{self};
+use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use quorate_domain::Problem;
+use quorate_domain::notifications::ChannelSettings;
 use url::Url;
 
 type Transport = AsyncSmtpTransport<Tokio1Executor>;

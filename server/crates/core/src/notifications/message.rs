@@ -1,6 +1,8 @@
 //! The content of notifications, and its format for each kind of channel.
 
-use quorate_domain::{Timestamp, clusters::discovery::prometheus_labels, monitoring::findings::Alert};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::discovery::prometheus_labels;
+use quorate_domain::monitoring::findings::Alert;
 use serde_json::{Value, json};
 
 /// Evidence can quote long error output. Chat messages show only its beginning.
@@ -115,10 +117,8 @@ pub(super) fn alertmanager(messages: &[Message]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{
-        ClusterId,
-        monitoring::findings::{Finding, FindingCode, Severity},
-    };
+    use quorate_domain::ClusterId;
+    use quorate_domain::monitoring::findings::{Finding, FindingCode, Severity};
 
     fn message(resolved_at: Option<Timestamp>) -> Message {
         let finding = Finding {

@@ -2,15 +2,12 @@
 
 use super::email;
 use crate::error::CoreError;
-use quorate_domain::{
-    Problem,
-    clusters::fleet::normalize_labels,
-    notifications::{ChannelKind, ChannelRequest, ChannelSettings},
-};
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use quorate_domain::Problem;
+use quorate_domain::clusters::fleet::normalize_labels;
+use quorate_domain::notifications::{ChannelKind, ChannelRequest, ChannelSettings};
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize};
 use url::{Position, Url};

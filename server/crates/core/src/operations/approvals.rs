@@ -12,25 +12,19 @@ mod rule;
 use expiry::store_decision;
 pub(crate) use expiry::void_open_requests;
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::{CoreError, chain},
-    operations::{AuthorizedStart, Operations, StartedBy, redact},
-    permit::{Permit, RunPermit, act},
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::{CoreError, chain};
+use crate::operations::{AuthorizedStart, Operations, StartedBy, redact};
+use crate::permit::{Permit, RunPermit, act};
 use parties::UserAccess;
-use quorate_domain::{
-    ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Scope,
-    clusters::live::LiveMessage,
-    operations::{
-        approval::{
-            ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF_KIND,
-            normalize_reason,
-        },
-        plan::PlanView,
-    },
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::operations::approval::{
+    ApprovalCheck, ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, RULE_OFF_KIND,
+    normalize_reason,
 };
+use quorate_domain::operations::plan::PlanView;
+use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Scope};
 use quorate_operations::Plan;
 use quorate_store::{ApprovalDecision, ApprovalRow, Tx};
 use serde_json::Value;

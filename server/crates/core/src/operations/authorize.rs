@@ -1,14 +1,12 @@
 //! Authorizes the clusters, hosts and snapshots that an operation uses. Parameters are checked before planning, and the
 //! plan is checked before it is shown or started. The rules are in `domain::access`.
 
-use crate::{
-    error::CoreError,
-    operations::Operations,
-    permit::{RunPermit, scope_of},
-};
-use quorate_domain::{
-    Action, ClusterId, HostId, Problem, ProblemKind, Scope, clusters::ClusterRecord, operations::References,
-};
+use crate::error::CoreError;
+use crate::operations::Operations;
+use crate::permit::{RunPermit, scope_of};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::operations::References;
+use quorate_domain::{Action, ClusterId, HostId, Problem, ProblemKind, Scope};
 use serde_json::Value;
 
 impl Operations {

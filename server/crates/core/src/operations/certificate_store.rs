@@ -1,11 +1,11 @@
 //! Connects the executor's certificate effects to the `pki` area.
 
-use crate::{error::chain, operations::Operations};
-use quorate_domain::{ClusterId, pki::CaSlot};
-use quorate_operations::{
-    certificates::CertificateStore,
-    effect::{Issuer, PkiWork},
-};
+use crate::error::chain;
+use crate::operations::Operations;
+use quorate_domain::ClusterId;
+use quorate_domain::pki::CaSlot;
+use quorate_operations::certificates::CertificateStore;
+use quorate_operations::effect::{Issuer, PkiWork};
 use quorate_pki::KeyPair;
 
 #[async_trait::async_trait]

@@ -1,17 +1,15 @@
 //! Cluster actions that need the planner, or that depend on a cluster's operations.
 
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    operations::Operations,
-    permit::{Permit, RunPermit, act},
-};
-use quorate_domain::{
-    ClusterId, Problem, ProblemKind, Scope, SnapshotId,
-    backups::snapshots::SurvivorSummary,
-    clusters::{config::MemberConfig, patroni::PatroniScope},
-    operations::{References, plan::OperationClass},
-};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::operations::Operations;
+use crate::permit::{Permit, RunPermit, act};
+use quorate_domain::backups::snapshots::SurvivorSummary;
+use quorate_domain::clusters::config::MemberConfig;
+use quorate_domain::clusters::patroni::PatroniScope;
+use quorate_domain::operations::References;
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{ClusterId, Problem, ProblemKind, Scope, SnapshotId};
 use quorate_store::StoreError;
 
 impl Operations {

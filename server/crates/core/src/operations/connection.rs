@@ -1,21 +1,17 @@
 //! Changes how the console connects to a cluster: the mode, the credentials and the members' hosts. Each change is
 //! tried before it is saved.
 
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    live::{EndpointResolver, MemberAddress},
-    operations::Operations,
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::live::{EndpointResolver, MemberAddress};
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId, HostId, Problem, ProblemKind, Scope, SecretId,
-    clusters::{
-        Capability, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole, MemberView,
-        Reachability, capabilities, client_url,
-    },
+use quorate_domain::clusters::{
+    Capability, ClusterMemberRecord, ClusterRecord, ClusterView, ConnectionMode, Layout, MemberRole, MemberView,
+    Reachability, capabilities, client_url,
 };
+use quorate_domain::{ClusterId, HostId, Problem, ProblemKind, Scope, SecretId};
 use quorate_etcd::{Access, EtcdError, MemberClient, RawCredentials};
 use quorate_store::CLUSTER_ACCESS;
 use secrecy::{ExposeSecret, SecretString};

@@ -1,10 +1,8 @@
 //! The consistency check.
 
-use crate::{
-    error::CoreError,
-    operations::Operations,
-    permit::{Permit, act},
-};
+use crate::error::CoreError;
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
 use quorate_domain::clusters::space::ConsistencyReport;
 use quorate_operations::effect::ClusterTarget;
 

@@ -1,23 +1,18 @@
 //! Scheduled defragmentation: starts a normal `defragment` operation for the members that are fragmented enough.
 
-use crate::{
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    backups::snapshots::calendar,
-    error::{CoreError, chain},
-    jobs::Jobs,
-    operations::Operations,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, MemberId, OperationId, Problem, ProblemKind, Timestamp,
-    clusters::{ClusterView, space::DefragmentParams},
-    operations::{
-        OperationParams,
-        defrag_schedule::{DefragRun, DefragSchedule, DefragSettings},
-        plan::Verdict,
-    },
-    problem::FieldError,
-};
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::backups::snapshots::calendar;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::clusters::space::DefragmentParams;
+use quorate_domain::operations::OperationParams;
+use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings};
+use quorate_domain::operations::plan::Verdict;
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, MemberId, OperationId, Problem, ProblemKind, Timestamp};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -145,11 +140,10 @@ impl Operations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{
-        clusters::{MemberRole, MemberStatus, MemberView, Reachability, quorum::Tolerance},
-        fixtures,
-        json_u64::JsonU64,
-    };
+    use quorate_domain::clusters::quorum::Tolerance;
+    use quorate_domain::clusters::{MemberRole, MemberStatus, MemberView, Reachability};
+    use quorate_domain::fixtures;
+    use quorate_domain::json_u64::JsonU64;
 
     const DUE: Timestamp = Timestamp(1_000_000);
 

@@ -1,26 +1,22 @@
 //! Cleanup tasks that member removals and quorum recoveries left for unreachable hosts. When a host returns, the
 //! confirmed task runs once as a `finish_removal` operation if all checks pass; otherwise it waits for a user.
 
-use crate::{
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    error::{CoreError, chain},
-    jobs::Jobs,
-    operations::Operations,
-    permit::{Permit, act},
-};
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    HostId, HostTaskId, Problem, ProblemKind,
-    clusters::live::LiveMessage,
-    hosts::{
-        HostSummary,
-        task::{FinishRemovalParams, HostTask},
-    },
-    operations::{OperationAction, OperationParams, OperationState, plan::Verdict},
-};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::task::{FinishRemovalParams, HostTask};
+use quorate_domain::operations::plan::Verdict;
+use quorate_domain::operations::{OperationAction, OperationParams, OperationState};
+use quorate_domain::{HostId, HostTaskId, Problem, ProblemKind};
 use quorate_operations::Plan;
 use quorate_store::OperationRow;
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
+use std::time::Duration;
 use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

@@ -1,27 +1,25 @@
 //! Connects the operation engine to the other areas: it supplies hosts, clusters and snapshots, and publishes the
 //! engine's events.
 
-use crate::{
-    error::{CoreError, chain},
-    keys::KEY_FILE_RETENTION_MILLIS,
-    operations::Operations,
-};
+use crate::error::{CoreError, chain};
+use crate::keys::KEY_FILE_RETENTION_MILLIS;
+use crate::operations::Operations;
+use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyFile};
+use quorate_domain::operations::{LogEntry, OperationSummary, OutputLine, Progress, StepState};
+use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
-    backups::snapshots::{ContentSummary, Snapshot, SnapshotState},
-    clusters::{ClusterRecord, live::LiveMessage},
-    hosts::{HostSummary, task::HostTask},
-    json_u64::JsonU64,
-    keys::{Key, KeyFile},
-    operations::{LogEntry, OperationSummary, OutputLine, Progress, StepState},
-    pki::ClusterPki,
 };
 use quorate_etcd::{Access, content};
-use quorate_operations::{
-    EngineEvents, Inventory,
-    certificates::CertificateStore,
-    effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork},
-};
+use quorate_operations::certificates::CertificateStore;
+use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
+use quorate_operations::{EngineEvents, Inventory};
 use quorate_remote::Target;
 use quorate_store::{SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
@@ -504,7 +502,8 @@ impl Operations {
 mod tests {
     use super::*;
     use crate::testing::test_console;
-    use quorate_domain::{clusters::ConnectionMode, operations::install::InstallParams};
+    use quorate_domain::clusters::ConnectionMode;
+    use quorate_domain::operations::install::InstallParams;
     use quorate_operations::effect::MemberTarget;
 
     #[tokio::test]

@@ -2,7 +2,8 @@
 //! counts only.
 
 use crate::keys::{KeyLocation, key_locations};
-use quorate_domain::{Action, Rights, operations::plan::PlanView};
+use quorate_domain::operations::plan::PlanView;
+use quorate_domain::{Action, Rights};
 
 /// Removes key names from a plan, unless `rights` allow seeing all affected keys.
 pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
@@ -30,11 +31,9 @@ pub(crate) fn redact(rights: &Rights, plan: &mut PlanView) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{
-        ClusterId, ClusterRole, Role, RoleAssignment,
-        keys::{Key, KeyRule},
-        operations::plan::{Check, EffectView, OperationClass, PlanStep, Verdict},
-    };
+    use quorate_domain::keys::{Key, KeyRule};
+    use quorate_domain::operations::plan::{Check, EffectView, OperationClass, PlanStep, Verdict};
+    use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment};
     use serde_json::{Value, json};
 
     fn cluster(n: u8) -> ClusterId {

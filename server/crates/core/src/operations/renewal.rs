@@ -1,16 +1,14 @@
 //! Automatic renewal: starts a normal `renew_certificates` operation for certificates that are due.
 
-use crate::{
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    error::{CoreError, chain},
-    jobs::Jobs,
-    operations::Operations,
-};
-use quorate_domain::{
-    Problem, ProblemKind,
-    clusters::{ClusterRecord, Scheme},
-    operations::{OperationKind, OperationParams, plan::Verdict, tls::RenewParams},
-};
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::operations::Operations;
+use quorate_domain::clusters::{ClusterRecord, Scheme};
+use quorate_domain::operations::plan::Verdict;
+use quorate_domain::operations::tls::RenewParams;
+use quorate_domain::operations::{OperationKind, OperationParams};
+use quorate_domain::{Problem, ProblemKind};
 use std::time::Duration;
 
 /// Lets unfinished operations resume first.

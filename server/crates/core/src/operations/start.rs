@@ -2,19 +2,14 @@
 //! approval and the audit records commit in one transaction, so a request is never approved without being started. See
 //! `approvals` for requests.
 
-use crate::{
-    audit::AuditDraft,
-    error::CoreError,
-    operations::{Operations, approvals::ApprovalContext},
-    permit::RunPermit,
-};
-use quorate_domain::{
-    ClusterId, OperationId, Problem, ProblemKind, UserId,
-    operations::{
-        OperationAction, OperationKind, OperationState, approval,
-        plan::{PlanView, StartOutcome, StartRequest},
-    },
-};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::operations::Operations;
+use crate::operations::approvals::ApprovalContext;
+use crate::permit::RunPermit;
+use quorate_domain::operations::plan::{PlanView, StartOutcome, StartRequest};
+use quorate_domain::operations::{OperationAction, OperationKind, OperationState, approval};
+use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};
 
@@ -251,11 +246,10 @@ fn locked_error(holder: &OperationId, resource: &str) -> CoreError {
 mod tests {
     use super::*;
     use crate::testing::test_console;
-    use quorate_domain::{
-        Timestamp,
-        clusters::fleet::NewMaintenance,
-        operations::{LogKind, plan::OperationClass},
-    };
+    use quorate_domain::Timestamp;
+    use quorate_domain::clusters::fleet::NewMaintenance;
+    use quorate_domain::operations::LogKind;
+    use quorate_domain::operations::plan::OperationClass;
     use quorate_operations::plan::{Lane, Step};
 
     fn plan(kind: &str, cluster: &ClusterId) -> Plan {

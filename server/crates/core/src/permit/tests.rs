@@ -1,7 +1,8 @@
 //! Tests for denials and their messages.
 
 use super::*;
-use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, TokenId, TokenScope, keys::KeyRule};
+use quorate_domain::keys::KeyRule;
+use quorate_domain::{ClusterRole, Rights, Role, RoleAssignment, TokenId, TokenScope};
 
 #[test]
 fn every_action_has_its_marker_type() {

@@ -1,16 +1,12 @@
 //! Lists the certificates that a cluster uses, as its members serve them now.
 
 use super::{Pki, is_https, uses_tls};
-use crate::{
-    error::CoreError,
-    permit::{Permit, act},
-};
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
 use futures::future::join_all;
-use quorate_domain::{
-    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
-    names::{is_loopback, split_url},
-    pki::{CertificateInfo, CertificateStatus, CertificateUse},
-};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode};
+use quorate_domain::names::{is_loopback, split_url};
+use quorate_domain::pki::{CertificateInfo, CertificateStatus, CertificateUse};
 use quorate_etcd::{Access, MemberEndpoint};
 use quorate_operations::route;
 use quorate_pki::{bundle, inspect, inspect_each};

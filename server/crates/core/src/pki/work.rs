@@ -2,7 +2,8 @@
 
 use super::{Pki, no_ca};
 use crate::error::CoreError;
-use quorate_domain::{ClusterId, SecretId, pki::CaSlot};
+use quorate_domain::pki::CaSlot;
+use quorate_domain::{ClusterId, SecretId};
 use quorate_etcd::RawCredentials;
 use quorate_operations::effect::Issuer;
 use quorate_pki::{Authority, KeyPair, bundle, check_dates, inspect, inspect_each};

@@ -1,28 +1,19 @@
 //! The two-person rule against a real etcd process: who may approve a request, and the effects of each decision.
 
 use crate::orders;
-use quorate_core::{
-    Actor, AuthMethod, Console, CoreError, act,
-    clock::{Clock, TestClock},
-    config::Config,
+use quorate_core::clock::{Clock, TestClock};
+use quorate_core::config::Config;
+use quorate_core::{Actor, AuthMethod, Console, CoreError, act};
+use quorate_domain::auth::tokens::CreateToken;
+use quorate_domain::operations::approval::{
+    ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, REQUEST_TTL_MILLIS, TwoPersonRule,
 };
-use quorate_domain::{
-    ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Role, Scope, Timestamp,
-    auth::tokens::CreateToken,
-    operations::{
-        OperationDetail, OperationState,
-        approval::{
-            ApprovalDetail, ApprovalOutcome, ApprovalRequest, ApprovalState, Decision, REQUEST_TTL_MILLIS,
-            TwoPersonRule,
-        },
-        plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
-    },
-};
+use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
+use quorate_domain::operations::{OperationDetail, OperationState};
+use quorate_domain::{ApprovalId, ClusterId, OperationId, Problem, ProblemKind, Role, Scope, Timestamp};
 use quorate_store::{MasterKey, Store};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::{until, until_some},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::{until, until_some};
 use secrecy::SecretString;
 use serde_json::json;
 use std::sync::Arc;

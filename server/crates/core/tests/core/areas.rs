@@ -1,6 +1,7 @@
 //! The areas of `core` depend on each other in one direction only, and never on `Console`.
 
-use std::{fs, path::Path};
+use std::fs;
+use std::path::Path;
 
 /// Each area may use the areas before it. Modules that are not listed are shared, and may use no area.
 const ORDER: [&str; 12] = [

@@ -1,19 +1,16 @@
 //! A fixture for bulk key tests: a console with one registered cluster.
 
 use crate::orders;
-use quorate_core::{
-    Actor, AuthMethod, Console, act,
-    clock::SystemClock,
-    config::Config,
-    permit::{Act, Permit},
-};
-use quorate_domain::{ClusterId, Rights, Role, Scope, UserId, keys::KeyRule};
+use quorate_core::clock::SystemClock;
+use quorate_core::config::Config;
+use quorate_core::permit::{Act, Permit};
+use quorate_core::{Actor, AuthMethod, Console, act};
+use quorate_domain::keys::KeyRule;
+use quorate_domain::{ClusterId, Rights, Role, Scope, UserId};
 use quorate_etcd::Range;
 use quorate_keys::files::{KeyRecord, read};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until,
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until;
 use std::sync::Arc;
 use tempfile::TempDir;
 

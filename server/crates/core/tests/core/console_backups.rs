@@ -1,17 +1,21 @@
 //! Console database backups to real vaults: manual and scheduled runs, encryption, retention and failure reporting.
 
-use quorate_core::{Actor, Config, Console, Permit, act, backups::storage::NewVaultSecrets, clock::TestClock};
-use quorate_domain::{
-    Problem, ProblemKind, Scope, Timestamp, VaultId,
-    backups::{
-        console_backup::{ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, NewConsoleSchedule},
-        snapshots::{NewVault, SnapshotState, Vault, VaultLocation},
-    },
+use quorate_core::backups::storage::NewVaultSecrets;
+use quorate_core::clock::TestClock;
+use quorate_core::{Actor, Config, Console, Permit, act};
+use quorate_domain::backups::console_backup::{
+    ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, NewConsoleSchedule,
 };
+use quorate_domain::backups::snapshots::{NewVault, SnapshotState, Vault, VaultLocation};
+use quorate_domain::{Problem, ProblemKind, Scope, Timestamp, VaultId};
 use quorate_store::{KEY_FILE, MasterKey, StagedBackup, Store};
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until_some;
 use secrecy::SecretString;
-use std::{fs, os::unix::fs::DirBuilderExt, path::PathBuf, sync::Arc};
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 const DAY: i64 = 24 * 3_600_000;

@@ -1,21 +1,20 @@
 //! A console that starts from a restored database must not act automatically on its stale contents.
 
 use crate::console_backups::ConsoleFixture;
-use quorate_core::{Config, Console, clock::TestClock};
-use quorate_domain::{
-    ClusterId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId,
-    backups::snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState},
-    clusters::ClusterRecord,
-    hosts::{HostSummary, task::HostTask},
-    json_u64::JsonU64,
-    operations::{
-        LogKind, OperationState,
-        approval::{ApprovalRequest, ApprovalState},
-        plan::OperationClass,
-    },
-};
+use quorate_core::clock::TestClock;
+use quorate_core::{Config, Console};
+use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::operations::{LogKind, OperationState};
+use quorate_domain::{ClusterId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{ApprovalRow, BackupStamp, KEY_FILE, MasterKey, NewOperation, SessionRow, StagedBackup, Store};
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until_some;
 use std::sync::Arc;
 
 const DAY: i64 = 24 * 3_600_000;

@@ -1,17 +1,15 @@
 //! A fixture and helpers for tests that edit single keys on real etcd processes.
 
 use crate::orders;
-use quorate_core::{
-    Actor, Config, Console, CoreError,
-    clock::TestClock,
-    permit::{Act, Permit},
+use quorate_core::clock::TestClock;
+use quorate_core::permit::{Act, Permit};
+use quorate_core::{Actor, Config, Console, CoreError};
+use quorate_domain::audit::AuditEvent;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    DeleteKey, EditOutcome, EditResult, Encoding, HistoryPage, HistoryQuery, Key, LeaseChoice, PutKey, Syntax,
 };
-use quorate_domain::{
-    ClusterId, KeyUndoId, Problem, Scope,
-    audit::AuditEvent,
-    json_u64::JsonU64,
-    keys::{DeleteKey, EditOutcome, EditResult, Encoding, HistoryPage, HistoryQuery, Key, LeaseChoice, PutKey, Syntax},
-};
+use quorate_domain::{ClusterId, KeyUndoId, Problem, Scope};
 use quorate_etcd::{Pair, Range};
 use quorate_store::Store;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};

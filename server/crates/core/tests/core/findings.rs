@@ -2,16 +2,12 @@
 
 use crate::snapshots::SnapshotFixture;
 use quorate_core::{Actor, act};
-use quorate_domain::{
-    Problem, Scope, SnapshotId,
-    backups::snapshots::{Snapshot, SnapshotState},
-    clusters::fleet::NewMaintenance,
-    monitoring::findings::{Alert, AlertState, FindingCode},
-};
-use quorate_testkit::{
-    etcd::SETTLE_TIMEOUT,
-    until::{until, until_some},
-};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
+use quorate_domain::clusters::fleet::NewMaintenance;
+use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode};
+use quorate_domain::{Problem, Scope, SnapshotId};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::{until, until_some};
 
 /// Advances the console's clock by `seconds`, evaluates the findings and returns all alerts.
 async fn alerts_after(fixture: &SnapshotFixture, seconds: i64) -> Vec<Alert> {

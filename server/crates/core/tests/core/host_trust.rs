@@ -2,10 +2,8 @@
 
 use crate::console_backups::ConsoleFixture;
 use quorate_core::{Actor, act};
-use quorate_domain::{
-    Problem, Scope, fixtures,
-    hosts::{HostSummary, Trust},
-};
+use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::{Problem, Scope, fixtures};
 use std::net::TcpListener;
 
 #[tokio::test]

@@ -1,16 +1,13 @@
 //! Reading the keys of a real cluster: paging, values, masking, key rules and comparison across members.
 
 use crate::orders;
-use quorate_core::{Actor, AuthMethod, Console, CoreError, act, clock::SystemClock};
-use quorate_domain::{
-    ClusterId, ProblemKind, Rights, Role, Scope, UserId,
-    json_u64::JsonU64,
-    keys::{IndexPhase, Key, KeyPage, KeyQuery, KeyRule, KeySearch, Source, ValueQuery},
-};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until,
-};
+use quorate_core::clock::SystemClock;
+use quorate_core::{Actor, AuthMethod, Console, CoreError, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, Key, KeyPage, KeyQuery, KeyRule, KeySearch, Source, ValueQuery};
+use quorate_domain::{ClusterId, ProblemKind, Rights, Role, Scope, UserId};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until;
 use std::sync::Arc;
 use tempfile::TempDir;
 

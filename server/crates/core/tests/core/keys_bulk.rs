@@ -2,18 +2,14 @@
 
 use crate::bulk_fixture::{BulkFixture, records};
 use futures::StreamExt;
-use quorate_core::{
-    Actor, act,
-    keys::{ExportQuery, FileFormat},
+use quorate_core::keys::{ExportQuery, FileFormat};
+use quorate_core::{Actor, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    CompareQuery, CompareValueQuery, DifferenceKind, ImportAction, ImportMode, Key, KeyFile, KeyRule, PreviewQuery,
+    ValueDiff,
 };
-use quorate_domain::{
-    Problem, ProblemKind, Role, Scope,
-    json_u64::JsonU64,
-    keys::{
-        CompareQuery, CompareValueQuery, DifferenceKind, ImportAction, ImportMode, Key, KeyFile, KeyRule, PreviewQuery,
-        ValueDiff,
-    },
-};
+use quorate_domain::{Problem, ProblemKind, Role, Scope};
 use quorate_testkit::etcd::CALL_TIMEOUT;
 
 async fn export_file(fixture: &BulkFixture, prefix: &str, format: FileFormat, reveal: bool) -> (Vec<u8>, u64, u64) {

@@ -3,19 +3,15 @@
 
 use crate::edit_fixture::{EditFixture, conflicting_value, problem, put};
 use futures::StreamExt;
-use quorate_core::{
-    Actor,
-    keys::{ExportQuery, FileFormat, MovePermit},
-    permit::act,
+use quorate_core::Actor;
+use quorate_core::keys::{ExportQuery, FileFormat, MovePermit};
+use quorate_core::permit::act;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    EditOutcome, Encoding, GrantLease, Key, KeyRule, KeySettings, LeaseChoice, MoveKey, PutKey, Syntax, ValueFormat,
+    ValueQuery,
 };
-use quorate_domain::{
-    LeaseId, Problem, ProblemKind, Rights, Role, Scope,
-    json_u64::JsonU64,
-    keys::{
-        EditOutcome, Encoding, GrantLease, Key, KeyRule, KeySettings, LeaseChoice, MoveKey, PutKey, Syntax,
-        ValueFormat, ValueQuery,
-    },
-};
+use quorate_domain::{LeaseId, Problem, ProblemKind, Rights, Role, Scope};
 use quorate_testkit::etcd::EtcdCluster;
 
 #[tokio::test(flavor = "multi_thread")]

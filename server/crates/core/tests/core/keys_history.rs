@@ -1,17 +1,14 @@
 //! Key history and live key updates. No test here asserts a duration.
 
 use crate::edit_fixture::{EditFixture, history_query, problem, put};
-use quorate_core::{Actor, live::LiveSubscription};
-use quorate_domain::{
-    Problem, ProblemKind, Scope,
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
-    keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, Key, KeyWatchEvents, RestoreKey},
-};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until_some,
-};
+use quorate_core::Actor;
+use quorate_core::live::LiveSubscription;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, Key, KeyWatchEvents, RestoreKey};
+use quorate_domain::{Problem, ProblemKind, Scope};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until_some;
 use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

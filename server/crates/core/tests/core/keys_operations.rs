@@ -3,20 +3,14 @@
 
 use crate::bulk_fixture::BulkFixture;
 use quorate_core::{Actor, act};
-use quorate_domain::{
-    OperationId, Problem, ProblemKind, Role, Scope,
-    keys::{KeyFile, KeyRule, KeySettings},
-    operations::{
-        OperationAction, OperationDetail, OperationState, StepState,
-        plan::{PlanRequest, PlanView, StartOutcome, StartRequest},
-    },
-};
+use quorate_domain::keys::{KeyFile, KeyRule, KeySettings};
+use quorate_domain::operations::plan::{PlanRequest, PlanView, StartOutcome, StartRequest};
+use quorate_domain::operations::{OperationAction, OperationDetail, OperationState, StepState};
+use quorate_domain::{OperationId, Problem, ProblemKind, Role, Scope};
 use quorate_etcd::Range;
 use quorate_keys::bulk::BATCH_KEYS;
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::{until, until_some},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
 async fn plan(fixture: &BulkFixture, actor: &Actor, kind: &str, params: Value) -> Result<PlanView, Problem> {

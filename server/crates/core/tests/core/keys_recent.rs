@@ -3,19 +3,13 @@
 //! queried time is hours away from any other event.
 
 use crate::orders;
-use quorate_core::{
-    Actor, act,
-    clock::{Clock, TestClock},
-};
-use quorate_domain::{
-    Scope, Timestamp,
-    json_u64::JsonU64,
-    keys::{IndexPhase, KeySearch},
-};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until,
-};
+use quorate_core::clock::{Clock, TestClock};
+use quorate_core::{Actor, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, KeySearch};
+use quorate_domain::{Scope, Timestamp};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 

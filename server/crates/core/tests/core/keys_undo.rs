@@ -1,20 +1,14 @@
 //! Undo of key edits, and edits whose result the console did not receive. No test here asserts a duration.
 
 use crate::edit_fixture::{EditFixture, conflicting_value, problem, put};
-use quorate_core::{
-    Actor,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    ClusterId, KeyUndoId, Problem, ProblemKind, Scope, Timestamp,
-    json_u64::JsonU64,
-    keys::{EditOutcome, KeyUndo},
-};
+use quorate_core::Actor;
+use quorate_core::permit::{Permit, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{EditOutcome, KeyUndo};
+use quorate_domain::{ClusterId, KeyUndoId, Problem, ProblemKind, Scope, Timestamp};
 use quorate_etcd::Range;
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::{until, until_some},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::{until, until_some};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn undo_applies_only_while_the_key_is_unchanged() {

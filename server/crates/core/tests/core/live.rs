@@ -3,26 +3,21 @@
 
 use crate::orders;
 use async_trait::async_trait;
-use quorate_core::{
-    clock::SystemClock,
-    live::{DirectEndpoints, EndpointResolver, EventSink, Live, LiveSubscription, MemberAddress, NewEvent},
+use quorate_core::clock::SystemClock;
+use quorate_core::live::{
+    DirectEndpoints, EndpointResolver, EventSink, Live, LiveSubscription, MemberAddress, NewEvent,
 };
-use quorate_domain::{
-    ClusterId, HostId, MemberId, OperationId, Timestamp,
-    clusters::{
-        ClusterEvent, ClusterEventKind as Kind, ClusterRecord, ClusterView, HealthLevel, HealthReason, MemberRole,
-        MemberView, Reachability, UnitState, live::LiveMessage,
-    },
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{
+    ClusterEvent, ClusterEventKind as Kind, ClusterRecord, ClusterView, HealthLevel, HealthReason, MemberRole,
+    MemberView, Reachability, UnitState,
 };
+use quorate_domain::{ClusterId, HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::{MemberEndpoint, RawCredentials};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION},
-    until::{until, until_some},
-};
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicU32, Ordering},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd, VERSION};
+use quorate_testkit::until::{until, until_some};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use tokio_util::sync::CancellationToken;
 
 /// Stores events in memory. The first `pending_failures` calls fail.

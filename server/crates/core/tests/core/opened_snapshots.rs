@@ -1,28 +1,26 @@
 //! Restore drills and opened snapshots against real etcd processes.
 
-use crate::{bulk_fixture::BulkFixture, orders};
-use quorate_core::{
-    Actor, Console, act,
-    clock::SystemClock,
-    permit::{Act, Permit},
+use crate::bulk_fixture::BulkFixture;
+use crate::orders;
+use quorate_core::clock::SystemClock;
+use quorate_core::permit::{Act, Permit};
+use quorate_core::{Actor, Console, act};
+use quorate_domain::backups::snapshots::{
+    ContentSummary, Drill, ExtractKeysRequest, NewDrill, OpenedSnapshot, OpeningPhase, Snapshot, SnapshotState,
+    VaultLocation,
 };
-use quorate_domain::{
-    ClusterId, DrillId, Problem, ProblemKind, Role, Scope, SnapshotId, Timestamp,
-    backups::snapshots::{
-        ContentSummary, Drill, ExtractKeysRequest, NewDrill, OpenedSnapshot, OpeningPhase, Snapshot, SnapshotState,
-        VaultLocation,
-    },
-    json_u64::JsonU64,
-    keys::{CompareQuery, DifferenceKind, ImportMode, Key, KeyQuery, KeySearch, PreviewQuery, ValueQuery},
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    CompareQuery, DifferenceKind, ImportMode, Key, KeyQuery, KeySearch, PreviewQuery, ValueQuery,
 };
+use quorate_domain::{ClusterId, DrillId, Problem, ProblemKind, Role, Scope, SnapshotId, Timestamp};
 use quorate_etcd::content;
 use quorate_store::Store;
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION},
-    until::{until, until_some},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, VERSION};
+use quorate_testkit::until::{until, until_some};
 use sha2::{Digest, Sha256};
-use std::{path::Path, sync::Arc};
+use std::path::Path;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// A console with one registered cluster.

@@ -1,11 +1,10 @@
 //! The `orders` test cluster: real etcd processes, registered in a console without hosts.
 
-use quorate_core::{Config, Console, clock::Clock};
-use quorate_domain::{
-    ClusterId,
-    clusters::{ClusterMemberRecord, ClusterRecord},
-    etcd::version::Version,
-};
+use quorate_core::clock::Clock;
+use quorate_core::{Config, Console};
+use quorate_domain::ClusterId;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::etcd::version::Version;
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::etcd::{EtcdCluster, VERSION, link_etcd_binaries};
 use std::sync::Arc;

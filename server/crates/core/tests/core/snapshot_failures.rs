@@ -3,24 +3,22 @@
 use crate::snapshots::{LARGE_DB_MIB, SnapshotFixture, files};
 use bytes::Bytes;
 use futures::stream;
-use quorate_core::{Actor, act, backups::snapshots::NewUpload};
-use quorate_domain::{
-    Problem, Scope,
-    backups::snapshots::{NewSchedule, NewVault, Retention, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
+use quorate_core::backups::snapshots::NewUpload;
+use quorate_core::{Actor, act};
+use quorate_domain::backups::snapshots::{
+    NewSchedule, NewVault, Retention, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation,
 };
+use quorate_domain::{Problem, Scope};
 use quorate_store::SnapshotFilter;
-use quorate_testkit::{
-    etcd::SETTLE_TIMEOUT,
-    until::{until, until_some},
-};
-use sqlx::{Connection, Executor, SqliteConnection, sqlite::SqliteConnectOptions};
-use std::{
-    fs,
-    io::Write,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::{until, until_some};
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{Connection, Executor, SqliteConnection};
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const HOUR: i64 = 3_600_000;
 const MINUTE: i64 = 60_000;

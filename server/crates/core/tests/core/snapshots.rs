@@ -1,24 +1,22 @@
 //! Taking and verifying snapshots of real clusters, and the ways in which a snapshot can fail.
 
 use crate::orders;
-use quorate_core::{Actor, Config, Console, Permit, SnapshotFilter, act, clock::TestClock};
-use quorate_domain::{
-    OperationId, Problem, Scope, SnapshotId, VaultId,
-    backups::snapshots::{Manifest, NewVault, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation},
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
-    operations::{LogKind, OperationAction, plan::OperationClass},
+use quorate_core::clock::TestClock;
+use quorate_core::{Actor, Config, Console, Permit, SnapshotFilter, act};
+use quorate_domain::backups::snapshots::{
+    Manifest, NewVault, Snapshot, SnapshotOrigin, SnapshotState, Vault, VaultLocation,
 };
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::operations::{LogKind, OperationAction};
+use quorate_domain::{OperationId, Problem, Scope, SnapshotId, VaultId};
 use quorate_store::{NewOperation, Store, VaultRow};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::{until, until_some},
-};
-use std::{
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::{until, until_some};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 

@@ -1,23 +1,20 @@
 //! Scheduled snapshots: catching up on missed runs, waiting for restores, and retention during downloads.
 
-use crate::{
-    orders,
-    snapshots::{SnapshotFixture, insert_running_operation},
-};
+use crate::orders;
+use crate::snapshots::{SnapshotFixture, insert_running_operation};
 use futures::StreamExt;
-use quorate_core::{Actor, Permit, act, backups::snapshots::DownloadRange};
-use quorate_domain::{
-    ClusterId, HostId, Problem, ScheduleId, Scope, Timestamp,
-    backups::snapshots::{NewDrill, NewSchedule, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState},
-    clusters::ClusterRecord,
-    hosts::NewHost,
-    operations::LogKind,
+use quorate_core::backups::snapshots::DownloadRange;
+use quorate_core::{Actor, Permit, act};
+use quorate_domain::backups::snapshots::{
+    NewDrill, NewSchedule, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
 };
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::hosts::NewHost;
+use quorate_domain::operations::LogKind;
+use quorate_domain::{ClusterId, HostId, Problem, ScheduleId, Scope, Timestamp};
 use quorate_store::SnapshotFilter;
-use quorate_testkit::{
-    etcd::SETTLE_TIMEOUT,
-    until::{until, until_some},
-};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::{until, until_some};
 
 const HOUR: i64 = 3_600_000;
 

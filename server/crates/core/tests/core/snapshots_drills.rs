@@ -1,25 +1,26 @@
 //! Restore drills and content verification of snapshots that are encrypted, corrupt or need a login, and interrupted
 //! runs.
 
-use crate::{console_backups::IDENTITY, orders, snapshots::SnapshotFixture};
+use crate::console_backups::IDENTITY;
+use crate::orders;
+use crate::snapshots::SnapshotFixture;
 use bytes::Bytes;
 use futures::stream;
-use quorate_core::{Actor, Config, Console, act, backups::snapshots::NewUpload, backups::storage::NewVaultSecrets};
-use quorate_domain::{
-    ClusterId, DrillId, Problem, ProblemKind, Scope, SnapshotId,
-    backups::snapshots::{
-        Drill, NewDrill, NewSchedule, NewVault, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState, Vault,
-    },
-    clusters::ClusterRecord,
-    json_u64::JsonU64,
+use quorate_core::backups::snapshots::NewUpload;
+use quorate_core::backups::storage::NewVaultSecrets;
+use quorate_core::{Actor, Config, Console, act};
+use quorate_domain::backups::snapshots::{
+    Drill, NewDrill, NewSchedule, NewVault, Retention, Schedule, Snapshot, SnapshotOrigin, SnapshotState, Vault,
 };
-use quorate_testkit::{
-    etcd::{SETTLE_TIMEOUT, SecuredEtcd},
-    until::{until, until_some},
-};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, DrillId, Problem, ProblemKind, Scope, SnapshotId};
+use quorate_testkit::etcd::{SETTLE_TIMEOUT, SecuredEtcd};
+use quorate_testkit::until::{until, until_some};
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
-use std::{fs, sync::Arc};
+use std::fs;
+use std::sync::Arc;
 
 const DAY: i64 = 24 * 3_600_000;
 

@@ -1,18 +1,16 @@
 //! Snapshot files: partial downloads, uploads, and interrupted transfers.
 
-use crate::{orders, snapshots::SnapshotFixture};
+use crate::orders;
+use crate::snapshots::SnapshotFixture;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use quorate_core::{
-    Actor, Permit, act,
-    backups::snapshots::{DownloadRange, NewUpload},
-};
-use quorate_domain::{
-    Problem, ProblemKind, Scope,
-    backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState},
-};
+use quorate_core::backups::snapshots::{DownloadRange, NewUpload};
+use quorate_core::{Actor, Permit, act};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
+use quorate_domain::{Problem, ProblemKind, Scope};
 use quorate_store::SnapshotFilter;
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until_some;
 
 async fn read_permit(fixture: &SnapshotFixture) -> Permit<act::ReadSnapshots> {
     fixture.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")

@@ -1,27 +1,22 @@
 //! Failures of a vault in a bucket of a real S3 server.
 
-use crate::{
-    orders,
-    snapshots::{SnapshotFixture, files},
-};
+use crate::orders;
+use crate::snapshots::{SnapshotFixture, files};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use quorate_backup_storage::names;
-use quorate_core::{
-    backups::snapshots::{DownloadRange, NewUpload},
-    backups::storage::NewVaultSecrets,
+use quorate_core::backups::snapshots::{DownloadRange, NewUpload};
+use quorate_core::backups::storage::NewVaultSecrets;
+use quorate_domain::backups::snapshots::{
+    Manifest, NewSchedule, NewVault, Retention, Snapshot, SnapshotState, Vault, VaultLocation,
 };
-use quorate_domain::{
-    Problem, ProblemKind, SecretId, VaultId,
-    backups::snapshots::{Manifest, NewSchedule, NewVault, Retention, Snapshot, SnapshotState, Vault, VaultLocation},
-};
+use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
 use quorate_store::{SnapshotFilter, VAULT_SECRET, VaultRow};
-use quorate_testkit::{
-    etcd::SETTLE_TIMEOUT,
-    s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server},
-    until::{until, until_some},
-};
-use std::{net::SocketAddr, path::PathBuf};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET_ACCESS_KEY, Server};
+use quorate_testkit::until::{until, until_some};
+use std::net::SocketAddr;
+use std::path::PathBuf;
 
 const HOUR: i64 = 3_600_000;
 

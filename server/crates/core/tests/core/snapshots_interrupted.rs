@@ -1,18 +1,17 @@
 //! Startup recovery of snapshots that were interrupted by a console crash, and startup with an unresponsive disk.
 
-use crate::{orders, snapshots::SnapshotFixture};
+use crate::orders;
+use crate::snapshots::SnapshotFixture;
 use bytes::Bytes;
 use futures::stream;
-use nix::{fcntl::OFlag, sys::stat::Mode, unistd::mkfifo};
+use nix::fcntl::OFlag;
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
 use quorate_core::backups::snapshots::NewUpload;
-use quorate_domain::{
-    Problem, ProblemKind,
-    backups::snapshots::{Snapshot, SnapshotState},
-};
-use quorate_testkit::{
-    etcd::SETTLE_TIMEOUT,
-    until::{until, until_some},
-};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
+use quorate_domain::{Problem, ProblemKind};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::{until, until_some};
 use std::os::unix::fs::OpenOptionsExt;
 
 /// Clears the fields that content verification fills in later.

@@ -1,22 +1,17 @@
 //! Snapshots in a temporarily unavailable vault, and re-verification of failed snapshots.
 
-use crate::{
-    orders,
-    snapshots::{SnapshotFixture, files},
-};
+use crate::orders;
+use crate::snapshots::{SnapshotFixture, files};
 use bytes::Bytes;
 use futures::stream;
 use quorate_core::backups::snapshots::NewUpload;
-use quorate_domain::{
-    Problem, ProblemKind,
-    backups::snapshots::{Snapshot, SnapshotState},
-};
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until_some};
-use std::{
-    fs,
-    os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
-};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
+use quorate_domain::{Problem, ProblemKind};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until_some;
+use std::fs;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
 
 /// Simulates an unmounted disk by replacing the vault with an empty directory. Returns the new location of the vault's
 /// files.

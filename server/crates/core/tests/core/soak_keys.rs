@@ -2,14 +2,10 @@
 
 use crate::bulk_fixture::BulkFixture;
 use futures::future::join_all;
-use quorate_core::{
-    Actor, act,
-    keys::{ExportQuery, FileFormat},
-};
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{ImportMode, Key, PreviewQuery},
-};
+use quorate_core::keys::{ExportQuery, FileFormat};
+use quorate_core::{Actor, act};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ImportMode, Key, PreviewQuery};
 use quorate_etcd::{GuardedTxn, PutLease, Write};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 

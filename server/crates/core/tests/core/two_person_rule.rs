@@ -2,15 +2,12 @@
 
 use crate::approvals::ApprovalFixture;
 use quorate_core::{Actor, act};
-use quorate_domain::{
-    ApprovalId, Problem, ProblemKind, Role, Scope,
-    clusters::ClusterEventKind,
-    operations::{
-        approval::{ApprovalOutcome, ApprovalState, TwoPersonRule},
-        plan::StartOutcome,
-    },
-};
-use quorate_testkit::{etcd::SETTLE_TIMEOUT, until::until};
+use quorate_domain::clusters::ClusterEventKind;
+use quorate_domain::operations::approval::{ApprovalOutcome, ApprovalState, TwoPersonRule};
+use quorate_domain::operations::plan::StartOutcome;
+use quorate_domain::{ApprovalId, Problem, ProblemKind, Role, Scope};
+use quorate_testkit::etcd::SETTLE_TIMEOUT;
+use quorate_testkit::until::until;
 
 fn rule_off() -> TwoPersonRule {
     TwoPersonRule { on: false, reason: "maintenance day".into() }

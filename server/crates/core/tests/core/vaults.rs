@@ -1,11 +1,10 @@
 //! Vault locations must not overlap.
 
 use crate::snapshots::SnapshotFixture;
-use quorate_domain::{
-    Problem, ProblemKind, VaultId,
-    backups::snapshots::{NewVault, Vault, VaultLocation},
-};
-use std::{os::unix::fs::symlink, path::Path};
+use quorate_domain::backups::snapshots::{NewVault, Vault, VaultLocation};
+use quorate_domain::{Problem, ProblemKind, VaultId};
+use std::os::unix::fs::symlink;
+use std::path::Path;
 
 fn local_vault(name: &str, directory: &Path) -> NewVault {
     let place = VaultLocation::Local { directory: directory.display().to_string() };

@@ -21,7 +21,8 @@ pub use rights::{ClusterRole, ClusterVisibility, Rights, RoleAssignment, TokenSc
 
 use crate::ids::ClusterId;
 use serde::{Deserialize, Serialize};
-use std::{fmt, str::FromStr};
+use std::fmt;
+use std::str::FromStr;
 
 /// The role of a user or API token. Each role includes the permissions of the roles before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -1,11 +1,9 @@
 //! API token requests, expiry and status. No type here can contain a token's secret. `access` calculates a token's
 //! permissions, and `core` decides who may create one.
 
-use crate::{
-    auth::access::Role,
-    ids::{ClusterId, TokenId, UserId},
-    time::Timestamp,
-};
+use crate::auth::access::Role;
+use crate::ids::{ClusterId, TokenId, UserId};
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 

@@ -1,12 +1,10 @@
 //! Users, sessions and login settings. Only types whose name says so can contain a password or code, and those do not
 //! implement `Debug`. API tokens are in `tokens`.
 
-use crate::{
-    auth::access::{Rights, Role, RoleAssignment},
-    ids::{SessionId, UserId},
-    keys::KeyRule,
-    time::Timestamp,
-};
+use crate::auth::access::{Rights, Role, RoleAssignment};
+use crate::ids::{SessionId, UserId};
+use crate::keys::KeyRule;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// OWASP ASVS 6.2.1 requires 8 characters and recommends more.

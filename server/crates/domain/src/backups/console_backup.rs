@@ -1,13 +1,11 @@
 //! Backups of the console's own database: schedule, records and status. A scheduled backup is overdue one hour after it
 //! was due. Backups never contain the master key.
 
-use crate::{
-    backups::snapshots::SnapshotState,
-    ids::{ConsoleBackupId, VaultId},
-    json_u64::JsonU64,
-    problem::FieldError,
-    time::Timestamp,
-};
+use crate::backups::snapshots::SnapshotState;
+use crate::ids::{ConsoleBackupId, VaultId};
+use crate::json_u64::JsonU64;
+use crate::problem::FieldError;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Settings of the console backup schedule.

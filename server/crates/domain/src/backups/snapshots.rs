@@ -26,12 +26,10 @@ pub use survivors::{
 };
 pub use vault::{NewVault, S3Credentials, Vault, VaultLocation};
 
-use crate::{
-    etcd::version::Version,
-    ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, VaultId},
-    json_u64::JsonU64,
-    time::Timestamp,
-};
+use crate::etcd::version::Version;
+use crate::ids::{ClusterId, DrillId, HostId, OperationId, ScheduleId, SnapshotId, VaultId};
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The warning for a cluster that has keys in the v2 store.

@@ -3,14 +3,10 @@
 //! The result depends only on stored facts. A plan checks quorum, disk space and other changing conditions.
 
 use super::{ClusterMemberRecord, ClusterRecord, Scheme};
-use crate::{
-    etcd::version::Version,
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-    pki::ClusterPki,
-};
+use crate::etcd::version::Version;
+use crate::operations::OperationKind;
+use crate::operations::plan::{Check, Verdict};
+use crate::pki::ClusterPki;
 use serde::{Deserialize, Serialize};
 
 const REMEDY_REGISTER_HOST: &str = "Register the host, then select it under Actions → Connection";
@@ -107,7 +103,9 @@ enum RequiredMembers {
 }
 
 fn required_access(kind: OperationKind) -> Option<(Access, RequiredMembers)> {
-    use {Access::*, OperationKind as K, RequiredMembers::*};
+    use Access::*;
+    use OperationKind as K;
+    use RequiredMembers::*;
     Some(match kind {
         K::DowngradeCluster
         | K::EditSettings
@@ -217,7 +215,9 @@ fn certificate_limit(record: &ClusterRecord, pki: &ClusterPki, kind: OperationKi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{HostId, clusters::Layout, fixtures::cluster_record};
+    use crate::HostId;
+    use crate::clusters::Layout;
+    use crate::fixtures::cluster_record;
     use OperationKind as K;
 
     fn cluster(scheme: Scheme, layouts: &[Layout]) -> ClusterRecord {

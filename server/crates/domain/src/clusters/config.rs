@@ -3,11 +3,9 @@
 //! Member-specific settings (name, URLs, peers) are compared with the cluster's confirmed membership. Shared settings
 //! are compared with the value that a majority of members has, so adopted clusters are evaluated in the same way.
 
-use crate::{
-    etcd::version::Version,
-    ids::{HostId, MemberId},
-    operations::plan::DiffLine,
-};
+use crate::etcd::version::Version;
+use crate::ids::{HostId, MemberId};
+use crate::operations::plan::DiffLine;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

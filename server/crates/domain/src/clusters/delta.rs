@@ -5,7 +5,8 @@
 //! order of [`map_numbers`]. Zeros are left empty and trailing zeros are omitted.
 
 use super::ClusterView;
-use crate::{ids::ClusterId, json_u64::JsonU64};
+use crate::ids::ClusterId;
+use crate::json_u64::JsonU64;
 
 /// Replaces each number that changes during normal operation. Numbers that change on every poll come first.
 fn map_numbers(view: &mut ClusterView, map: &mut dyn FnMut(i64) -> i64) {

@@ -1,7 +1,8 @@
 //! Lines from a member's systemd journal. A line is untrusted text from a host and is never rendered as markup; an
 //! `Explanation` is the console's own text. `remote` reads the journal, and `etcd` parses and explains the messages.
 
-use crate::{ids::HostId, time::Timestamp};
+use crate::ids::HostId;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Log level, in increasing order of severity.

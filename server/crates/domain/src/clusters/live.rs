@@ -1,13 +1,14 @@
 //! Messages on a browser tab's event stream. Each message is self-contained, so a client that missed some is up to date
 //! after the next message of each type. Only operation output is replayed, by `seq`.
 
-use crate::{
-    backups::snapshots::Snapshot,
-    clusters::{ClusterEvent, ClusterView, fleet::BulkCheckProgress, journal::MemberJournal},
-    ids::{ClusterId, HostId, OperationId, SnapshotId},
-    keys::KeyWatchEvents,
-    operations::{LogEntry, OperationSummary, OutputLine, StepState, approval::ApprovalRequest},
-};
+use crate::backups::snapshots::Snapshot;
+use crate::clusters::fleet::BulkCheckProgress;
+use crate::clusters::journal::MemberJournal;
+use crate::clusters::{ClusterEvent, ClusterView};
+use crate::ids::{ClusterId, HostId, OperationId, SnapshotId};
+use crate::keys::KeyWatchEvents;
+use crate::operations::approval::ApprovalRequest;
+use crate::operations::{LogEntry, OperationSummary, OutputLine, StepState};
 use serde::{Deserialize, Serialize};
 
 /// An event stream message. The SSE event name is its `type`.

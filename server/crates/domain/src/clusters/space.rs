@@ -1,9 +1,7 @@
 //! Space maintenance and consistency: the parameters of the operations, and the comparison of member hashes.
 
-use crate::{
-    ids::{ClusterId, MemberId},
-    json_u64::JsonU64,
-};
+use crate::ids::{ClusterId, MemberId};
+use crate::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
 /// The number of revisions that `compact` keeps by default, so that slightly lagging watchers are not cancelled.
@@ -181,7 +179,8 @@ impl ConsistencyReport {
 
 #[cfg(test)]
 mod tests {
-    use super::{ConsistencyVerdict::*, *};
+    use super::ConsistencyVerdict::*;
+    use super::*;
 
     /// 0 is an unreachable member, and 9 a member that lacks the revision.
     fn compare(hashes: &[u32]) -> (ConsistencyVerdict, Vec<u64>) {

@@ -1,6 +1,7 @@
 //! etcd's own users, roles and permissions, and the rules that keep the console's access intact.
 
-use crate::{ClusterId, Problem, ProblemKind, keys::Key};
+use crate::keys::Key;
+use crate::{ClusterId, Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
 
 /// The user that etcd requires, and the role that allows everything.

@@ -8,7 +8,8 @@ mod value;
 pub use translate::{Translation, translate};
 pub use value::{Value, is_true};
 
-use crate::{clusters::config::Settings, etcd::version::Version};
+use crate::clusters::config::Settings;
+use crate::etcd::version::Version;
 use table::{GATES, SETTINGS};
 
 /// The setting that switches features on and off from etcd 3.6 on.

@@ -2,7 +2,10 @@
 //! takes a `Version`, not in scattered comparisons.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use std::{cmp::Reverse, fmt, ops::Range, str::FromStr};
+use std::cmp::Reverse;
+use std::fmt;
+use std::ops::Range;
+use std::str::FromStr;
 
 /// An etcd release such as `3.5.16`. It is ordered numerically and serialized as a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,7 +1,9 @@
 //! Host trust without manual fingerprint comparison: SSH host CAs and imported known_hosts entries. Contains only
 //! public keys. `remote::known_hosts` matches entries to hosts, and ssh validates certificates on every connection.
 
-use crate::{hosts::ssh_key::SshPublicKey, ids::HostCaId, time::Timestamp};
+use crate::hosts::ssh_key::SshPublicKey;
+use crate::ids::HostCaId;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A trusted SSH host certificate authority (CA).

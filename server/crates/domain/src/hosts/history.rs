@@ -1,15 +1,14 @@
 //! The event history of a host. Records only changes of lasting interest: trust and settings, reachability, hardware
 //! and software. Load and free space are not recorded.
 
-use crate::{
-    hosts::{Contact, Elevation, HostFacts, HostSummary, Trust},
-    ids::OperationId,
-    operations::OperationState,
-    plural::format_bytes,
-    time::Timestamp,
-};
+use crate::hosts::{Contact, Elevation, HostFacts, HostSummary, Trust};
+use crate::ids::OperationId;
+use crate::operations::OperationState;
+use crate::plural::format_bytes;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::{fmt, str::FromStr};
+use std::fmt;
+use std::str::FromStr;
 
 /// The type of a host event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -248,11 +247,10 @@ fn sentence(parts: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        etcd::version::Version,
-        hosts::{HostKey, preflight::sample},
-        json_u64::JsonU64,
-    };
+    use crate::etcd::version::Version;
+    use crate::hosts::HostKey;
+    use crate::hosts::preflight::sample;
+    use crate::json_u64::JsonU64;
 
     fn key(n: &str) -> HostKey {
         HostKey { algorithm: "ssh-ed25519".into(), fingerprint: format!("SHA256:{n}"), public_key: n.into() }

@@ -1,7 +1,8 @@
 //! Jump host chains. A chain ends at a host that the console connects to directly, and has at most `MAX_JUMP_HOSTS`
 //! hosts. `remote` makes the SSH connections.
 
-use crate::{hosts::HostSummary, ids::HostId};
+use crate::hosts::HostSummary;
+use crate::ids::HostId;
 
 /// Maximum number of jump hosts between the console and a host.
 pub const MAX_JUMP_HOSTS: usize = 3;

@@ -3,11 +3,9 @@
 
 mod inventory;
 
-use crate::{
-    clusters::fleet::normalize_labels,
-    hosts::NewHost,
-    names::{SshTarget, check_name},
-};
+use crate::clusters::fleet::normalize_labels;
+use crate::hosts::NewHost;
+use crate::names::{SshTarget, check_name};
 use inventory::Inventory;
 use std::net::IpAddr;
 

@@ -11,13 +11,9 @@ mod source;
 pub use connectivity::{client_port_check, forwarding_check, port_check};
 pub use install::install_checks;
 
-use crate::{
-    hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, DiskLatency, HostFacts, HostSummary, Trust},
-    operations::{
-        install::Footprint,
-        plan::{Check, Verdict},
-    },
-};
+use crate::hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, DiskLatency, HostFacts, HostSummary, Trust};
+use crate::operations::install::Footprint;
+use crate::operations::plan::{Check, Verdict};
 
 /// Minimum free space in the data directory's file system.
 pub const MIN_DATA_FREE_BYTES: u64 = 1 << 30;
@@ -148,10 +144,8 @@ fn format_mib(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        sample::{facts, host},
-        *,
-    };
+    use super::sample::{facts, host};
+    use super::*;
 
     #[test]
     fn warns_if_selinux_will_enforce_after_a_reboot() {

@@ -1,7 +1,8 @@
 //! Additional SSH keys for logging in to hosts, and rotation of the console's own key. Contains only public keys. A
 //! private key is encrypted in the store or held by an SSH agent.
 
-use crate::{ids::SshKeyId, time::Timestamp};
+use crate::ids::SshKeyId;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// An SSH public key.

@@ -1,11 +1,9 @@
 //! Pending cleanup of a host that was unreachable when its member was removed. A task belongs to one removal and
 //! records the host's layout at that time. The host is inspected again before the task changes anything.
 
-use crate::{
-    clusters::Layout,
-    ids::{ClusterId, HostId, HostTaskId, OperationId},
-    time::Timestamp,
-};
+use crate::clusters::Layout;
+use crate::ids::{ClusterId, HostId, HostTaskId, OperationId};
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Pending cleanup for a removed member whose host was unreachable. When the host is reachable again, etcd is stopped

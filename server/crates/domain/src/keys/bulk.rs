@@ -2,11 +2,9 @@
 //! that was reviewed. No type here contains a value.
 
 use super::{Key, KeyMeta, ParseReport};
-use crate::{
-    ids::{ClusterId, KeyFileId},
-    json_u64::JsonU64,
-    time::Timestamp,
-};
+use crate::ids::{ClusterId, KeyFileId};
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Size limit of an uploaded key file. In etcdctl's format, a million 40-byte keys with 100-byte values take 262 MiB.

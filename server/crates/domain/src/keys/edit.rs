@@ -2,11 +2,9 @@
 //! be restored during the undo period.
 
 use super::{Key, KeyMeta, ValueView};
-use crate::{
-    ids::{KeyUndoId, LeaseId},
-    json_u64::JsonU64,
-    time::Timestamp,
-};
+use crate::ids::{KeyUndoId, LeaseId};
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The largest value that fits into etcd's default `--max-request-bytes` of 1.5 MiB. A cluster can have a higher limit,

@@ -2,10 +2,8 @@
 //! log or terminal would interpret.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use std::{
-    fmt::{self, Write as _},
-    str::FromStr,
-};
+use std::fmt::{self, Write as _};
+use std::str::FromStr;
 
 /// The longest key that the console writes. etcd limits only the request size.
 pub const MAX_KEY_BYTES: usize = 4096;

@@ -3,10 +3,8 @@
 //! evaluates them.
 
 use super::{Key, MAX_KEY_BYTES};
-use crate::{
-    auth::access::{Action, Role, allows},
-    ids::ClusterId,
-};
+use crate::auth::access::{Action, Role, allows};
+use crate::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 
 pub const MAX_RULES_PER_USER: usize = 100;

@@ -2,7 +2,10 @@
 //! written back, except for base64 and for text exactly as stored.
 
 use super::{Key, KeyMeta};
-use crate::{ids::MemberId, json_u64::JsonU64, operations::plan::DiffLine, time::Timestamp};
+use crate::ids::MemberId;
+use crate::json_u64::JsonU64;
+use crate::operations::plan::DiffLine;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The display format of a value.

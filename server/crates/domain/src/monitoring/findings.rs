@@ -14,7 +14,8 @@ pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
 pub use upkeep::{Disk, Inspection, expiring_certificates};
 
-use crate::{ClusterId, Timestamp, operations::OperationKind};
+use crate::operations::OperationKind;
+use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The urgency of a finding, worst last.

@@ -1,9 +1,7 @@
 //! Metric history of a cluster's members. `core::live` takes the samples and `store::history` keeps them.
 
-use crate::{
-    ids::{MemberId, OperationId},
-    time::Timestamp,
-};
+use crate::ids::{MemberId, OperationId};
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A measurement of one member.

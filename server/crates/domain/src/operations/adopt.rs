@@ -1,12 +1,10 @@
 //! Parameters for adopting a cluster. Adoption changes nothing on the hosts or in the cluster, and reports its findings
 //! as plan checks. Credentials are stored encrypted and referenced by ID.
 
-use crate::{
-    clusters::{ConnectionMode, Scheme},
-    ids::{HostId, SecretId},
-    names,
-    problem::FieldError,
-};
+use crate::clusters::{ConnectionMode, Scheme};
+use crate::ids::{HostId, SecretId};
+use crate::names;
+use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 
 const MAX_ENDPOINTS: usize = 16;

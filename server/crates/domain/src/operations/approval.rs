@@ -7,11 +7,9 @@
 //! The rule prevents mistakes and records both users in the audit log. It does not stop a console admin from creating a
 //! second account, although the audit log shows that. An account that was created after a request cannot decide it.
 
-use crate::{
-    ids::{ApprovalId, ClusterId, OperationId, UserId},
-    operations::plan::{OperationClass, PlanView},
-    time::Timestamp,
-};
+use crate::ids::{ApprovalId, ClusterId, OperationId, UserId};
+use crate::operations::plan::{OperationClass, PlanView};
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A request expires after one day.

@@ -1,11 +1,10 @@
 //! Scheduled defragmentation: its settings, and the rule that selects members.
 
-use crate::{
-    clusters::{ClusterView, MemberRole, MemberView, space::fragmentation},
-    ids::{MemberId, OperationId},
-    json_u64::JsonU64,
-    time::Timestamp,
-};
+use crate::clusters::space::fragmentation;
+use crate::clusters::{ClusterView, MemberRole, MemberView};
+use crate::ids::{MemberId, OperationId};
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Settings of a defragmentation schedule. A member is defragmented only if it reaches both thresholds.

@@ -1,14 +1,12 @@
 //! Parameters, defaults and validation for installing a cluster. The browser and the server both call `validate`.
 //! `operations::kinds::install_cluster` plans the steps.
 
-use crate::{
-    clusters::{ConnectionMode, DEFAULT_UNIT, Scheme},
-    etcd::version::Version,
-    ids::HostId,
-    json_u64::JsonU64,
-    names,
-    problem::FieldError,
-};
+use crate::clusters::{ConnectionMode, DEFAULT_UNIT, Scheme};
+use crate::etcd::version::Version;
+use crate::ids::HostId;
+use crate::json_u64::JsonU64;
+use crate::names;
+use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 

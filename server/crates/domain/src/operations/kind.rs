@@ -3,25 +3,24 @@
 //! The planner, authorization and the UI match on these enums without a wildcard, so a new kind does not compile until
 //! each of them handles it.
 
-use crate::{
-    backups::snapshots::{RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams},
-    clusters::space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams},
-    etcd::auth::AuthenticationParams,
-    hosts::{ssh_key::RotateSshKeyParams, task::FinishRemovalParams},
-    ids::{HostId, SnapshotId},
-    keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode},
-    operations::{
-        adopt::AdoptParams,
-        install::{InstallMember, InstallParams},
-        membership::{
-            AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
-            SettingsParams, ShrinkParams, UninstallParams, UpdateUrlsParams,
-        },
-        plan::OperationClass,
-        tls::{RenewParams, TlsParams},
-        upgrade::UpgradeParams,
-    },
+use crate::backups::snapshots::{
+    RecoverySource, RescueParams, RestoreInPlaceParams, RestoreNewParams, RevertRestoreParams,
 };
+use crate::clusters::space::{CompactParams, DefragmentParams, ReclaimSpaceParams, RepairCorruptionParams};
+use crate::etcd::auth::AuthenticationParams;
+use crate::hosts::ssh_key::RotateSshKeyParams;
+use crate::hosts::task::FinishRemovalParams;
+use crate::ids::{HostId, SnapshotId};
+use crate::keys::{CopyKeysParams, DeleteKeysParams, ImportKeysParams, ImportMode};
+use crate::operations::adopt::AdoptParams;
+use crate::operations::install::{InstallMember, InstallParams};
+use crate::operations::membership::{
+    AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
+    SettingsParams, ShrinkParams, UninstallParams, UpdateUrlsParams,
+};
+use crate::operations::plan::OperationClass;
+use crate::operations::tls::{RenewParams, TlsParams};
+use crate::operations::upgrade::UpgradeParams;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -6,16 +6,15 @@ mod urls;
 
 pub use urls::{UpdateUrlsParams, listen_urls};
 
-use crate::{
-    etcd::{settings, version::Version},
-    ids::{ClusterId, HostId, MemberId},
-    json_u64::JsonU64,
-    names,
-    operations::install::{
-        BinarySource, InstallMember, check_download_url, check_members, check_raft_timing, check_range,
-    },
-    problem::FieldError,
+use crate::etcd::settings;
+use crate::etcd::version::Version;
+use crate::ids::{ClusterId, HostId, MemberId};
+use crate::json_u64::JsonU64;
+use crate::names;
+use crate::operations::install::{
+    BinarySource, InstallMember, check_download_url, check_members, check_raft_timing, check_range,
 };
+use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -33,7 +33,9 @@ impl Progress {
 
     /// Applies one log entry. An entry in an invalid order returns an error and changes nothing.
     pub fn apply(&mut self, step: usize, kind: LogKind) -> Result<(), String> {
-        use {LogKind as K, OperationState as O, StepState as S};
+        use LogKind as K;
+        use OperationState as O;
+        use StepState as S;
         let invalid_entry = |progress: &Self| {
             format!(
                 "invalid log entry {} for step {step} in state {} ({:?})",
@@ -146,8 +148,9 @@ pub fn available_actions(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use LogKind as K;
+    use OperationState as O;
     use proptest::prelude::*;
-    use {LogKind as K, OperationState as O};
 
     fn replay(steps: usize, entries: &[(usize, K)]) -> Result<Progress, String> {
         let mut progress = Progress::new(steps);

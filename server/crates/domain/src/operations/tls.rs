@@ -1,6 +1,7 @@
 //! Parameters of the operations that change a cluster's certificates.
 
-use crate::{ClusterId, Timestamp, pki::CertificateInfo};
+use crate::pki::CertificateInfo;
+use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Parameters of `enable_tls` and `rotate_ca`.

@@ -1,6 +1,8 @@
 //! Changing a cluster's etcd version: the parameters, and the releases that lead from one version to another.
 
-use crate::{etcd::version::Version, ids::ClusterId, operations::install::BinarySource};
+use crate::etcd::version::Version;
+use crate::ids::ClusterId;
+use crate::operations::install::BinarySource;
 use serde::{Deserialize, Serialize};
 
 /// The oldest release from which the console upgrades.

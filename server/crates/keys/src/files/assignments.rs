@@ -1,7 +1,8 @@
 //! Reads `.env` and Java properties files. Variables are never expanded: the usual libraries would substitute the
 //! console's own environment.
 
-use super::{BACKSLASH_ADVICE, ImportError, read::Sink};
+use super::read::Sink;
+use super::{BACKSLASH_ADVICE, ImportError};
 use quorate_domain::keys::ParseWarningKind;
 
 /// Numbers the lines of a text with LF, CRLF or CR line ends.

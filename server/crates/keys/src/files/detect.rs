@@ -1,14 +1,9 @@
 //! Detects the format of an import file from its beginning. There is no fallback format: an unknown file is refused.
 
-use super::{
-    ImportError,
-    read::{decode, is_base64_text},
-    table,
-};
-use crate::forms::{
-    json::{Token, tokens},
-    plain_text,
-};
+use super::read::{decode, is_base64_text};
+use super::{ImportError, table};
+use crate::forms::json::{Token, tokens};
+use crate::forms::plain_text;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
 
 /// Beginnings of files that are often uploaded by mistake, with the message for each.

@@ -1,8 +1,10 @@
 //! The serialized form of one record. A value is written as text if it round-trips unchanged, otherwise as base64.
 
 use super::{ImportError, KeyRecord};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_domain::{ids::LeaseId, json_u64::JsonU64};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_domain::ids::LeaseId;
+use quorate_domain::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 

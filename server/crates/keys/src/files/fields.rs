@@ -1,12 +1,12 @@
 //! Builds a record from the named fields of a JSON object or a YAML map.
 
-use super::{BACKSLASH_ADVICE, ImportError, KeyRecord, read::Sink};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_domain::{
-    ids::LeaseId,
-    json_u64::JsonU64,
-    keys::{Key, ParseWarningKind},
-};
+use super::read::Sink;
+use super::{BACKSLASH_ADVICE, ImportError, KeyRecord};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_domain::ids::LeaseId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, ParseWarningKind};
 
 /// The error for a record of the wrong shape.
 pub(super) const SHAPE_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";

@@ -1,20 +1,17 @@
 //! Streams JSON records from lists, range responses and sequences of objects such as NDJSON. This module only finds
 //! where each record ends, so that one record is in memory at a time. serde_json parses the record.
 
-use super::{
-    ImportError,
-    fields::{Dialect, Fields, SHAPE_ERROR},
-    input::{line_breaks, utf8},
-    read::Sink,
-};
+use super::ImportError;
+use super::fields::{Dialect, Fields, SHAPE_ERROR};
+use super::input::{line_breaks, utf8};
+use super::read::Sink;
 use crate::forms::json::parse;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
-use serde::{
-    Deserialize, Deserializer,
-    de::{Error as _, MapAccess, Visitor},
-};
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use std::{fmt, io::BufRead};
+use std::fmt;
+use std::io::BufRead;
 
 /// Reads all records. With `responses`, a top-level object is a range response and not a record.
 pub(super) fn records(

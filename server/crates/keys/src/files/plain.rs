@@ -1,7 +1,9 @@
 //! Reads the plain output of `etcdctl get`: a key line, then a value line. Nothing marks a value with several lines, so
 //! every key line is checked for signs that the alternation has slipped.
 
-use super::{ImportError, detect::is_name, read::Sink};
+use super::ImportError;
+use super::detect::is_name;
+use super::read::Sink;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, ParseWarningKind};
 use std::io::{BufRead, Read as _};
 

@@ -1,18 +1,18 @@
 //! Reads an import file: chooses the parser, then decodes, bounds and inspects the records that the parser finds.
 
-use super::{
-    ImportError, KeyRecord, assignments, at_record, detect, fields::Dialect, input, json, plain, table, tree, yaml,
-};
-use crate::{bulk, forms::plain_text};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use super::fields::Dialect;
+use super::{ImportError, KeyRecord, assignments, at_record, detect, input, json, plain, table, tree, yaml};
+use crate::bulk;
+use crate::forms::plain_text;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use encoding_rs::WINDOWS_1252;
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{
-        ImportDecoding, ImportFormat, ImportOptions, Key, MAX_FILE_BYTES, ParseReport, ParseWarning, ParseWarningKind,
-    },
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{
+    ImportDecoding, ImportFormat, ImportOptions, Key, MAX_FILE_BYTES, ParseReport, ParseWarning, ParseWarningKind,
 };
-use std::{borrow::Cow, io::Read};
+use std::borrow::Cow;
+use std::io::Read;
 
 /// Passes each record of a file to `emit`, in file order. `name` is the file name, which helps to detect the format.
 ///

@@ -1,6 +1,9 @@
 //! Reads CSV and TSV as spreadsheets save them.
 
-use super::{ImportError, detect::is_name, input::line_breaks, read::Sink};
+use super::ImportError;
+use super::detect::is_name;
+use super::input::line_breaks;
+use super::read::Sink;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use quorate_domain::keys::{ImportFormat, ParseWarningKind};
 use std::io::Read;

@@ -1,14 +1,13 @@
 //! A JSON or YAML document in memory, and how its nested maps become keys.
 
-use super::{
-    ImportError,
-    input::{expansion_limit, line_breaks},
-    json::{Position, content},
-    read::Sink,
-};
+use super::ImportError;
+use super::input::{expansion_limit, line_breaks};
+use super::json::{Position, content};
+use super::read::Sink;
 use crate::forms::json::{Token, parse, tokens};
 use quorate_domain::keys::{MAX_KEY_BYTES, ParseWarningKind};
-use std::{borrow::Cow, rc::Rc};
+use std::borrow::Cow;
+use std::rc::Rc;
 
 /// Bounds recursion, including the recursion that drops a tree.
 pub(super) const DEPTH_MAX: usize = 64;

@@ -1,9 +1,7 @@
 //! Writes key files record by record. It never seeks back, so an export of any size can be streamed.
 
-use super::{
-    FileFormat, KeyRecord,
-    entry::{EtcdctlKv, RecordEntry},
-};
+use super::entry::{EtcdctlKv, RecordEntry};
+use super::{FileFormat, KeyRecord};
 use serde::Serialize;
 use std::io::{self, Write};
 

@@ -1,19 +1,15 @@
 //! Reads YAML lists of records and YAML maps. An alias is charged at its expanded size but never copied.
 
-use super::{
-    ImportError,
-    fields::{Dialect, Fields, SHAPE_ERROR},
-    read::{Sink, decode, expansion_error},
-    tree::{self, Content, Node},
-};
+use super::ImportError;
+use super::fields::{Dialect, Fields, SHAPE_ERROR};
+use super::read::{Sink, decode, expansion_error};
+use super::tree::{self, Content, Node};
 use crate::forms::yaml::{events, reason};
 use granit_parser::{Event, ScalarStyle, Tag};
 use quorate_domain::keys::ImportDecoding;
-use std::{
-    borrow::Cow,
-    collections::{HashMap, HashSet},
-    rc::Rc,
-};
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
 
 /// The size charged for a node besides its text, so that aliases of empty nodes are bounded too.
 const NODE_SIZE: u64 = 8;

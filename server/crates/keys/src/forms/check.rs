@@ -1,7 +1,8 @@
 //! Validates the syntax of a value before it is saved. Error messages give a position and never quote the value.
 
 use super::{json, yaml};
-use quorate_domain::{keys::Syntax, problem::FieldError};
+use quorate_domain::keys::Syntax;
+use quorate_domain::problem::FieldError;
 
 /// Checks that `value` has the given syntax. An error is attached to the field `value` and gives the line and column.
 pub fn check(value: &[u8], syntax: Syntax) -> Result<(), FieldError> {

@@ -1,7 +1,8 @@
 //! Decompresses gzip values, with a limit on the output size.
 
 use flate2::read::MultiGzDecoder;
-use std::{borrow::Cow, io::Read};
+use std::borrow::Cow;
+use std::io::Read;
 
 const MAX_DECOMPRESSED_BYTES: u64 = 4 * 1024 * 1024;
 /// The two gzip ID bytes and the only compression method (RFC 1952).

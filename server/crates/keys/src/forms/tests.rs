@@ -1,11 +1,10 @@
 use super::*;
 use crate::index::meta_of;
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use proptest::prelude::*;
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{Key, Syntax},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, Syntax};
 use quorate_etcd::Pair;
 use std::io::Write as _;
 

@@ -1,10 +1,8 @@
 //! Converts JSON to the lines of a tree view, in document order and limited in count and size. The children of a
 //! collection are counted in full even if their lines are omitted.
 
-use super::{
-    json::{Token, tokens},
-    truncate_text,
-};
+use super::json::{Token, tokens};
+use super::truncate_text;
 use quorate_domain::keys::TreeLine;
 
 /// How many bytes of a name or scalar are shown.

@@ -167,7 +167,8 @@ fn read_length(data: &mut &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::{collection::btree_map, collection::vec, prelude::*};
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
 
     fn meta() -> impl Strategy<Value = IndexedMeta> {
         let number = || prop_oneof![0..1000_u64, any::<u64>()];

@@ -1,12 +1,10 @@
 //! Applies watch events to an index. Each affected block is decoded and encoded at most once per batch. A key only
 //! moves to a newer revision, and events before the index's revision are ignored as already applied.
 
-use super::{
-    BLOCK_KEYS, KeyIndex, MAX_BLOCK_BYTES, MAX_BLOCK_KEYS, MIN_BLOCK_KEYS,
-    block::{Block, DecodedKeys, IndexedMeta},
-    indexed_meta_of,
-};
-use quorate_domain::{Timestamp, keys::Key};
+use super::block::{Block, DecodedKeys, IndexedMeta};
+use super::{BLOCK_KEYS, KeyIndex, MAX_BLOCK_BYTES, MAX_BLOCK_KEYS, MIN_BLOCK_KEYS, indexed_meta_of};
+use quorate_domain::Timestamp;
+use quorate_domain::keys::Key;
 use quorate_etcd::WatchedEvent;
 
 /// A change without the value.

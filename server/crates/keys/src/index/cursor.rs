@@ -1,10 +1,8 @@
 //! A cursor over the keys of an index. It is positioned on a key or past the last key. The current block stays decoded,
 //! so moving within it is cheap.
 
-use super::{
-    KeyIndex,
-    block::{DecodedKeys, IndexedMeta},
-};
+use super::KeyIndex;
+use super::block::{DecodedKeys, IndexedMeta};
 
 /// A block and an offset within it. Past the last key, it is the number of blocks and 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,12 +1,11 @@
 //! Lists a page of the keys and folders under a prefix. The cost depends on the number of entries: folders are skipped,
 //! and their keys are counted per block. Keys that are not visible are neither listed nor counted.
 
-use super::{Child, KeyIndex, child, cursor::IndexCursor, skip_after};
+use super::cursor::IndexCursor;
+use super::{Child, KeyIndex, child, skip_after};
 use crate::visible::{KeyRange, VisibleKeys, clip};
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyEntry, KeyQuery, MAX_PAGE_SIZE};
 
 struct PageBuilder<'a> {
     index: &'a KeyIndex,

@@ -1,15 +1,13 @@
 //! Searches an index. Each call scans keys in order and returns a cursor for the next call. A call scans at least one
 //! block, so a search finishes however often it is interrupted.
 
-use super::{ChangedSince, KeyIndex, MAX_BLOCK_KEYS, block::IndexedMeta, cursor::IndexCursor};
-use crate::{
-    matcher::Matcher,
-    visible::{VisibleKeys, clip},
-};
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{Hit, Key, KeySearch, SearchPage},
-};
+use super::block::IndexedMeta;
+use super::cursor::IndexCursor;
+use super::{ChangedSince, KeyIndex, MAX_BLOCK_KEYS};
+use crate::matcher::Matcher;
+use crate::visible::{VisibleKeys, clip};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Hit, Key, KeySearch, SearchPage};
 
 const DEFAULT_HIT_LIMIT: u32 = 100;
 const MAX_HIT_LIMIT: u32 = 1000;

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::{Matcher, VisibleKeys};
-use proptest::{collection::vec, prelude::*};
+use proptest::collection::vec;
+use proptest::prelude::*;
 use quorate_domain::keys::{KeyEntry, KeyQuery, KeySearch, MatchMode};
 use quorate_etcd::WatchedEvent;
 use std::collections::BTreeMap;

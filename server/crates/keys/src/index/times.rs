@@ -4,7 +4,9 @@
 //! revision can have been written. A search for recent changes therefore misses none, and has a note if it may include
 //! many more. There are at most `MAX_MARKS`, and old marks are thinned out first.
 
-use quorate_domain::{Timestamp, backups::snapshots::current_history, json_u64::JsonU64};
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::current_history;
+use quorate_domain::json_u64::JsonU64;
 
 /// About 300 KiB.
 const MAX_MARKS: usize = 20_000;

@@ -3,7 +3,8 @@
 
 use super::{PROTOBUF_PREFIX, Unknown};
 use crate::forms::decompress;
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage, Value};
 use quorate_domain::Timestamp;
@@ -116,15 +117,16 @@ fn rfc3339(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::TypeMeta, *};
-    use crate::{diff, forms::render};
+    use super::super::TypeMeta;
+    use super::*;
+    use crate::diff;
+    use crate::forms::render;
     use proptest::prelude::*;
-    use quorate_domain::{
-        json_u64::JsonU64,
-        keys::{Key, KeyMeta, ValueFormat, ValueView},
-        operations::plan::DiffChange,
-    };
-    use std::{fs, path::Path};
+    use quorate_domain::json_u64::JsonU64;
+    use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
+    use quorate_domain::operations::plan::DiffChange;
+    use std::fs;
+    use std::path::Path;
 
     const SERVICE: &[u8] = include_bytes!("../../tests/kubernetes/service.pb");
 

@@ -1,15 +1,18 @@
 //! Keeps an index up to date from a watch. Changes are applied in order, on a blocking thread. A quiet watch gets a
 //! progress request, and is abandoned if the member does not respond.
 
-use super::{IndexSource, SharedIndex, list::task_failure, task::IndexFailure};
+use super::list::task_failure;
+use super::task::IndexFailure;
+use super::{IndexSource, SharedIndex};
 use crate::index::IndexChange;
-use quorate_domain::{Timestamp, json_u64::JsonU64};
+use quorate_domain::Timestamp;
+use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{KeyWatch, WatchBatch};
-use std::{convert::Infallible, sync::Arc, time::Duration};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep_until, timeout_at},
-};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// How long a watch may be quiet before progress is requested.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(30);

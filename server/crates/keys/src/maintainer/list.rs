@@ -4,17 +4,15 @@
 //! with a memory limit. Only the first page makes etcd count all keys, which gives the expected total. Later pages are
 //! limited to a key window.
 
-use super::{
-    IndexSlot, IndexSource, SharedIndex,
-    task::{IndexFailure, REQUEST_TIMEOUT, all_keys_from},
-};
+use super::task::{IndexFailure, REQUEST_TIMEOUT, all_keys_from};
+use super::{IndexSlot, IndexSource, SharedIndex};
 use crate::index::{IndexChange, KeyIndex};
-use quorate_domain::{Timestamp, json_u64::JsonU64, keys::IndexPhase};
-use quorate_etcd::{
-    EtcdError, KeyWatch, MemberClient, Range, RangeEnd, RangeReply, WatchBatch,
-    pager::PageSize,
-    window::{Window, next_start},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::IndexPhase;
+use quorate_etcd::pager::PageSize;
+use quorate_etcd::window::{Window, next_start};
+use quorate_etcd::{EtcdError, KeyWatch, MemberClient, Range, RangeEnd, RangeReply, WatchBatch};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 

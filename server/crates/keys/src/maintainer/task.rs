@@ -7,7 +7,8 @@ use super::{IndexSlot, IndexSource, SharedIndex, follow, list};
 use crate::index::meta_of;
 use quorate_domain::keys::{IndexPhase, Key, KeyMeta};
 use quorate_etcd::{EtcdError, KeyWatch, MemberClient, Range, RangeEnd, WatchEnd, WatchRange};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The first delay between attempts to reach a member.

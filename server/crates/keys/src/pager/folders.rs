@@ -2,15 +2,12 @@
 //! skipped, so a page takes at most about twenty requests regardless of folder sizes. A folder has a count only if all
 //! of its keys were read.
 
-use super::{PartialPage, range_client::RangeClient};
-use crate::{
-    index::{Child, child, meta_of, skip_after},
-    visible::{KeyRange, clip},
-};
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{Key, KeyEntry, KeyQuery},
-};
+use super::PartialPage;
+use super::range_client::RangeClient;
+use crate::index::{Child, child, meta_of, skip_after};
+use crate::visible::{KeyRange, clip};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyEntry, KeyQuery};
 use quorate_etcd::{EtcdError, Pair};
 
 /// The request limit while there may be folders to skip.

@@ -2,21 +2,17 @@
 //! responses, so responses stay near a target size. A scan stops at its byte budget or deadline and returns a cursor.
 
 use super::range_client::RangeClient;
-use crate::{
-    index::{ChangedSince, MetaFilter, hit_limit, indexed_meta_of, join_notes, meta_of},
-    matcher::Matcher,
-    visible::{VisibleKeys, clip},
-};
-use quorate_domain::{
-    json_u64::JsonU64,
-    keys::{Hit, Key, KeySearch, SearchPage},
-};
-use quorate_etcd::{
-    EtcdError, MemberClient, Pair,
-    pager::{PageSize, RangePager, reduced_limit},
-};
-use std::{sync::Arc, time::Duration};
-use tokio::{task::spawn_blocking, time::Instant};
+use crate::index::{ChangedSince, MetaFilter, hit_limit, indexed_meta_of, join_notes, meta_of};
+use crate::matcher::Matcher;
+use crate::visible::{VisibleKeys, clip};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Hit, Key, KeySearch, SearchPage};
+use quorate_etcd::pager::{PageSize, RangePager, reduced_limit};
+use quorate_etcd::{EtcdError, MemberClient, Pair};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 const KEYS_ONLY_PAGE: PageSize = PageSize { bytes: 8 << 20, max_growth: 4, max_keys: 20_000 };
 /// Fewer keys per page, because large values may follow many small ones.

@@ -3,17 +3,13 @@
 
 mod support;
 
-use quorate_domain::{
-    Timestamp,
-    json_u64::JsonU64,
-    keys::{IndexPhase, Key, KeySearch, MatchMode},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, Key, KeySearch, MatchMode};
 use quorate_etcd::{GuardedTxn, PutLease, RawCredentials, Write};
 use quorate_keys::{IndexMaintainer, IndexMemoryBudget, Matcher, VisibleKeys, pager};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd},
-    until::until,
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd};
+use quorate_testkit::until::until;
 use std::sync::Arc;
 use support::{
     Churn, TestIndexSource, compact, etcd_entries, fill, indexed_keys, put, query, read_all_keys, wait_until_live,

@@ -2,21 +2,15 @@
 //! stop before any comparison.
 
 use async_trait::async_trait;
-use quorate_domain::{
-    LeaseId, Timestamp,
-    json_u64::JsonU64,
-    keys::{IndexPhase, Key, KeyEntry, KeyMeta, KeyQuery},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{IndexPhase, Key, KeyEntry, KeyMeta, KeyQuery};
+use quorate_domain::{LeaseId, Timestamp};
 use quorate_etcd::{GuardedTxn, MemberClient, PutLease, Range, RangeEnd, Write};
 use quorate_keys::{IndexMaintainer, IndexSource, KeyIndex, VisibleKeys, pager};
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until,
-};
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicBool, AtomicU64, Ordering},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 
 /// Provides the first reachable member, or none while it is closed.

@@ -1,6 +1,7 @@
 //! The TLS files that a member's configuration names. Private keys never leave the host.
 
-use crate::{config::MemberConfig, steps::files::Ownership};
+use crate::config::MemberConfig;
+use crate::steps::files::Ownership;
 use quorate_domain::pki::CertificateInfo;
 use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;

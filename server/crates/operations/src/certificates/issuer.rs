@@ -2,12 +2,10 @@
 
 use super::TlsFiles;
 use crate::effect::Issuer;
-use quorate_domain::{
-    Timestamp,
-    names::is_loopback,
-    operations::plan::{Check, Verdict},
-    pki::{CaSlot, CertificateInfo, ClusterPki, Validity},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::names::is_loopback;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki, Validity};
 
 /// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a
 /// running member. An uploaded certificate takes precedence over the CA until it is about to expire.
@@ -57,10 +55,8 @@ fn check_usable(info: &CertificateInfo, files: &TlsFiles, now: Timestamp) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        certificates::{Side, TrustFile},
-        steps::files::Ownership,
-    };
+    use crate::certificates::{Side, TrustFile};
+    use crate::steps::files::Ownership;
     use quorate_pki::{Authority, inspect};
 
     const NOW: Timestamp = Timestamp(1_800_000_000_000);

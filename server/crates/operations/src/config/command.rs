@@ -1,10 +1,8 @@
 //! The path from `ExecStart=` to etcd's arguments: systemd's variable expansion, then wrappers such as `bash -c` and
 //! `env`.
 
-use super::{
-    text::{assignment, file_name, is_variable},
-    unit,
-};
+use super::text::{assignment, file_name, is_variable};
+use super::unit;
 use std::collections::BTreeMap;
 
 type Variables = BTreeMap<String, String>;

@@ -2,9 +2,8 @@
 //! exactly the requested settings is used, so precedence and quoting are decided by the same code that reads a
 //! configuration.
 
-use super::{
-    ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline, resolve::variable_of, text, unit, yaml,
-};
+use super::resolve::variable_of;
+use super::{ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline, text, unit, yaml};
 
 /// Sorts after other drop-ins, so that it overrides them.
 const OVERRIDE_NAME: &str = "zz-quorate.conf";

@@ -1,14 +1,10 @@
 //! Reads a configuration from a host. It uses the files on disk, so etcd does not have to run.
 
-use super::{
-    ConfigFile, FileRole, MemberConfig,
-    resolve::{Context, Unresolved, resolve},
-    write::absent_marker,
-};
-use crate::steps::{
-    current_and_legacy,
-    files::{Ownership, backup_path},
-};
+use super::resolve::{Context, Unresolved, resolve};
+use super::write::absent_marker;
+use super::{ConfigFile, FileRole, MemberConfig};
+use crate::steps::current_and_legacy;
+use crate::steps::files::{Ownership, backup_path};
 use quorate_remote::{Command, Host, RemoteError};
 use std::time::Duration;
 

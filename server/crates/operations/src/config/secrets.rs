@@ -1,8 +1,10 @@
 //! Keeps the values of private variables out of plans and pages. An environment file can hold anything, such as
 //! `ETCDCTL_USER=root:password`, so a variable is private unless it is known to be harmless.
 
-use super::{ConfigFile, FileRole, MemberConfig, edit::without_variable, env_file, text, unit};
-use std::{collections::BTreeSet, ops::Range};
+use super::edit::without_variable;
+use super::{ConfigFile, FileRole, MemberConfig, env_file, text, unit};
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// Replaces the rest of a line. `write` restores the line on the host.
 const HIDDEN: &str = "<hidden>";

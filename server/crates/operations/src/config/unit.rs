@@ -1,10 +1,9 @@
 //! Unit files and drop-ins, as systemd.syntax(7) and systemd.unit(5) define them.
 
-use super::{
-    resolve::Context,
-    text::{assignment, double_quoted, insert_line, is_comment, is_plain, lines, remove_word, splice},
-};
-use std::{iter::repeat_n, ops::Range};
+use super::resolve::Context;
+use super::text::{assignment, double_quoted, insert_line, is_comment, is_plain, lines, remove_word, splice};
+use std::iter::repeat_n;
+use std::ops::Range;
 
 /// Stands in for the line breaks and comments within a continued line, so that offsets still match the file.
 const FILLER: char = '\0';

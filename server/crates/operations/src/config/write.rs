@@ -1,11 +1,9 @@
 //! Turns the difference between two configurations into actions on the host.
 
 use super::{ConfigFile, FileRole, MemberConfig, text};
-use crate::{
-    effect::{Action, Condition, Effect, Run},
-    service::systemd,
-    steps::{ReversibleActions, files, undo_dir},
-};
+use crate::effect::{Action, Condition, Effect, Run};
+use crate::service::systemd;
+use crate::steps::{ReversibleActions, files, undo_dir};
 
 /// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the
 /// next line there that starts with the same text.

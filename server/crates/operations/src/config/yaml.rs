@@ -1,7 +1,8 @@
 //! etcd's YAML configuration file. A YAML library reads it. Edits are made line by line, to keep comments and order.
 
 use super::text::{double_quoted, insert_line, is_plain, lines, newline, splice};
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use yaml_serde::Value;
 
 const CLIENT: &str = "client-transport-security";

@@ -2,20 +2,17 @@
 //! addresses, and last by resolving the member's host names.
 
 use super::{EtcdServer, command_output, installed_servers, processes};
-use crate::{
-    context::Planner,
-    membership::{addresses_of, has_address, host_of},
-    route,
-};
+use crate::context::Planner;
+use crate::membership::{addresses_of, has_address, host_of};
+use crate::route;
 use futures::{StreamExt, stream};
-use quorate_domain::{
-    HostId,
-    clusters::{Layout, is_local_url},
-    hosts::{HostSummary, Trust},
-    names::{is_loopback, split_url},
-};
+use quorate_domain::HostId;
+use quorate_domain::clusters::{Layout, is_local_url};
+use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::names::{is_loopback, split_url};
 use quorate_remote::Command;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The maximum number of unused hosts to search for a member whose address matches no host.

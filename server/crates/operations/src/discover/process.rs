@@ -1,7 +1,8 @@
 //! Interprets what `/proc` reports about etcd processes. Has no I/O.
 
 use crate::config::{FileRole, MemberConfig, process_settings};
-use quorate_domain::{clusters::Layout, names::split_url};
+use quorate_domain::clusters::Layout;
+use quorate_domain::names::split_url;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Prints NUL-terminated `key=value` records for each etcd process that listens on a TCP port, which excludes `etcd

@@ -1,12 +1,10 @@
 //! A change to a cluster's record in the inventory.
 
 use super::{Action, Effect};
-use quorate_domain::{
-    SecretId,
-    clusters::{ClusterMemberRecord, Scheme},
-    etcd::version::Version,
-    json_u64::JsonU64,
-};
+use quorate_domain::SecretId;
+use quorate_domain::clusters::{ClusterMemberRecord, Scheme};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
 /// The properties to replace; the others keep their values.

@@ -1,6 +1,8 @@
 //! Host cleanup that is pending after a member removal.
 
-use quorate_domain::{HostId, clusters::Layout, hosts::task::HostTask};
+use quorate_domain::HostId;
+use quorate_domain::clusters::Layout;
+use quorate_domain::hosts::task::HostTask;
 use serde::{Deserialize, Serialize};
 
 /// The cleanup of a removed member's host: stop and disable etcd, and move its data aside.

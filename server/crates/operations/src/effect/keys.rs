@@ -3,11 +3,9 @@
 //! They name ranges, revisions and files, but never contain values. Every call is idempotent, so an interrupted call
 //! can be repeated.
 
-use quorate_domain::{
-    KeyFileId, OperationId,
-    json_u64::JsonU64,
-    keys::{ImportMode, Key},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ImportMode, Key};
+use quorate_domain::{KeyFileId, OperationId};
 use serde::{Deserialize, Serialize};
 
 /// A plan's reference to a key file. Files that the operation creates are named after its ID, which is unknown at

@@ -4,10 +4,9 @@
 //! decides whether the change is safe.
 
 use crate::observe::Observation;
-use quorate_domain::{
-    MemberId,
-    clusters::{MemberRole, quorum::MembershipChange},
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::MemberRole;
+use quorate_domain::clusters::quorum::MembershipChange;
 use serde::{Deserialize, Serialize};
 
 /// Describes an etcd bug that affects peer URL updates.

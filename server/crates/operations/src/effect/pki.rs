@@ -1,7 +1,8 @@
 //! Work with CAs and certificates. An effect names a CA by its slot, so no key enters a plan.
 
 use super::{Action, Effect};
-use quorate_domain::{SecretId, pki::CaSlot};
+use quorate_domain::SecretId;
+use quorate_domain::pki::CaSlot;
 use serde::{Deserialize, Serialize};
 
 /// The source of a member certificate.

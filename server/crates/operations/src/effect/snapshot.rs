@@ -2,7 +2,9 @@
 //! stored.
 
 use super::ClusterTarget;
-use quorate_domain::{HostId, SnapshotId, backups::snapshots::Snapshot, json_u64::JsonU64};
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{HostId, SnapshotId};
 use serde::{Deserialize, Serialize};
 
 /// A plan's reference to a snapshot.

@@ -4,16 +4,17 @@
 //! restart.
 
 use super::{Engine, output, step_index};
-use crate::{
-    effect::LaneLocation,
-    error::OperationError,
-    executor::{CancelCheck, LaneWork, OutputSink, StepContext},
-    plan::Lane,
-};
-use futures::{FutureExt, future::join_all};
-use quorate_domain::{OperationId, operations::OperationState};
+use crate::effect::LaneLocation;
+use crate::error::OperationError;
+use crate::executor::{CancelCheck, LaneWork, OutputSink, StepContext};
+use crate::plan::Lane;
+use futures::FutureExt;
+use futures::future::join_all;
+use quorate_domain::OperationId;
+use quorate_domain::operations::OperationState;
 use quorate_store::{NewOutput, OperationRow};
-use std::{fmt, sync::Arc};
+use std::fmt;
+use std::sync::Arc;
 
 pub(super) enum StepError {
     Failed(String),

@@ -4,10 +4,8 @@ use crate::context::EngineEvents;
 use quorate_domain::OperationId;
 use quorate_store::{NewOutput, Store};
 use std::sync::Arc;
-use tokio::{
-    sync::mpsc::{self, UnboundedReceiver, UnboundedSender},
-    task::JoinHandle,
-};
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::task::JoinHandle;
 
 /// A background task that writes lines until all senders are dropped.
 pub(super) struct OutputWriter {

@@ -3,19 +3,17 @@
 //! A soak changes nothing on hosts. Its result is informational and blocks nothing.
 
 use super::{Engine, parse_plan};
-use crate::{
-    error::OperationError,
-    executor::{StepContext, StepExecutor},
-    plan::Plan,
-};
-use futures::{FutureExt, future::ready};
-use quorate_domain::{
-    OperationId,
-    audit::AuditOutcome,
-    operations::{OperationState, Progress},
-};
+use crate::error::OperationError;
+use crate::executor::{StepContext, StepExecutor};
+use crate::plan::Plan;
+use futures::FutureExt;
+use futures::future::ready;
+use quorate_domain::OperationId;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::operations::{OperationState, Progress};
 use quorate_store::{NewAudit, OperationRow, Tx};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 const SOAK_DURATION: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

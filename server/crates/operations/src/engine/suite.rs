@@ -4,25 +4,19 @@
 //! tests cover hosts and etcd.
 
 use super::Engine;
-use crate::{
-    context::{EngineEvents, Planner},
-    effect::{LaneLocation, Run},
-    error::OperationError,
-    executor::{Executor, LaneWork, StepContext},
-    plan::Plan,
-};
+use crate::context::{EngineEvents, Planner};
+use crate::effect::{LaneLocation, Run};
+use crate::error::OperationError;
+use crate::executor::{Executor, LaneWork, StepContext};
+use crate::plan::Plan;
 use async_trait::async_trait;
-use quorate_domain::{
-    ClusterId, HostId, OperationId,
-    hosts::{HostSummary, Trust},
-    operations::{LogEntry, LogKind, OperationAction, OperationState, OutputLine, Progress},
-};
+use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::operations::{LogEntry, LogKind, OperationAction, OperationState, OutputLine, Progress};
+use quorate_domain::{ClusterId, HostId, OperationId};
 use quorate_remote::{ConsoleKey, HostPool};
 use quorate_store::Store;
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 mod cancel;

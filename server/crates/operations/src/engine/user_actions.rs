@@ -4,10 +4,8 @@
 
 use super::{Engine, runnable_plan, step_index};
 use crate::error::OperationError;
-use quorate_domain::{
-    OperationId,
-    operations::{LogEntry, LogKind, OperationAction, Progress, available_actions},
-};
+use quorate_domain::OperationId;
+use quorate_domain::operations::{LogEntry, LogKind, OperationAction, Progress, available_actions};
 use quorate_store::{OperationRow, Tx};
 
 impl Engine {

@@ -1,11 +1,9 @@
 //! Clears the alarms of a restored cluster that is not open to clients yet.
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, LaneLocation},
-    error::OperationError,
-    steps::restore::processing_seconds,
-};
+use crate::effect::{ClusterTarget, LaneLocation};
+use crate::error::OperationError;
+use crate::steps::restore::processing_seconds;
 use quorate_domain::clusters::{CORRUPT, NOSPACE};
 use quorate_etcd::{Alarm, EtcdError, MemberClient, StatusReply};
 use std::time::Duration;

@@ -2,14 +2,10 @@
 //! response.
 
 use super::StepExecutor;
-use crate::{
-    effect::{AuthCall, ClusterTarget, LaneLocation},
-    error::OperationError,
-};
-use quorate_domain::{
-    SecretId,
-    etcd::auth::{EtcdUser, ROOT},
-};
+use crate::effect::{AuthCall, ClusterTarget, LaneLocation};
+use crate::error::OperationError;
+use quorate_domain::SecretId;
+use quorate_domain::etcd::auth::{EtcdUser, ROOT};
 use quorate_etcd::{EtcdError, MemberClient};
 use secrecy::SecretString;
 use std::time::{Duration, Instant};

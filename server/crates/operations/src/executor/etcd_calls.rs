@@ -1,13 +1,12 @@
 //! Cluster health conditions and the test write. Every request goes to one member and has a deadline.
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, LaneLocation, MemberTarget},
-    error::OperationError,
-    observe::Observation,
-};
+use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
+use crate::error::OperationError;
+use crate::observe::Observation;
 use quorate_etcd::{EtcdError, MemberClient};
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Short, because the leader check runs during an outage and affects only the outage's length.

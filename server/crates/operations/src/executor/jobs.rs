@@ -4,11 +4,9 @@
 //! removed once the job has ended, even if its action is skipped.
 
 use super::{StepExecutor, check_exit_status, line_buffer, seconds};
-use crate::{
-    effect::{Action, Effect, LaneLocation, Run},
-    error::OperationError,
-    shell,
-};
+use crate::effect::{Action, Effect, LaneLocation, Run};
+use crate::error::OperationError;
+use crate::shell;
 use quorate_remote::{Host, JobSpec, JobState, RemoteError, proxy};
 use std::time::Duration;
 

@@ -10,20 +10,18 @@ mod send;
 mod tally;
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, KeyFileRef, KeysCall, LaneLocation},
-    error::OperationError,
-};
+use crate::effect::{ClusterTarget, KeyFileRef, KeysCall, LaneLocation};
+use crate::error::OperationError;
 use batch::{BatchAction, PutOptions};
 use file::{KeyFileReader, KeyFileWriter};
-use quorate_domain::{
-    KeyFileId,
-    keys::{ImportMode, Key},
-    operations::format_thousands,
-};
+use quorate_domain::KeyFileId;
+use quorate_domain::keys::{ImportMode, Key};
+use quorate_domain::operations::format_thousands;
 use quorate_etcd::{GuardedTxn, MemberClient, Write};
-use quorate_keys::{RangeReader, bulk, files::KeyRecord};
-use std::{collections::BTreeMap, time::Duration};
+use quorate_keys::files::KeyRecord;
+use quorate_keys::{RangeReader, bulk};
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tally::Tally;
 
 /// The timeout for one page or batch.

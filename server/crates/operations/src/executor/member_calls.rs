@@ -4,15 +4,12 @@
 //! repeated blindly. A change is complete when the confirmed member list shows it.
 
 use super::{REPORT_INTERVAL, StepExecutor};
-use crate::{
-    effect::{ClusterTarget, LaneLocation, MemberCall, MemberRef, MemberTarget},
-    error::OperationError,
-    observe::{Observation, advertised_target},
-};
-use quorate_domain::{
-    MemberId,
-    clusters::{MemberRole, quorum::MembershipChange},
-};
+use crate::effect::{ClusterTarget, LaneLocation, MemberCall, MemberRef, MemberTarget};
+use crate::error::OperationError;
+use crate::observe::{Observation, advertised_target};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::MemberRole;
+use quorate_domain::clusters::quorum::MembershipChange;
 use quorate_etcd::{EtcdError, ListedMember, MemberClient};
 use std::time::{Duration, Instant};
 
@@ -173,7 +170,8 @@ fn explain(call: &MemberCall, error: &EtcdError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, clusters::ConnectionMode};
+    use quorate_domain::HostId;
+    use quorate_domain::clusters::ConnectionMode;
 
     #[test]
     fn uses_the_planned_address_or_else_the_advertised_one() {

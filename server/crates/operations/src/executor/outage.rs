@@ -1,10 +1,8 @@
 //! Lets a step continue by itself after a host or member was briefly unavailable, as during a reboot.
 
 use super::{MIN_ATTEMPTS, StepExecutor, retry_delay};
-use crate::{
-    effect::{Condition, Effect, LaneLocation},
-    error::OperationError,
-};
+use crate::effect::{Condition, Effect, LaneLocation};
+use crate::error::OperationError;
 use tokio::time::{Instant, sleep};
 
 /// The failed attempts of one lane or action.

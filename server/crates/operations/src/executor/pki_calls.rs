@@ -1,10 +1,8 @@
 //! Runs certificate effects. A key travels to its host on standard input and appears in no command line or output.
 
 use super::StepExecutor;
-use crate::{
-    effect::{LaneLocation, PkiWork},
-    error::OperationError,
-};
+use crate::effect::{LaneLocation, PkiWork};
+use crate::error::OperationError;
 use quorate_pki::KeyPair;
 use quorate_remote::{Command, PutFile};
 use secrecy::ExposeSecret;

@@ -1,10 +1,8 @@
 //! Compares the certificate that a member serves with the file on its host.
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, LaneLocation, MemberTarget},
-    error::OperationError,
-};
+use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
+use crate::error::OperationError;
 use quorate_remote::Command;
 use std::time::Duration;
 

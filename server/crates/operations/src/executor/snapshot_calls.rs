@@ -4,19 +4,17 @@
 //! need it.
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, LaneLocation, SnapshotRef, SnapshotWork},
-    error::OperationError,
-    steps::restore::transfer_seconds,
-};
-use quorate_domain::{backups::snapshots::ContentSummary, json_u64::JsonU64, plural::pluralize};
+use crate::effect::{ClusterTarget, LaneLocation, SnapshotRef, SnapshotWork};
+use crate::error::OperationError;
+use crate::steps::restore::transfer_seconds;
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::plural::pluralize;
 use quorate_remote::{Command, FileDestination};
 use sha2::{Digest, Sha256};
-use std::{
-    io::{self, ErrorKind, Write as _},
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// Lanes run in parallel: the first one fetches the file, and the others reuse it.

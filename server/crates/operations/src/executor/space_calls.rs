@@ -1,21 +1,15 @@
 //! Runs [`SpaceCall`]s.
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall},
-    error::OperationError,
-    membership::alarms,
-    space,
-    steps::restore::processing_seconds,
-};
-use quorate_domain::{
-    clusters::{
-        MemberStatus,
-        space::{ConsistencyVerdict, fragmentation, headroom_limit},
-    },
-    json_u64::JsonU64,
-    plural::format_bytes,
-};
+use crate::effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall};
+use crate::error::OperationError;
+use crate::membership::alarms;
+use crate::space;
+use crate::steps::restore::processing_seconds;
+use quorate_domain::clusters::MemberStatus;
+use quorate_domain::clusters::space::{ConsistencyVerdict, fragmentation, headroom_limit};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::plural::format_bytes;
 use quorate_etcd::{EtcdError, MemberClient};
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,8 @@
 //! Observes versions and calls etcd's downgrade API.
 
 use super::StepExecutor;
-use crate::{
-    effect::{ClusterTarget, LaneLocation, VersionState, downgrade_command, minor_version},
-    error::OperationError,
-};
+use crate::effect::{ClusterTarget, LaneLocation, VersionState, downgrade_command, minor_version};
+use crate::error::OperationError;
 use futures::future::join_all;
 use quorate_domain::etcd::version::Version;
 use quorate_etcd::{EtcdError, MemberClient, Versions};

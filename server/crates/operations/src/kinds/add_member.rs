@@ -1,19 +1,14 @@
 //! Adds members one at a time. Each joins as a learner and is promoted when it has caught up.
 
-use crate::{
-    context::Planner,
-    error::PlanError,
-    membership::{
-        self, PlanningContext,
-        join::{self, JoinPlan, JoinRequest},
-    },
-    plan::Plan,
-    provision::login,
-};
-use quorate_domain::{
-    clusters::quorum::{MembershipChange, Tolerance},
-    operations::{OperationKind, membership::AddMemberParams},
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::join::{self, JoinPlan, JoinRequest};
+use crate::membership::{self, PlanningContext};
+use crate::plan::Plan;
+use crate::provision::login;
+use quorate_domain::clusters::quorum::{MembershipChange, Tolerance};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::AddMemberParams;
 
 const KIND: OperationKind = OperationKind::AddMember;
 
@@ -93,7 +88,8 @@ fn build_plan(context: &PlanningContext, params: &AddMemberParams, joining: &Joi
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::membership::{join::tests::join_plan, sample};
+    use crate::membership::join::tests::join_plan;
+    use crate::membership::sample;
 
     fn plan_with(context: &PlanningContext, edit: impl FnOnce(&mut AddMemberParams)) -> Plan {
         let joining = join_plan(context, &[4], &[]);

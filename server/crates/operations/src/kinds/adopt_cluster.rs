@@ -4,28 +4,24 @@
 mod connect;
 mod inspect;
 
-use crate::{
-    context::Planner,
-    effect::{Effect, LaneLocation, NewCluster},
-    error::PlanError,
-    plan::{Lane, Plan, Step},
-    provision::login,
-    steps::ReversibleActions,
-};
+use crate::context::Planner;
+use crate::effect::{Effect, LaneLocation, NewCluster};
+use crate::error::PlanError;
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
+use crate::steps::ReversibleActions;
 use inspect::{ClusterInspection, InspectedMember};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Scheme, capabilities, capability_checks},
-    etcd::version::Version,
-    json_u64::JsonU64,
-    operations::{
-        OperationKind,
-        adopt::AdoptParams,
-        plan::{Check, Verdict},
-    },
-    pki::ClusterPki,
-    plural::pluralize,
+use quorate_domain::clusters::{
+    ClusterMemberRecord, ClusterRecord, ConnectionMode, Scheme, capabilities, capability_checks,
 };
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::adopt::AdoptParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::pki::ClusterPki;
+use quorate_domain::plural::pluralize;
+use quorate_domain::{ClusterId, Timestamp};
 use std::collections::BTreeSet;
 
 const REGISTER_TITLE: &str = "Add the cluster to the console without changing the cluster or its hosts";

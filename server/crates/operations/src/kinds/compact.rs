@@ -1,17 +1,16 @@
 //! Discards the history before a revision.
 
-use crate::{
-    context::Planner, effect::SpaceCall, error::PlanError, membership::PlanningContext, observe::Observation,
-    plan::Plan, space,
-};
-use quorate_domain::{
-    clusters::{
-        NOSPACE,
-        space::{CompactParams, DEFAULT_KEEP_REVISIONS},
-    },
-    json_u64::JsonU64,
-    operations::OperationKind,
-};
+use crate::context::Planner;
+use crate::effect::SpaceCall;
+use crate::error::PlanError;
+use crate::membership::PlanningContext;
+use crate::observe::Observation;
+use crate::plan::Plan;
+use crate::space;
+use quorate_domain::clusters::NOSPACE;
+use quorate_domain::clusters::space::{CompactParams, DEFAULT_KEEP_REVISIONS};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::OperationKind;
 
 const KIND: OperationKind = OperationKind::Compact;
 

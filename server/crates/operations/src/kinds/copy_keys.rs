@@ -2,23 +2,17 @@
 //! is then imported.
 
 use super::import_keys::{add_forecast, forecast_at, put_steps};
-use crate::{
-    bulk::{self, ImportForecast, PrefixScan, RecordOrigin},
-    context::Planner,
-    effect::{ClusterTarget, KeyFileRef, KeysCall},
-    error::PlanError,
-    membership::load_record,
-    plan::Plan,
-};
-use quorate_domain::{
-    clusters::ClusterRecord,
-    json_u64::JsonU64,
-    keys::{CopyKeysParams, ImportMode},
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use crate::bulk::{self, ImportForecast, PrefixScan, RecordOrigin};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
+use crate::error::PlanError;
+use crate::membership::load_record;
+use crate::plan::Plan;
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{CopyKeysParams, ImportMode};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::CopyKeys;
 
@@ -97,7 +91,8 @@ fn build_plan(
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{ClusterId, keys::Key};
+    use quorate_domain::ClusterId;
+    use quorate_domain::keys::Key;
 
     fn params(mode: ImportMode, to: Option<&str>) -> CopyKeysParams {
         let cluster = ClusterId::from_random([9; 10]);

@@ -1,16 +1,14 @@
 //! Defragments members one at a time, the leader last and after a leadership transfer.
 
-use crate::{
-    context::Planner,
-    error::PlanError,
-    membership::{self, ClusterMember, PlanningContext},
-    plan::Plan,
-    space::{self, FreeDiskSpace},
-};
-use quorate_domain::{
-    clusters::{NOSPACE, space::DefragmentParams},
-    operations::{OperationKind, plan::Verdict},
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::Plan;
+use crate::space::{self, FreeDiskSpace};
+use quorate_domain::clusters::NOSPACE;
+use quorate_domain::clusters::space::DefragmentParams;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::Verdict;
 
 const KIND: OperationKind = OperationKind::Defragment;
 

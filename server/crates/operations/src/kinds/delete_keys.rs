@@ -1,14 +1,15 @@
 //! Deletes all keys with a prefix, after a backup to an encrypted file. Keys written after the review are not deleted.
 
-use crate::{
-    bulk::{self, PrefixScan},
-    context::Planner,
-    effect::{ClusterTarget, KeyFileRef, KeysCall},
-    error::PlanError,
-    membership::load_record,
-    plan::Plan,
-};
-use quorate_domain::{clusters::ClusterRecord, json_u64::JsonU64, keys::DeleteKeysParams, operations::OperationKind};
+use crate::bulk::{self, PrefixScan};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
+use crate::error::PlanError;
+use crate::membership::load_record;
+use crate::plan::Plan;
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::DeleteKeysParams;
+use quorate_domain::operations::OperationKind;
 
 const KIND: OperationKind = OperationKind::DeleteKeys;
 
@@ -79,7 +80,8 @@ fn build_plan(
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{keys::Key, operations::plan::Verdict};
+    use quorate_domain::keys::Key;
+    use quorate_domain::operations::plan::Verdict;
 
     fn plan_with(prefix: &str, scan: Result<PrefixScan, String>) -> Plan {
         let record = sample::context(3, &[]).record;

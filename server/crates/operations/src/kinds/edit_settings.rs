@@ -1,24 +1,18 @@
 //! Changes settings that all members share. Members restart one at a time, because etcd reads its settings only at
 //! startup.
 
-use crate::{
-    config::{FileRole, MemberConfig, SettingChange},
-    context::Planner,
-    effect::ClusterUpdate,
-    error::PlanError,
-    membership::{self, PlanningContext},
-    plan::{Lane, Plan, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    etcd::settings,
-    json_u64::JsonU64,
-    operations::{
-        OperationKind,
-        membership::{ClusterSettings, SettingsParams},
-        plan::{Check, Verdict},
-    },
-};
+use crate::config::{FileRole, MemberConfig, SettingChange};
+use crate::context::Planner;
+use crate::effect::ClusterUpdate;
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::etcd::settings;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::{ClusterSettings, SettingsParams};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const DEFAULT_QUOTA: u64 = 2 << 30;
 /// Settings and values that etcd accepts, but that put data or clients at risk.
@@ -153,7 +147,8 @@ fn changes_for<'s>(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{effect::Effect, membership::sample};
+    use crate::effect::Effect;
+    use crate::membership::sample;
 
     /// Three members get another quota.
     pub(crate) fn sample_plan() -> Plan {

@@ -5,28 +5,23 @@
 mod stages;
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca};
-use crate::{
-    certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY, Side, credentials_id, managed_files},
-    config::MemberConfig,
-    context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork},
-    error::PlanError,
-    membership::{self, ClusterMember},
-    plan::{Plan, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    clusters::{ClusterMemberRecord, Scheme},
-    names::split_url,
-    operations::{
-        OperationKind,
-        plan::{Check, Confirmation, Verdict},
-        tls::TlsParams,
-    },
-    pki::CaSlot,
-};
+use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY, Side, credentials_id, managed_files};
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LEARNER_PROMOTION_BUG, MemberCall, PkiWork};
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember};
+use crate::plan::{Plan, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::clusters::{ClusterMemberRecord, Scheme};
+use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
+use quorate_domain::operations::tls::TlsParams;
+use quorate_domain::pki::CaSlot;
 use stages::{Stages, https, is_plain, urls, uses_tls};
-use std::{collections::BTreeSet, net::IpAddr};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
@@ -263,10 +258,8 @@ fn rewrite(from: &MemberConfig, to: &MemberConfig) -> ReversibleActions {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{
-        kinds::tls::sample::{failure_text, keys, plain, secured},
-        membership::sample,
-    };
+    use crate::kinds::tls::sample::{failure_text, keys, plain, secured};
+    use crate::membership::sample;
 
     fn plan_for(survey: &TlsSurvey) -> Plan {
         build_plan(survey, &TlsParams { cluster: survey.context.record.id.clone(), token: "tok".into() })

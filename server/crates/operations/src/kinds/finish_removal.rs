@@ -4,31 +4,25 @@
 //! one, is left for the user to decide.
 
 use super::restore_in_place::settings;
-use crate::{
-    config::{ConfigFile, MemberConfig},
-    context::Planner,
-    effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, LaneLocation},
-    error::PlanError,
-    plan::{Lane, Plan, Step},
-    provision::login,
-    service,
-    steps::{ReversibleActions, retire::Retirement},
-};
-use quorate_domain::{
-    backups::snapshots::SurvivorState,
-    clusters::Layout,
-    hosts::{
-        HostSummary,
-        task::{FinishRemovalParams, HostTask},
-    },
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use crate::config::{ConfigFile, MemberConfig};
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, LaneLocation};
+use crate::error::PlanError;
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
+use crate::service;
+use crate::steps::ReversibleActions;
+use crate::steps::retire::Retirement;
+use quorate_domain::backups::snapshots::SurvivorState;
+use quorate_domain::clusters::Layout;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::task::{FinishRemovalParams, HostTask};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::Command;
 use sha2::{Digest, Sha256};
-use std::{path::Path, time::Duration};
+use std::path::Path;
+use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 

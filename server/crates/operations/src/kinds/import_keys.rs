@@ -1,22 +1,16 @@
 //! Imports the keys of a stored file, after backing up the existing values to an encrypted file.
 
-use crate::{
-    bulk::{self, ImportForecast, RecordOrigin},
-    context::Planner,
-    effect::{ClusterTarget, KeyFileRef, KeysCall},
-    error::PlanError,
-    membership::load_record,
-    plan::{Plan, Step},
-};
-use quorate_domain::{
-    clusters::ClusterRecord,
-    json_u64::JsonU64,
-    keys::{ImportKeysParams, ImportMode},
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use crate::bulk::{self, ImportForecast, RecordOrigin};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
+use crate::error::PlanError;
+use crate::membership::load_record;
+use crate::plan::{Plan, Step};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{ImportKeysParams, ImportMode};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::ImportKeys;
 
@@ -103,7 +97,8 @@ pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, Str
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{KeyFileId, keys::Key};
+    use quorate_domain::KeyFileId;
+    use quorate_domain::keys::Key;
 
     fn plan_for(forecast: Result<ImportForecast, String>) -> Plan {
         let record = sample::context(3, &[]).record;

@@ -3,25 +3,20 @@
 //! A running etcd or an existing `member/` directory fails a check and is never changed. A rollback restores the state
 //! that the survey found.
 
-use crate::{
-    certificates,
-    context::Planner,
-    effect::{ClusterTarget, MemberTarget},
-    error::PlanError,
-    plan::Plan,
-    provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks},
-};
-use quorate_domain::{
-    clusters::{Scheme, quorum::Tolerance},
-    etcd::version::IssueSeverity,
-    hosts::HostSummary,
-    names::url_host,
-    operations::{
-        OperationKind,
-        install::{BinarySource, InstallParams},
-        plan::{Check, Verdict},
-    },
-};
+use crate::certificates;
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::error::PlanError;
+use crate::plan::Plan;
+use crate::provision::{self, Blueprint, Provision, ResolvedRelease, Survey, login, same_machine_checks};
+use quorate_domain::clusters::Scheme;
+use quorate_domain::clusters::quorum::Tolerance;
+use quorate_domain::etcd::version::IssueSeverity;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::url_host;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::install::{BinarySource, InstallParams};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 mod steps;
 
@@ -185,16 +180,13 @@ pub(super) fn warnings(params: &InstallParams, release: &ResolvedRelease) -> Vec
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{config::MemberConfig, effect::Effect};
-    use quorate_domain::{
-        HostId,
-        etcd::version::Arch,
-        hosts::{
-            Elevation, HostFacts,
-            packages::{Package, PackageManager, Packages},
-        },
-        operations::install::InstallMember,
-    };
+    use crate::config::MemberConfig;
+    use crate::effect::Effect;
+    use quorate_domain::HostId;
+    use quorate_domain::etcd::version::Arch;
+    use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
+    use quorate_domain::hosts::{Elevation, HostFacts};
+    use quorate_domain::operations::install::InstallMember;
 
     pub(crate) fn host(n: u8) -> HostSummary {
         HostSummary {

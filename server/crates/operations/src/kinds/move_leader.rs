@@ -1,16 +1,13 @@
 //! Transfers leadership to another voter. Rollback transfers it back.
 
-use crate::{
-    context::Planner,
-    effect::MemberCall,
-    error::PlanError,
-    membership::{self, PlanningContext},
-    plan::Plan,
-};
-use quorate_domain::{
-    clusters::quorum::MembershipChange,
-    operations::{OperationKind, membership::MemberParams},
-};
+use crate::context::Planner;
+use crate::effect::MemberCall;
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::plan::Plan;
+use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::MemberParams;
 
 const KIND: OperationKind = OperationKind::MoveLeader;
 
@@ -58,7 +55,8 @@ fn build_plan(context: &PlanningContext, mut params: MemberParams) -> Result<Pla
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{MemberId, operations::plan::Verdict};
+    use quorate_domain::MemberId;
+    use quorate_domain::operations::plan::Verdict;
 
     /// A leadership transfer among three members.
     pub(crate) fn sample_plan() -> Plan {

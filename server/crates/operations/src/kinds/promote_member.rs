@@ -1,16 +1,13 @@
 //! Promotes a learner once it has nearly caught up with the leader.
 
-use crate::{
-    context::Planner,
-    effect::MemberCall,
-    error::PlanError,
-    membership::{self, PlanningContext},
-    plan::Plan,
-};
-use quorate_domain::{
-    clusters::quorum::{MembershipChange, Tolerance},
-    operations::{OperationKind, membership::MemberParams},
-};
+use crate::context::Planner;
+use crate::effect::MemberCall;
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::plan::Plan;
+use quorate_domain::clusters::quorum::{MembershipChange, Tolerance};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::MemberParams;
 
 const KIND: OperationKind = OperationKind::PromoteMember;
 
@@ -57,7 +54,9 @@ fn build_plan(context: &PlanningContext, params: &MemberParams) -> Result<Plan, 
 pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
-    use quorate_domain::{MemberId, clusters::MemberRole, operations::plan::Verdict};
+    use quorate_domain::MemberId;
+    use quorate_domain::clusters::MemberRole;
+    use quorate_domain::operations::plan::Verdict;
 
     /// The third of three members is a learner.
     pub(crate) fn sample_plan() -> Plan {

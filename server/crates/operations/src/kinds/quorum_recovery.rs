@@ -7,34 +7,27 @@
 //!
 //! The restore steps are shared with `restore_in_place`.
 
-use super::restore_in_place::{
-    MemberRestore, RestorePlanBuilder,
-    inspect::{HostInspection, MemberHost},
-    settings::open_and_closed_configs,
-    unusable_config,
-};
-use crate::{
-    context::Planner,
-    effect::{ClusterTarget, HostCleanup, MemberTarget, SnapshotRef},
-    error::PlanError,
-    membership,
-    plan::Plan,
-    provision::login,
-    restoring::{self, InheritedAlarms, smallest_quota},
-    service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS},
-    steps::{
-        binaries::Release,
-        rescue::RecoveryEtcd,
-        restore::{RestoreSpec, processing_seconds},
-    },
-};
+use super::restore_in_place::inspect::{HostInspection, MemberHost};
+use super::restore_in_place::settings::open_and_closed_configs;
+use super::restore_in_place::{MemberRestore, RestorePlanBuilder, unusable_config};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, HostCleanup, MemberTarget, SnapshotRef};
+use crate::error::PlanError;
+use crate::membership;
+use crate::plan::Plan;
+use crate::provision::login;
+use crate::restoring::{self, InheritedAlarms, smallest_quota};
+use crate::service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS};
+use crate::steps::binaries::Release;
+use crate::steps::rescue::RecoveryEtcd;
+use crate::steps::restore::{RestoreSpec, processing_seconds};
 use inspect::SurvivorReport;
-use quorate_domain::{
-    HostId,
-    backups::snapshots::{RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState},
-    clusters::{ClusterMemberRecord, ClusterRecord},
-    operations::OperationKind,
+use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::{
+    RecoverySource, RescueParams, Snapshot, SurvivingData, Survivor, SurvivorState,
 };
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::operations::OperationKind;
 use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
 
 mod checks;

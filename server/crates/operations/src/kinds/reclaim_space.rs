@@ -1,19 +1,17 @@
 //! Ends a NOSPACE alarm: compacts, defragments every member, checks the headroom, disarms the alarm and verifies a
 //! write.
 
-use crate::{
-    context::Planner,
-    effect::SpaceCall,
-    error::PlanError,
-    membership::{self, PlanningContext},
-    plan::{Plan, Step},
-    restoring::smallest_quota,
-    space::{self, FreeDiskSpace},
-};
-use quorate_domain::{
-    clusters::{NOSPACE, space::ReclaimSpaceParams},
-    operations::{OperationKind, plan::Verdict},
-};
+use crate::context::Planner;
+use crate::effect::SpaceCall;
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::plan::{Plan, Step};
+use crate::restoring::smallest_quota;
+use crate::space::{self, FreeDiskSpace};
+use quorate_domain::clusters::NOSPACE;
+use quorate_domain::clusters::space::ReclaimSpaceParams;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::Verdict;
 
 const KIND: OperationKind = OperationKind::ReclaimSpace;
 

@@ -2,32 +2,26 @@
 //! members' configuration. The member is stopped only after etcd has accepted the removal.
 
 use super::restore_in_place::settings::wal_dir;
-use crate::{
-    context::Planner,
-    effect::{Action, ClusterUpdate, Effect, HostCleanup, MemberCall},
-    error::PlanError,
-    membership::{self, ClusterMember, PlanningContext},
-    plan::{Lane, Plan, Step},
-    shell::command_line,
-    steps::{ReversibleActions, retire::Retirement},
-};
+use crate::context::Planner;
+use crate::effect::{Action, ClusterUpdate, Effect, HostCleanup, MemberCall};
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::{Lane, Plan, Step};
+use crate::shell::command_line;
+use crate::steps::ReversibleActions;
+use crate::steps::retire::Retirement;
 use futures::future::join_all;
-use quorate_domain::{
-    MemberId,
-    clusters::{
-        ClusterMemberRecord,
-        quorum::{MembershipChange, Roster, Tolerance},
-    },
-    names::split_url,
-    operations::{
-        OperationKind,
-        membership::RemoveMemberParams,
-        plan::{Check, Verdict},
-    },
-    plural::pluralize,
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::clusters::quorum::{MembershipChange, Roster, Tolerance};
+use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::RemoveMemberParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::pluralize;
 use quorate_remote::Command;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 const KIND: OperationKind = OperationKind::RemoveMember;
 

@@ -2,24 +2,18 @@
 //! after the certificates have expired.
 
 use super::tls::{Node, TlsSurvey, console_step, replace_pair, write_and_verify_lane};
-use crate::{
-    certificates::{self, KeyPairFiles, Side, TlsFiles, TrustFile},
-    context::Planner,
-    effect::{Issuer, PkiWork},
-    error::PlanError,
-    membership,
-    plan::{Lane, Plan, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    names::split_url,
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-        tls::{RenewParams, is_renewal_due},
-    },
-    pki::{CaSlot, CertificateInfo},
-};
+use crate::certificates::{self, KeyPairFiles, Side, TlsFiles, TrustFile};
+use crate::context::Planner;
+use crate::effect::{Issuer, PkiWork};
+use crate::error::PlanError;
+use crate::membership;
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::tls::{RenewParams, is_renewal_due};
+use quorate_domain::pki::{CaSlot, CertificateInfo};
 
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;

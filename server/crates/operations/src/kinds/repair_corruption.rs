@@ -3,27 +3,20 @@
 //! A member is removed and added again on the same host. With its old ID and an empty WAL it would forget its votes.
 
 use super::restore_in_place::settings::{data_dir, wal_dir};
-use crate::{
-    config::{MemberConfig, SettingChange},
-    context::Planner,
-    effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SpaceCall},
-    error::PlanError,
-    membership::{self, ClusterMember, PlanningContext, alarms},
-    plan::{Lane, Plan, Step},
-    space::{self, FreeDiskSpace},
-    steps::{ReversibleActions, retire::Retirement},
-};
-use quorate_domain::{
-    MemberId,
-    clusters::{
-        CORRUPT, NOSPACE, quorum,
-        space::{ConsistencyReport, ConsistencyVerdict, RepairCorruptionParams},
-    },
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use crate::config::{MemberConfig, SettingChange};
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SpaceCall};
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember, PlanningContext, alarms};
+use crate::plan::{Lane, Plan, Step};
+use crate::space::{self, FreeDiskSpace};
+use crate::steps::ReversibleActions;
+use crate::steps::retire::Retirement;
+use quorate_domain::MemberId;
+use quorate_domain::clusters::space::{ConsistencyReport, ConsistencyVerdict, RepairCorruptionParams};
+use quorate_domain::clusters::{CORRUPT, NOSPACE, quorum};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::RepairCorruption;
 /// etcd preallocates two WAL files.
@@ -210,7 +203,8 @@ fn rebuild(
 pub(crate) mod tests {
     use super::*;
     use crate::space::sample;
-    use quorate_domain::{clusters::space::MemberHash, json_u64::JsonU64};
+    use quorate_domain::clusters::space::MemberHash;
+    use quorate_domain::json_u64::JsonU64;
 
     /// A member whose hash is 0 is down.
     fn plan_for(hashes: &[u32], errors: &[&str]) -> Plan {

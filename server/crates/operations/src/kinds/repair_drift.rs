@@ -1,25 +1,18 @@
 //! Repairs configuration drift: settings, unit, drop-in, ownership and start at boot. Nothing is restarted, so the
 //! changes take effect after a separate rolling restart.
 
-use crate::{
-    context::Planner,
-    drift::DriftInspection,
-    effect::Run,
-    error::PlanError,
-    membership::{self, ClusterMember},
-    plan::{Lane, Plan, Step},
-    service::systemd,
-    steps::{
-        ReversibleActions,
-        files::{self, Ownership},
-        start_marker,
-    },
-};
-use quorate_domain::operations::{
-    OperationKind,
-    membership::RepairParams,
-    plan::{Check, Verdict},
-};
+use crate::context::Planner;
+use crate::drift::DriftInspection;
+use crate::effect::Run;
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember};
+use crate::plan::{Lane, Plan, Step};
+use crate::service::systemd;
+use crate::steps::files::{self, Ownership};
+use crate::steps::{ReversibleActions, start_marker};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::RepairParams;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::RepairDrift;
 
@@ -99,7 +92,9 @@ fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{config::MemberConfig, drift::ServiceState, membership::sample};
+    use crate::config::MemberConfig;
+    use crate::drift::ServiceState;
+    use crate::membership::sample;
     use quorate_domain::clusters::config::ObservedFile;
 
     /// Three members; `edit` changes the configuration of the third.

@@ -4,25 +4,18 @@
 //! counts toward quorum (etcd FAQ, "Should I add a member before removing an unhealthy member?").
 
 use super::remove_member;
-use crate::{
-    context::Planner,
-    error::PlanError,
-    membership::{
-        self, ClusterMember, PlanningContext,
-        join::{self, JoinPlan, JoinRequest},
-    },
-    plan::Plan,
-    provision::login,
-};
-use quorate_domain::{
-    MemberId,
-    clusters::{MemberRole, quorum::MembershipChange},
-    operations::{
-        OperationKind,
-        membership::{ReplaceMemberParams, check_new_members},
-        plan::{Check, Verdict},
-    },
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::join::{self, JoinPlan, JoinRequest};
+use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::Plan;
+use crate::provision::login;
+use quorate_domain::MemberId;
+use quorate_domain::clusters::MemberRole;
+use quorate_domain::clusters::quorum::MembershipChange;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::{ReplaceMemberParams, check_new_members};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::ReplaceMember;
 
@@ -160,10 +153,9 @@ fn quorum_checks(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<C
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{
-        effect::Effect,
-        membership::{join::tests::join_plan, sample},
-    };
+    use crate::effect::Effect;
+    use crate::membership::join::tests::join_plan;
+    use crate::membership::sample;
     use quorate_domain::operations::install::{BinarySource, InstallMember};
 
     fn plan_for(context: &PlanningContext, dead: usize, replacement: u8) -> Plan {

@@ -3,27 +3,22 @@
 //! This is an outage that the user must confirm. The old data is moved aside, and a rollback restores it until the user
 //! opens the cluster to clients.
 
-use crate::{
-    context::Planner,
-    effect::ClusterTarget,
-    error::PlanError,
-    membership,
-    plan::Plan,
-    provision::login,
-    restoring::{self, InheritedAlarms, smallest_quota},
-    service::STOP_SECONDS,
-    steps::restore::RestoreSpec,
-};
+use crate::context::Planner;
+use crate::effect::ClusterTarget;
+use crate::error::PlanError;
+use crate::membership;
+use crate::plan::Plan;
+use crate::provision::login;
+use crate::restoring::{self, InheritedAlarms, smallest_quota};
+use crate::service::STOP_SECONDS;
+use crate::steps::restore::RestoreSpec;
 use inspect::{HostInspection, LiveStatus, MemberHost};
-use quorate_domain::{
-    backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot},
-    clusters::{ClusterRecord, quorum::Tolerance},
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-    plural::all_members_stop,
-};
+use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::quorum::Tolerance;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::all_members_stop;
 
 pub(super) mod inspect;
 pub(super) mod settings;

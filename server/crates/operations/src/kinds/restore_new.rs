@@ -1,30 +1,26 @@
 //! Restores a snapshot into a new cluster on other hosts. This is an install, except that the data is in place before
 //! the first start and every member is verified against the snapshot before registration.
 
-use super::{install_cluster, restore_in_place::content_guard};
-use crate::{
-    certificates,
-    context::Planner,
-    effect::{AuthCall, ClusterTarget, Condition, Effect, LaneLocation, SnapshotWork},
-    error::PlanError,
-    plan::{Lane, Plan, Step},
-    provision::{Provision, ProvisionHost, ResolvedRelease, Survey, SurveyedHost, login, same_machine_checks},
-    restoring::{self, InheritedAlarms},
-    steps::{ReversibleActions, accounts, binaries, restore::RestoreSpec},
-};
+use super::install_cluster;
+use super::restore_in_place::content_guard;
+use crate::certificates;
+use crate::context::Planner;
+use crate::effect::{AuthCall, ClusterTarget, Condition, Effect, LaneLocation, SnapshotWork};
+use crate::error::PlanError;
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::{Provision, ProvisionHost, ResolvedRelease, Survey, SurveyedHost, login, same_machine_checks};
+use crate::restoring::{self, InheritedAlarms};
+use crate::steps::restore::RestoreSpec;
+use crate::steps::{ReversibleActions, accounts, binaries};
 use futures::future::join_all;
-use quorate_domain::{
-    SecretId,
-    backups::snapshots::{RestoreNewParams, Snapshot},
-    clusters::ClusterRecord,
-    etcd::conf::InitialState,
-    hosts::HostSummary,
-    operations::{
-        OperationKind,
-        install::{BinarySource, InstallParams},
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::SecretId;
+use quorate_domain::backups::snapshots::{RestoreNewParams, Snapshot};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::etcd::conf::InitialState;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::install::{BinarySource, InstallParams};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::RestoreNew;
 
@@ -251,7 +247,9 @@ fn steps(
 pub(crate) mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use quorate_domain::{backups::snapshots::RevisionBump, etcd::version::Arch, operations::install::InstallMember};
+    use quorate_domain::backups::snapshots::RevisionBump;
+    use quorate_domain::etcd::version::Arch;
+    use quorate_domain::operations::install::InstallMember;
 
     fn plan_with(others: &[ClusterRecord]) -> Plan {
         let hosts: Vec<HostSummary> = (1..=3).map(host).collect();

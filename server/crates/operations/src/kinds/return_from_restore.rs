@@ -1,35 +1,24 @@
 //! Reverts an in-place restore after the cluster was opened to clients. The data that the restore moved aside is moved
 //! back, and the current data is moved aside in turn.
 
-use super::restore_in_place::{
-    inspect::{self, HostInspection, LiveStatus, MemberHost},
-    members_check, ports, unregistered_host_check,
-};
-use crate::{
-    config::MemberConfig,
-    context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, Effect, LaneLocation, SnapshotWork},
-    error::PlanError,
-    membership,
-    plan::{Lane, Plan, Step},
-    provision::login,
-    service::{self, Service},
-    steps::{
-        ReversibleActions, current_and_legacy,
-        restore::{self, RestoreSpec},
-        restored_revision_path,
-    },
-};
+use super::restore_in_place::inspect::{self, HostInspection, LiveStatus, MemberHost};
+use super::restore_in_place::{members_check, ports, unregistered_host_check};
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LaneLocation, SnapshotWork};
+use crate::error::PlanError;
+use crate::membership;
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
+use crate::service::{self, Service};
+use crate::steps::restore::{self, RestoreSpec};
+use crate::steps::{ReversibleActions, current_and_legacy, restored_revision_path};
 use futures::future::join_all;
-use quorate_domain::{
-    backups::snapshots::RevertRestoreParams,
-    clusters::ClusterRecord,
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-    plural::{all_members_stop, pluralize},
-};
+use quorate_domain::backups::snapshots::RevertRestoreParams;
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::{all_members_stop, pluralize};
 
 const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
@@ -283,13 +272,9 @@ impl MemberRevert<'_> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{
-        kinds::{
-            install_cluster::tests::host,
-            restore_in_place::tests::{CONF, inspection},
-        },
-        membership::sample,
-    };
+    use crate::kinds::install_cluster::tests::host;
+    use crate::kinds::restore_in_place::tests::{CONF, inspection};
+    use crate::membership::sample;
     use quorate_domain::json_u64::JsonU64;
 
     fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut Vec<SavedState>)) -> Plan {

@@ -1,17 +1,13 @@
 //! Restarts members one at a time, each only if the others keep quorum. The leader is last and transfers leadership
 //! first. With one or two voters this stops writes, so the user must confirm it.
 
-use crate::{
-    context::Planner,
-    error::PlanError,
-    membership::{self, PlanningContext},
-    plan::Plan,
-};
-use quorate_domain::operations::{
-    OperationKind,
-    membership::RestartParams,
-    plan::{Check, Verdict},
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::plan::Plan;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::RestartParams;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::RollingRestart;
 

@@ -3,23 +3,17 @@
 //! and drop the old CA.
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair, write_and_verify_lane};
-use crate::{
-    certificates::{Side, TrustFile, credentials_id},
-    context::Planner,
-    effect::{Action, ClusterTarget, Issuer, PkiWork},
-    error::PlanError,
-    membership,
-    plan::{Lane, Plan, Step},
-    steps::{ReversibleActions, files},
-};
-use quorate_domain::{
-    operations::{
-        OperationKind,
-        plan::{Check, Confirmation, Verdict},
-        tls::TlsParams,
-    },
-    pki::CaSlot,
-};
+use crate::certificates::{Side, TrustFile, credentials_id};
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, Issuer, PkiWork};
+use crate::error::PlanError;
+use crate::membership;
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::{ReversibleActions, files};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Confirmation, Verdict};
+use quorate_domain::operations::tls::TlsParams;
+use quorate_domain::pki::CaSlot;
 use std::collections::BTreeSet;
 
 /// A file with more CAs is taken for the operating system's trust store, which must not be overwritten.

@@ -4,24 +4,19 @@
 //! tested, and is stored while any host needs it. No host is claimed, because only one line of `authorized_keys`
 //! changes.
 
-use crate::{
-    context::Planner,
-    effect::{Effect, LaneLocation, SshKeySlot, SshKeyWork},
-    error::{OperationError, PlanError},
-    plan::{Lane, Plan, Step},
-    provision::login,
-    steps::ReversibleActions,
-};
+use crate::context::Planner;
+use crate::effect::{Effect, LaneLocation, SshKeySlot, SshKeyWork};
+use crate::error::{OperationError, PlanError};
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
+use crate::steps::ReversibleActions;
 use futures::{StreamExt, stream};
-use quorate_domain::{
-    SshKeyId,
-    hosts::{HostSummary, Trust, ssh_key::RotateSshKeyParams},
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-    plural::pluralize,
-};
+use quorate_domain::SshKeyId;
+use quorate_domain::hosts::ssh_key::RotateSshKeyParams;
+use quorate_domain::hosts::{HostSummary, Trust};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::pluralize;
 use quorate_remote::{Command, strip_host_prefix};
 use std::time::Duration;
 

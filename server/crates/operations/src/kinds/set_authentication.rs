@@ -3,24 +3,18 @@
 
 mod clients;
 
-use crate::{
-    certificates::credentials_id,
-    context::Planner,
-    effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation},
-    error::PlanError,
-    membership::{self, PlanningContext},
-    observe::Observation,
-    plan::{Lane, Plan, Step},
-    steps::ReversibleActions,
-};
+use crate::certificates::credentials_id;
+use crate::context::Planner;
+use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::observe::Observation;
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
 use clients::Clients;
-use quorate_domain::{
-    etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT},
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::etcd::auth::{AuthenticationParams, CONSOLE_USER, EtcdAuth, EtcdUser, ROOT};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::MemberClient;
 
 const KIND: OperationKind = OperationKind::SetAuthentication;

@@ -2,16 +2,13 @@
 //! leave first and the leader leaves last.
 
 use super::remove_member;
-use crate::{
-    context::Planner,
-    error::PlanError,
-    membership::{ClusterMember, PlanningContext},
-    plan::Plan,
-};
-use quorate_domain::{
-    operations::{OperationKind, membership::ShrinkParams},
-    plural::pluralize,
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::{ClusterMember, PlanningContext};
+use crate::plan::Plan;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::ShrinkParams;
+use quorate_domain::plural::pluralize;
 
 const KIND: OperationKind = OperationKind::ShrinkCluster;
 

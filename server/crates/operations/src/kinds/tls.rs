@@ -7,27 +7,21 @@ mod steps;
 
 pub(super) use steps::{Restart, console_step, create_ca, replace_pair, write_and_verify_lane};
 
-use crate::{
-    certificates::{Side, TlsFiles, TrustFile},
-    config::MemberConfig,
-    context::Planner,
-    effect::{ClusterTarget, LaneLocation, MemberTarget},
-    error::PlanError,
-    membership::{self, ClusterMember, PlanningContext},
-    plan::Plan,
-    provision::login,
-};
+use crate::certificates::{Side, TlsFiles, TrustFile};
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::Plan;
+use crate::provision::login;
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId, Timestamp,
-    clusters::ClusterMemberRecord,
-    hosts::HostSummary,
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-    pki::{CaSlot, CertificateInfo, ClusterPki},
-};
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki};
+use quorate_domain::{ClusterId, Timestamp};
 use serde::Serialize;
 
 /// A member whose configuration and TLS files were read.

@@ -5,31 +5,25 @@
 //! step needs quorum. An etcd that reports that it now belongs to another cluster is left running.
 
 use super::restore_in_place::settings::wal_dir;
-use crate::{
-    certificates::MANAGED_KEY,
-    config::MemberConfig,
-    context::Planner,
-    effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run},
-    error::PlanError,
-    membership,
-    plan::{Lane, Plan, Step},
-    provision::login,
-    service,
-    shell::command_line,
-    steps::{ReversibleActions, retire::Retirement},
-};
+use crate::certificates::MANAGED_KEY;
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run};
+use crate::error::PlanError;
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
+use crate::shell::command_line;
+use crate::steps::ReversibleActions;
+use crate::steps::retire::Retirement;
+use crate::{membership, service};
 use futures::future::join_all;
-use quorate_domain::{
-    clusters::{ClusterMemberRecord, ClusterRecord},
-    hosts::HostSummary,
-    names::split_url,
-    operations::{
-        OperationKind,
-        membership::UninstallParams,
-        plan::{Check, Verdict},
-    },
-    plural::all_members_stop,
-};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::UninstallParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::all_members_stop;
 use quorate_etcd::{Consistency, MemberList};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -234,7 +228,8 @@ fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::{kinds::install_cluster::tests::host, membership::sample};
+    use crate::kinds::install_cluster::tests::host;
+    use crate::membership::sample;
 
     /// Uninstalls three members, one of them on an unreachable host.
     pub(crate) fn sample_plan() -> Plan {

@@ -9,24 +9,18 @@ mod preflight_checks;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::{
-    config::{MemberConfig, SettingChange},
-    context::Planner,
-    effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTION_BUG, LaneLocation, MemberCall, MemberRef},
-    error::PlanError,
-    membership::{self, ClusterMember, PlanningContext},
-    plan::{Lane, Plan, Step},
-    steps::{ReversibleActions, start_marker},
-};
+use crate::config::{MemberConfig, SettingChange};
+use crate::context::Planner;
+use crate::effect::{Action, ClusterTarget, ClusterUpdate, LEARNER_PROMOTION_BUG, LaneLocation, MemberCall, MemberRef};
+use crate::error::PlanError;
+use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::{ReversibleActions, start_marker};
 use preflight_checks::UrlPreflight;
-use quorate_domain::{
-    clusters::{ClusterMemberRecord, client_url},
-    operations::{
-        OperationKind,
-        membership::{UpdateUrlsParams, listen_urls},
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::clusters::{ClusterMemberRecord, client_url};
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::{UpdateUrlsParams, listen_urls};
+use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::UpdateMemberUrls;
 

@@ -7,23 +7,17 @@ mod steps;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::{
-    context::Planner,
-    error::PlanError,
-    membership::{self, PlanningContext},
-    plan::Plan,
-    upgrade_clients::{self, V2Data},
-};
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::{self, PlanningContext};
+use crate::plan::Plan;
+use crate::upgrade_clients::{self, V2Data};
 use nodes::Node;
-use quorate_domain::{
-    etcd::version::Version,
-    operations::{
-        OperationKind,
-        install::{BinarySource, check_download_url},
-        plan::{Check, Verdict},
-        upgrade::{self, UpgradeParams},
-    },
-};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::install::{BinarySource, check_download_url};
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::upgrade::{self, UpgradeParams};
 use releases::Releases;
 
 /// Plans `upgrade_cluster` or `downgrade_cluster`.

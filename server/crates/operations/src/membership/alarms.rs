@@ -4,16 +4,12 @@
 //! accepts membership changes, which go through Raft alone (`server/etcdserver/apply/corrupt.go`).
 
 use super::{PlanningContext, wait_for_agreement};
-use crate::{
-    effect::ClusterTarget,
-    observe::Observation,
-    plan::{Lane, Plan, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    clusters::CORRUPT,
-    operations::plan::{Check, Verdict},
-};
+use crate::effect::ClusterTarget;
+use crate::observe::Observation;
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::clusters::CORRUPT;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::Alarm;
 
 pub(crate) const CHECK_NAME: &str = "alarms";

@@ -4,16 +4,12 @@
 //! data.
 
 use super::{ClusterMember, PlanningContext};
-use crate::{
-    config::SettingChange,
-    effect::LaneLocation,
-    plan::{Lane, Step},
-    steps::{ReversibleActions, start_marker},
-};
-use quorate_domain::{
-    HostId, MemberId,
-    operations::plan::{Check, Verdict},
-};
+use crate::config::SettingChange;
+use crate::effect::LaneLocation;
+use crate::plan::{Lane, Step};
+use crate::steps::{ReversibleActions, start_marker};
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::{HostId, MemberId};
 
 /// The `initial-cluster` value for the remaining and new members, in inventory order.
 pub(crate) fn initial_cluster(context: &PlanningContext, without: &[MemberId], new: &[(String, String)]) -> String {

@@ -1,11 +1,9 @@
 //! Matches member URLs to registered hosts. Loopback and wildcard addresses identify no host.
 
 use super::PlanningContext;
-use quorate_domain::{
-    clusters::is_local_url,
-    hosts::HostSummary,
-    names::{is_loopback, split_url},
-};
+use quorate_domain::clusters::is_local_url;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::{is_loopback, split_url};
 
 /// Whether `url` is reachable only from its own host.
 pub(crate) fn is_loopback_url(url: &str) -> bool {

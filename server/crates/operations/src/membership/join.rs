@@ -12,25 +12,19 @@ mod tls;
 pub(crate) use inspect::inspect_hosts;
 
 use super::{ClusterMember, PlanningContext, initial_cluster};
-use crate::{
-    config::MemberConfig,
-    effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget},
-    plan::{Lane, Step},
-    provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey},
-    service::systemd,
-    steps::ReversibleActions,
-};
+use crate::config::MemberConfig;
+use crate::effect::{ClusterTarget, ClusterUpdate, MemberCall, MemberRef, MemberTarget};
+use crate::plan::{Lane, Step};
+use crate::provision::{Blueprint, Provision, ProvisionHost, ResolvedRelease, Survey};
+use crate::service::systemd;
+use crate::steps::ReversibleActions;
 use copy::{NewFile, UnitSource};
 use identity::Translation;
-use quorate_domain::{
-    MemberId,
-    clusters::{ClusterMemberRecord, client_url},
-    hosts::{EtcdFacts, HostSummary},
-    operations::{
-        install::{BinarySource, InstallMember, InstallParams},
-        plan::Check,
-    },
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::{ClusterMemberRecord, client_url};
+use quorate_domain::hosts::{EtcdFacts, HostSummary};
+use quorate_domain::operations::install::{BinarySource, InstallMember, InstallParams};
+use quorate_domain::operations::plan::Check;
 use template::Template;
 use tls::Certificates;
 

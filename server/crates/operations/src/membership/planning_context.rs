@@ -1,32 +1,24 @@
 //! Inspects a cluster and its hosts for planning. An unreachable host or an unconfirmed member list becomes a check,
 //! not an error.
 
-use crate::{
-    config::{MemberConfig, ReadError},
-    context::Planner,
-    effect::{ClusterTarget, LaneLocation, MemberRef, MemberTarget},
-    error::PlanError,
-    membership::{alarms, host_of},
-    observe::Observation,
-    plan::Plan,
-    provision::login,
-    service::{self, Service},
-};
+use crate::config::{MemberConfig, ReadError};
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, LaneLocation, MemberRef, MemberTarget};
+use crate::error::PlanError;
+use crate::membership::{alarms, host_of};
+use crate::observe::Observation;
+use crate::plan::Plan;
+use crate::provision::login;
+use crate::service::{self, Service};
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId, HostId, MemberId,
-    clusters::{
-        ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url,
-        quorum::{MemberState, MembershipChange, Roster},
-    },
-    etcd::version::Version,
-    hosts::HostSummary,
-    names::split_url,
-    operations::{
-        OperationKind,
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::clusters::quorum::{MemberState, MembershipChange, Roster};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, client_url};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::{ClusterId, HostId, MemberId};
 use quorate_etcd::{ListedMember, MemberList};
 use quorate_remote::Host;
 use quorate_store::StoreError;

@@ -2,11 +2,9 @@
 //! member.
 
 use super::{ClusterMember, PlanningContext};
-use crate::{
-    effect::Action,
-    plan::{Lane, Step},
-    steps::{ReversibleActions, start_marker},
-};
+use crate::effect::Action;
+use crate::plan::{Lane, Step};
+use crate::steps::{ReversibleActions, start_marker};
 
 /// Returns the actions that must precede a restart of `member`, and the restart with its health check.
 pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember) -> (Vec<Action>, Vec<Action>) {

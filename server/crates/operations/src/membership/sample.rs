@@ -1,20 +1,14 @@
 //! Sample clusters for planner tests.
 
 use super::{ClusterMember, PlanningContext};
-use crate::{
-    config::MemberConfig,
-    effect::{ClusterTarget, MemberTarget},
-    kinds::install_cluster::tests::host,
-    observe::Observation,
-};
-use quorate_domain::{
-    ClusterId, MemberId,
-    clusters::{
-        ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus,
-        quorum::{MemberState, Roster},
-    },
-    json_u64::JsonU64,
-};
+use crate::config::MemberConfig;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::kinds::install_cluster::tests::host;
+use crate::observe::Observation;
+use quorate_domain::clusters::quorum::{MemberState, Roster};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, MemberId};
 use quorate_etcd::{ListedMember, MemberList, StatusReply};
 use std::collections::BTreeMap;
 

@@ -2,10 +2,8 @@
 //! measurement and no title or message, so that rewording does not invalidate a review.
 
 use super::{Plan, Step};
-use crate::{
-    effect::Effect,
-    steps::{HOST_DIR, LEGACY_HOST_DIR},
-};
+use crate::effect::Effect;
+use crate::steps::{HOST_DIR, LEGACY_HOST_DIR};
 use quorate_domain::operations::plan::{Confirmation, EffectView, PlanStep, Verdict};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -95,7 +93,9 @@ fn convert_to_0_1_0(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{effect::Run, kinds::quorum_recovery::tests::sample_plan, render};
+    use crate::effect::Run;
+    use crate::kinds::quorum_recovery::tests::sample_plan;
+    use crate::render;
 
     fn reworded(mut plan: Plan) -> Plan {
         for step in &mut plan.steps {

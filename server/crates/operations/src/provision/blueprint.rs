@@ -1,6 +1,7 @@
 //! The user, directories and files that etcd gets on one host.
 
-use crate::steps::{accounts, files::Ownership};
+use crate::steps::accounts;
+use crate::steps::files::Ownership;
 use quorate_domain::operations::install::Footprint;
 
 /// The layout of a new member on its host.

@@ -3,23 +3,21 @@
 //! Probes send no data. Their verdicts do not depend on whether anything is listening yet, so they are the same at the
 //! review and at the start.
 
-use crate::{context::Planner, route};
+use crate::context::Planner;
+use crate::route;
 use futures::future::join_all;
-use quorate_domain::{
-    clusters::ConnectionMode,
-    hosts::{HostSummary, PortReachability, preflight},
-    operations::{
-        install::InstallParams,
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::clusters::ConnectionMode;
+use quorate_domain::hosts::{HostSummary, PortReachability, preflight};
+use quorate_domain::operations::install::InstallParams;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Host, firewall, ports};
-use std::{io, path::Path, sync::Arc, time::Duration};
-use tokio::{
-    io::AsyncReadExt,
-    net::{TcpStream, UnixStream},
-    time::{sleep, timeout},
-};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{sleep, timeout};
 
 /// One end of a connection between members.
 pub(crate) struct PeerEndpoint<'a> {

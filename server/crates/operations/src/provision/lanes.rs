@@ -3,28 +3,18 @@
 //! Before a lane changes anything that may belong to another installation, it checks the survey's assumptions again and
 //! writes a start marker on the host.
 
-use super::{
-    release::ResolvedRelease,
-    survey::{Survey, SurveyedHost},
-};
-use crate::{
-    effect::{Action, Condition, Effect, LaneLocation, Run},
-    plan::{Lane, Step},
-    service::{
-        Service,
-        systemd::{self, Systemd},
-    },
-    steps::{
-        ReversibleActions, accounts, binaries,
-        files::{self, Ownership},
-        packages, retire, start_marker, undo_dir,
-    },
-};
-use quorate_domain::{
-    etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
-    hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary, packages::PackageManager},
-    operations::install::{BIN_DIR, BinarySource, Footprint, InstallParams},
-};
+use super::release::ResolvedRelease;
+use super::survey::{Survey, SurveyedHost};
+use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
+use crate::plan::{Lane, Step};
+use crate::service::Service;
+use crate::service::systemd::{self, Systemd};
+use crate::steps::files::{self, Ownership};
+use crate::steps::{ReversibleActions, accounts, binaries, packages, retire, start_marker, undo_dir};
+use quorate_domain::etcd::conf::{CONF_PATH, DROP_IN, DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use quorate_domain::hosts::packages::PackageManager;
+use quorate_domain::hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary};
+use quorate_domain::operations::install::{BIN_DIR, BinarySource, Footprint, InstallParams};
 
 /// A leader election takes seconds, but slow disks need longer.
 const START_SECONDS: u32 = 120;

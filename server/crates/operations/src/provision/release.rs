@@ -6,15 +6,12 @@
 use super::survey::Survey;
 use crate::steps::binaries::Release;
 use futures::future::join_all;
-use quorate_domain::{
-    etcd::version::Arch,
-    hosts::packages::PackageManager,
-    operations::{
-        install::{BinarySource, InstallParams},
-        plan::{Check, Verdict},
-    },
-};
-use quorate_remote::{Command, Host, proxy, releases, releases::DigestTrust};
+use quorate_domain::etcd::version::Arch;
+use quorate_domain::hosts::packages::PackageManager;
+use quorate_domain::operations::install::{BinarySource, InstallParams};
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_remote::releases::DigestTrust;
+use quorate_remote::{Command, Host, proxy, releases};
 use std::time::Duration;
 
 #[derive(Default)]

@@ -2,21 +2,18 @@
 //! an error. `connectivity` tests the network.
 
 use super::{Blueprint, connectivity};
-use crate::{
-    context::Planner,
-    steps::{current_and_legacy, files::Ownership, undo_dir},
-};
+use crate::context::Planner;
+use crate::steps::files::Ownership;
+use crate::steps::{current_and_legacy, undo_dir};
 use futures::future::join_all;
-use quorate_domain::{
-    etcd::conf,
-    hosts::{DEFAULT_DATA_DIR, HostFacts, HostSummary, preflight},
-    operations::{
-        install::{BinarySource, Footprint, InstallParams},
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::etcd::conf;
+use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, HostSummary, preflight};
+use quorate_domain::operations::install::{BinarySource, Footprint, InstallParams};
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{Command, Host, facts, packages};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 #[derive(Default)]
 pub(crate) struct Survey {

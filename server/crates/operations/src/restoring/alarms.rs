@@ -1,17 +1,13 @@
 //! Alarms that restored data inherits: the plan's checks, and the step that clears them and tests a write.
 
-use crate::{
-    config::MemberConfig,
-    effect::{ClusterTarget, Effect},
-    plan::{Lane, Step},
-    steps::ReversibleActions,
-};
-use quorate_domain::{
-    backups::snapshots::Snapshot,
-    clusters::{CORRUPT, NOSPACE},
-    json_u64::JsonU64,
-    operations::plan::{Check, Verdict},
-};
+use crate::config::MemberConfig;
+use crate::effect::{ClusterTarget, Effect};
+use crate::plan::{Lane, Step};
+use crate::steps::ReversibleActions;
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::clusters::{CORRUPT, NOSPACE};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// etcd's quota when `quota-backend-bytes` is 0 or not set.
 const DEFAULT_QUOTA: u64 = 2 << 30;

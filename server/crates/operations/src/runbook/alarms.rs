@@ -1,11 +1,10 @@
 //! The shell equivalent of `Effect::ClearAlarms`.
 
-use super::{etcdctl::etcdctl_command, members::endpoints};
-use crate::{
-    effect::{ClusterTarget, MemberTarget},
-    plan::Login,
-    steps::restore::processing_seconds,
-};
+use super::etcdctl::etcdctl_command;
+use super::members::endpoints;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::plan::Login;
+use crate::steps::restore::processing_seconds;
 use quorate_domain::HostId;
 
 /// Addresses each member from its own host, because it may listen only on loopback.

@@ -1,10 +1,9 @@
 //! The shell equivalent of `Effect::Auth`.
 
-use super::{etcdctl::etcdctl_command, members::endpoints};
-use crate::{
-    effect::{AuthCall, ClusterTarget},
-    plan::Login,
-};
+use super::etcdctl::etcdctl_command;
+use super::members::endpoints;
+use crate::effect::{AuthCall, ClusterTarget};
+use crate::plan::Login;
 
 /// The script does not create `root`, because the password would appear in the host's process list.
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &AuthCall) -> String {

@@ -3,12 +3,10 @@
 //! as a result.
 
 use super::login_of;
-use crate::{
-    effect::{ClusterTarget, Condition, Effect, SnapshotWork},
-    observe::LOOPBACK,
-    plan::{Lane, Login, Plan, Step},
-    shell::{command_line, quote},
-};
+use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
+use crate::observe::LOOPBACK;
+use crate::plan::{Lane, Login, Plan, Step};
+use crate::shell::{command_line, quote};
 use quorate_domain::names::split_url;
 
 /// Shell functions. `etcdctl_command` takes login, SSH port, sudo prefix and arguments. `leaderless` takes the first

@@ -3,13 +3,13 @@
 //! looked up by peer URL.
 
 use super::etcdctl::etcdctl_command;
-use crate::{
-    effect::{ClusterTarget, MemberCall, MemberRef, MemberTarget},
-    observe::LOOPBACK,
-    plan::Login,
-    shell::quote,
-};
-use quorate_domain::{backups::snapshots::ContentSummary, json_u64::JsonU64, names::split_url};
+use crate::effect::{ClusterTarget, MemberCall, MemberRef, MemberTarget};
+use crate::observe::LOOPBACK;
+use crate::plan::Login;
+use crate::shell::quote;
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::names::split_url;
 
 /// Returns the endpoints for etcdctl. Members that are closed to clients listen only on loopback, so the local member
 /// is queried. It responds only if it has quorum.
@@ -152,7 +152,8 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &MemberCall, seconds: 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{HostId, MemberId, clusters::ConnectionMode};
+    use quorate_domain::clusters::ConnectionMode;
+    use quorate_domain::{HostId, MemberId};
 
     #[test]
     fn member_changes_are_valid_shell_and_check_the_state_first() {

@@ -2,12 +2,10 @@
 //! own.
 
 use super::remote_args;
-use crate::{
-    certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY},
-    effect::{Effect, Issuer, PkiWork},
-    plan::{Login, Plan},
-    shell::quote,
-};
+use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY};
+use crate::effect::{Effect, Issuer, PkiWork};
+use crate::plan::{Login, Plan};
+use crate::shell::quote;
 use quorate_domain::pki::CaSlot;
 use std::net::IpAddr;
 
@@ -112,7 +110,8 @@ fn issue_member(slot: CaSlot, common_name: &str, names: &[String]) -> String {
 mod tests {
     use super::*;
     use quorate_pki::{KeyPair, inspect};
-    use std::{fs, process::Command};
+    use std::fs;
+    use std::process::Command;
 
     #[test]
     fn the_commands_create_a_usable_member_certificate() {

@@ -1,7 +1,8 @@
 //! The runbook of a started operation. It never repeats a completed step, even if this console cannot read the plan.
 
 use super::render_remaining;
-use crate::{engine::runnable_plan, shell::quote};
+use crate::engine::runnable_plan;
+use crate::shell::quote;
 use quorate_domain::operations::Progress;
 use quorate_store::OperationRow;
 

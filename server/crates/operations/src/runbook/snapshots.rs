@@ -1,12 +1,11 @@
 //! Snapshot effects in a runbook. The user downloads the snapshot and names the file in `SNAPSHOT`. The script verifies
 //! it against the reviewed SHA-256.
 
-use super::{etcdctl::etcdctl_command, remote_args};
-use crate::{
-    effect::{Effect, SnapshotWork},
-    plan::{Login, Step},
-    shell::quote,
-};
+use super::etcdctl::etcdctl_command;
+use super::remote_args;
+use crate::effect::{Effect, SnapshotWork};
+use crate::plan::{Login, Step};
+use crate::shell::quote;
 use quorate_domain::HostId;
 
 /// Returns the commands for one snapshot effect. `logins` are those of all hosts.

@@ -1,11 +1,9 @@
 //! The shell equivalent of `Effect::Space`.
 
 use super::etcdctl::etcdctl_command;
-use crate::{
-    effect::{ClusterTarget, MemberTarget, SpaceCall},
-    plan::Login,
-    shell::quote,
-};
+use crate::effect::{ClusterTarget, MemberTarget, SpaceCall};
+use crate::plan::Login;
+use crate::shell::quote;
 use quorate_domain::clusters::space::headroom_limit;
 
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String {

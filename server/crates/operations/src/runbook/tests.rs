@@ -1,11 +1,9 @@
 //! Tests of runbook content and its behavior in bash. They contact no host; lab tests run the scripts that do.
 
 use super::*;
-use crate::{
-    effect::{MemberCall, MemberRef},
-    kinds::restore_in_place,
-    membership::sample,
-};
+use crate::effect::{MemberCall, MemberRef};
+use crate::kinds::restore_in_place;
+use crate::membership::sample;
 use quorate_domain::{ClusterId, MemberId, SecretId};
 use std::process::Command;
 

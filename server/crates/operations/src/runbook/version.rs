@@ -1,12 +1,11 @@
 //! Upgrades and downgrades in a runbook. etcdctl does not show the cluster version or the feature gates, so curl reads
 //! them.
 
-use super::{action_script, condition_script, etcdctl::etcdctl_command};
-use crate::{
-    effect::{ClusterTarget, MemberTarget, VersionState, downgrade_command, minor_version},
-    plan::{Lane, Login, Plan},
-    shell::quote,
-};
+use super::etcdctl::etcdctl_command;
+use super::{action_script, condition_script};
+use crate::effect::{ClusterTarget, MemberTarget, VersionState, downgrade_command, minor_version};
+use crate::plan::{Lane, Login, Plan};
+use crate::shell::quote;
 use quorate_domain::etcd::version::Version;
 
 /// Exits 0 if `state` holds.

@@ -4,12 +4,12 @@
 //! one without the other. The unit file is not changed.
 
 use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
-use crate::{
-    effect::{Action, Condition, Effect, Run},
-    steps::ReversibleActions,
-};
+use crate::effect::{Action, Condition, Effect, Run};
+use crate::steps::ReversibleActions;
 use async_trait::async_trait;
-use quorate_domain::{Timestamp, backups::snapshots::SurvivorState, clusters::UnitState};
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::SurvivorState;
+use quorate_domain::clusters::UnitState;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 

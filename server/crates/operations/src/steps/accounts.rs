@@ -1,7 +1,8 @@
 //! The user that etcd runs as. An existing user is not changed. A rollback removes a user that it created only if the
 //! data directory is gone.
 
-use super::{ReversibleActions, files::Ownership};
+use super::ReversibleActions;
+use super::files::Ownership;
 use crate::effect::{Action, Condition, Run};
 
 pub const USER: &str = "etcd";

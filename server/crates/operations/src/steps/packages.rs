@@ -4,21 +4,14 @@
 //! - Packages are held, because an automatic upgrade would restart all members at once.
 //! - The rollback never purges, because that would delete /var/lib/etcd.
 
-use super::{ReversibleActions, binaries::BIN_DIR, files};
-use crate::{
-    effect::{Action, Condition, Run},
-    service::systemd,
-};
-use quorate_domain::{
-    etcd::{
-        conf::{LOCAL_UNIT_PATH, UNIT_PATH},
-        version::Version,
-    },
-    hosts::{
-        EtcdFacts,
-        packages::{PackageManager, Packages, PinnedPackage},
-    },
-};
+use super::binaries::BIN_DIR;
+use super::{ReversibleActions, files};
+use crate::effect::{Action, Condition, Run};
+use crate::service::systemd;
+use quorate_domain::etcd::conf::{LOCAL_UNIT_PATH, UNIT_PATH};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::EtcdFacts;
+use quorate_domain::hosts::packages::{PackageManager, Packages, PinnedPackage};
 
 /// Runs non-interactively, waits for the dpkg lock and restarts no other services.
 const APT_GET: [&str; 10] = [
@@ -179,7 +172,8 @@ fn hold_packages(manager: PackageManager, names: &[String]) -> ReversibleActions
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{effect::Effect, shell};
+    use crate::effect::Effect;
+    use crate::shell;
     use quorate_domain::hosts::packages::Package;
 
     const VERSION: Version = Version::new(3, 5, 16);

@@ -4,11 +4,11 @@
 //! The original data is only read. `force-new-cluster` appears only in the temporary etcd's configuration. That etcd is
 //! a transient unit with a private network, and only root and the etcd user can reach its client socket.
 
-use super::{ReversibleActions, binaries::Release, restore::RestoreSpec};
-use crate::{
-    config::MemberConfig,
-    effect::{Action, Condition, Effect, Run},
-};
+use super::ReversibleActions;
+use super::binaries::Release;
+use super::restore::RestoreSpec;
+use crate::config::MemberConfig;
+use crate::effect::{Action, Condition, Effect, Run};
 
 /// etcd creates a `unix://name:port` socket in its working directory.
 const SOCKET: &str = "unix://throwaway:1";

@@ -4,10 +4,8 @@
 //! complete and synced before it is renamed.
 
 use super::{ReversibleActions, files};
-use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork},
-    service::{self, STOP_SECONDS},
-};
+use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, SnapshotWork};
+use crate::service::{self, STOP_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
 
 /// The parameters for restoring one member.

@@ -2,10 +2,8 @@
 //! mount point.
 
 use super::{ReversibleActions, restore};
-use crate::{
-    effect::{Action, Run},
-    service::Service,
-};
+use crate::effect::{Action, Run};
+use crate::service::Service;
 
 /// $1 from, $2 to. `aside-*` holds the WAL from before a restore.
 const MOVE_WAL_SCRIPT: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$1"/aside-*; do [ ! -e "$f" ] || { mkdir -p -- "$2" && mv -t "$2" -- "$f"; } || exit; done"#;

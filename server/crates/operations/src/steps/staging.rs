@@ -1,16 +1,11 @@
 //! Releases staged on a host for an upgrade. They are in a hidden directory next to etcd, so changing the version only
 //! replaces hard links. That is atomic and needs no free space, in either direction.
 
-use super::{
-    ReversibleActions,
-    binaries::{self, NAMES, Release},
-    packages,
-};
+use super::binaries::{self, NAMES, Release};
+use super::{ReversibleActions, packages};
 use crate::effect::{Action, Condition, Effect, Run};
-use quorate_domain::{
-    etcd::version::Version,
-    hosts::packages::{PackageManager, PinnedPackage},
-};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::packages::{PackageManager, PinnedPackage};
 
 /// Links etcd `$1` and the tools next to it into the directory `$2`.
 const BACKUP_SCRIPT: &str = r#"set -eu; mkdir -p "$2"; ln -PfT "$1" "$2/etcd"
@@ -125,7 +120,9 @@ fn script(text: &str, arguments: &[&str]) -> Run {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{fs, os::unix::fs::symlink, process::Command};
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    use std::process::Command;
 
     fn run(action: &Action) {
         let Effect::Run(Run { argv, .. }) = &action.effect else { panic!("{action:?} is not a command") };

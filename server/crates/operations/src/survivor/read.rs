@@ -4,10 +4,8 @@
 use super::wal;
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
-use quorate_domain::{
-    backups::snapshots::{LogPosition, SurvivingData, WalState},
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::snapshots::{LogPosition, SurvivingData, WalState};
+use quorate_domain::json_u64::JsonU64;
 use quorate_remote::{Command, Host};
 use std::time::Duration;
 
@@ -258,7 +256,10 @@ pub(super) async fn read_segment(file: &impl ReadAt) -> Result<wal::WalSummary, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+    use std::path::Path;
+    use std::process::Command;
 
     /// Runs the listing script on a local directory. `path` is the `PATH`, with the test's fake programs first.
     fn list(data: &Path, path: &str) -> Result<DataDirListing, String> {

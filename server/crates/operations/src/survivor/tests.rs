@@ -5,15 +5,11 @@ use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{SurvivingData, WalState};
 use quorate_etcd::etcd_client;
-use quorate_testkit::{
-    etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT},
-    until::until_some,
-};
-use std::{
-    fs,
-    io::{Read, Seek, SeekFrom},
-    path::{Path, PathBuf},
-};
+use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::until::until_some;
+use std::fs;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
 
 struct LocalFile(PathBuf);
 

@@ -5,10 +5,8 @@
 //! corruption. etcd repairs a torn write but rejects a corrupt WAL.
 
 use prost::Message;
-use quorate_domain::{
-    backups::snapshots::{LogPosition, WalState},
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::snapshots::{LogPosition, WalState};
+use quorate_domain::json_u64::JsonU64;
 
 /// Preallocated space reads as zeros, and a frame is never empty.
 const NO_FRAME: i64 = 0;

@@ -1,18 +1,15 @@
 //! v2 data before an upgrade to 3.6, which does not start with keys in the v2 store or with v2 requests in the WAL.
 
 use super::{DEADLINE, apply_override, v2_files};
-use crate::{
-    config::{MemberConfig, SettingChange},
-    context::Planner,
-    effect::{Action, Condition, Effect, Run},
-    membership::{self, ClusterMember, PlanningContext},
-    plan::{Lane, Step},
-    steps::undo_dir,
-};
-use quorate_domain::{
-    etcd::{settings, version::Version},
-    operations::plan::{Check, Verdict},
-};
+use crate::config::{MemberConfig, SettingChange};
+use crate::context::Planner;
+use crate::effect::{Action, Condition, Effect, Run};
+use crate::membership::{self, ClusterMember, PlanningContext};
+use crate::plan::{Lane, Step};
+use crate::steps::undo_dir;
+use quorate_domain::etcd::settings;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::V2Store;
 use std::collections::BTreeSet;
 

@@ -5,7 +5,8 @@
 use crate::config::MemberConfig;
 use quorate_etcd::V2Store;
 use quorate_remote::{Command, Host};
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Prints the keys of the newest Raft snapshot, which is JSON, and then the v2 requests in the WAL, which are protobuf
 /// messages with the method in field 2, the path in field 3 and the value in field 4. User keys are below `/1`, v2

@@ -2,25 +2,24 @@
 //! that after a simulated crash the next engine recovers from the log alone.
 
 use super::inventory::{FakeInventory, locked};
-use quorate_domain::{
-    ClusterId, HostId, OperationId, SnapshotId, VaultId,
-    backups::snapshots::{ContentSummary, Snapshot},
-    clusters::ClusterRecord,
-    etcd::version::Version,
-    hosts::{Elevation, HostSummary, task::HostTask},
-    json_u64::JsonU64,
-    operations::{LogEntry, OperationAction, OperationState, OutputLine, Progress, StepState},
-};
-use quorate_operations::{Engine, EngineEvents, Inventory, Planner, effect::ClusterTarget};
+use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::hosts::{Elevation, HostSummary};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::{LogEntry, OperationAction, OperationState, OutputLine, Progress, StepState};
+use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId, VaultId};
+use quorate_operations::effect::ClusterTarget;
+use quorate_operations::{Engine, EngineEvents, Inventory, Planner};
 use quorate_remote::{ConsoleKey, HostPool, Login, Target};
 use quorate_store::{MasterKey, Store};
-use quorate_testkit::{
-    lab::{Lab, LabHost, logins},
-    until::until,
-};
+use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

@@ -1,31 +1,26 @@
 //! An in-memory inventory for the lab tests and the engine suite.
 
 use async_trait::async_trait;
+use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::Key;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
-    backups::snapshots::{ContentSummary, Snapshot},
-    clusters::ClusterRecord,
-    hosts::{HostSummary, task::HostTask},
-    json_u64::JsonU64,
-    keys::Key,
 };
 use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
-use quorate_operations::{
-    Inventory, Planner,
-    effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork},
-};
+use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
+use quorate_operations::{Inventory, Planner};
 use quorate_remote::Target;
 use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use sha2::{Digest, Sha256};
-use std::{
-    path::{Path, PathBuf},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU8, Ordering},
-    },
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 use tokio::sync::watch;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,11 +2,9 @@
 //! return of the lost members. The binary's own lab tests cover console crashes.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
-use quorate_domain::{
-    HostId,
-    backups::snapshots::ContentSummary,
-    operations::{OperationAction, OperationState},
-};
+use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::operations::{OperationAction, OperationState};
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 

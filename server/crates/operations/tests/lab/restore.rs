@@ -2,11 +2,9 @@
 //! cover console crashes.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
-use quorate_domain::{
-    backups::snapshots::ContentSummary,
-    json_u64::JsonU64,
-    operations::{OperationAction, OperationState, StepState},
-};
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::{OperationAction, OperationState, StepState};
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 

@@ -1,15 +1,14 @@
 //! Runs a runbook's guard with bash against a real cluster. The binary's own lab tests cover complete runbooks.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
-use quorate_domain::{HostId, operations::plan::OperationClass};
-use quorate_operations::{
-    Plan,
-    effect::{ClusterTarget, Condition, Effect, LaneLocation},
-    plan::{Lane, Login, Step},
-    runbook,
-    steps::ReversibleActions,
-};
-use quorate_testkit::{lab::logins, until::until};
+use quorate_domain::HostId;
+use quorate_domain::operations::plan::OperationClass;
+use quorate_operations::effect::{ClusterTarget, Condition, Effect, LaneLocation};
+use quorate_operations::plan::{Lane, Login, Step};
+use quorate_operations::steps::ReversibleActions;
+use quorate_operations::{Plan, runbook};
+use quorate_testkit::lab::logins;
+use quorate_testkit::until::until;
 use std::process::Stdio;
 use tokio::process::Command;
 

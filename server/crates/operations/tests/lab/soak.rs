@@ -1,10 +1,8 @@
 //! A restore in which a host loses power in every step. It is slow, so only `make soak` runs it; `restore` tests the
 //! most critical step.
 
-use super::{
-    fixture::OPERATION_TIMEOUT,
-    restore::{assert_restored, cluster_with_lost_keys, params},
-};
+use super::fixture::OPERATION_TIMEOUT;
+use super::restore::{assert_restored, cluster_with_lost_keys, params};
 use quorate_domain::operations::{OperationAction, OperationState, StepState};
 use quorate_testkit::until::until;
 

@@ -1,16 +1,16 @@
 //! The configuration model against real systemd and etcd.
 
 use super::fixture::LabFixture;
-use futures::{FutureExt, future::ready};
+use futures::FutureExt;
+use futures::future::ready;
 use quorate_domain::{HostId, OperationId};
-use quorate_operations::{
-    config::{MemberConfig, SettingChange},
-    effect::LaneLocation,
-    executor::{Executor, LaneWork, StepContext},
-    plan::Lane,
-};
+use quorate_operations::config::{MemberConfig, SettingChange};
+use quorate_operations::effect::LaneLocation;
+use quorate_operations::executor::{Executor, LaneWork, StepContext};
+use quorate_operations::plan::Lane;
 use quorate_remote::{Command, Host};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 const UNIT: &str = "kv@main.service";
 

@@ -1,14 +1,13 @@
 //! Rollback of a step whose background job was still running when the console lost track of it.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
-use futures::{FutureExt, future::ready};
+use futures::FutureExt;
+use futures::future::ready;
 use quorate_domain::{HostId, OperationId};
-use quorate_operations::{
-    effect::{LaneLocation, Run},
-    executor::{Executor, LaneWork, StepContext},
-    plan::Lane,
-    steps::ReversibleActions,
-};
+use quorate_operations::effect::{LaneLocation, Run};
+use quorate_operations::executor::{Executor, LaneWork, StepContext};
+use quorate_operations::plan::Lane;
+use quorate_operations::steps::ReversibleActions;
 use quorate_remote::{Command, JobState};
 use quorate_testkit::until::until;
 use std::sync::Arc;

@@ -1,16 +1,13 @@
 //! Parses the output of the probe script. No input causes a panic, and unknown keys are ignored.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use quorate_domain::{
-    Timestamp,
-    etcd::version::{Arch, Version},
-    hosts::{EtcdFacts, HostFacts, PortInUse},
-    json_u64::JsonU64,
-};
-use std::{
-    net::{IpAddr, Ipv6Addr},
-    time::Duration,
-};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_domain::Timestamp;
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::hosts::{EtcdFacts, HostFacts, PortInUse};
+use quorate_domain::json_u64::JsonU64;
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
 
 /// The console's and the host's clock at the time of the probe.
 #[derive(Clone, Copy, Debug)]

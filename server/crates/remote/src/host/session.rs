@@ -2,15 +2,14 @@
 //! it. If that line is missing, the command did not start, and the output explains why.
 
 use super::{Host, OutputSink};
-use crate::{
-    classify,
-    command::{Command, Input, Output, START_MARKER, STDERR_CAP, portable, with_terminal, wrap},
-    connection::SharedConnection,
-    error::RemoteError,
-};
+use crate::classify;
+use crate::command::{Command, Input, Output, START_MARKER, STDERR_CAP, portable, with_terminal, wrap};
+use crate::connection::SharedConnection;
+use crate::error::RemoteError;
 use openssh::{Child, ChildStdin, Session, Stdio};
 use quorate_domain::hosts::Elevation;
-use std::{io, sync::atomic::Ordering};
+use std::io;
+use std::sync::atomic::Ordering;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 impl Host {

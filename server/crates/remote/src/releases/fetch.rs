@@ -4,21 +4,17 @@
 //! A `.part` file is renamed to the archive only after it is synced and its digest is verified.
 
 use super::{DigestTrust, DownloadProgress, archive_url, expected_digest, parse_sums, sums_url};
-use crate::{error::RemoteError, proxy};
+use crate::error::RemoteError;
+use crate::proxy;
 use futures::future::join_all;
 use quorate_domain::etcd::version::{Arch, Version};
 use sha2::{Digest, Sha256};
-use std::{
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
-use tokio::{
-    fs,
-    io::{AsyncReadExt, AsyncWriteExt},
-    process,
-    time::timeout,
-};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+use tokio::{fs, process};
 
 const CONCURRENT_PROBES: usize = 6;
 const SEARCH_DEADLINE: Duration = Duration::from_secs(10);

@@ -2,7 +2,8 @@
 
 use super::support::*;
 use quorate_remote::{Command, RemoteError, Target, authority, revoked};
-use quorate_testkit::{host_ca::HostCa, lab::Lab};
+use quorate_testkit::host_ca::HostCa;
+use quorate_testkit::lab::Lab;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);

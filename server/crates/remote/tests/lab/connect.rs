@@ -4,7 +4,8 @@ use super::support::*;
 use quorate_domain::hosts::Elevation;
 use quorate_remote::{Command, ConsoleKey, RemoteError, Target, scan_keys};
 use secrecy::SecretString;
-use std::{os::unix::fs::PermissionsExt, time::Duration};
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 use tokio::time::Instant;
 
 const SECOND: Duration = Duration::from_secs(1);

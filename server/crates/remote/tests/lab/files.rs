@@ -2,7 +2,9 @@
 
 use super::support::*;
 use quorate_remote::{Command, FileDestination, PutFile, RemoteError};
-use std::{fs, io::Write, time::Duration};
+use std::fs;
+use std::io::Write;
+use std::time::Duration;
 
 const SPECIAL_ARGS: [&str; 9] =
     ["", "it's", "a\nb\n", "$(touch /tmp/x)", "`id`", "\\\"!*?[~", "  spaced  ", "ünïcode 🦀", "-n;|&><"];

@@ -2,7 +2,8 @@
 
 use super::support::*;
 use quorate_remote::{Command, Host, JobSpec, JobState, RemoteError, StartedJob};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 

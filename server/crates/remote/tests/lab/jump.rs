@@ -3,7 +3,8 @@
 
 use super::support::*;
 use quorate_remote::{Command, ConsoleKey, Host, PutFile, RemoteError, Target};
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 

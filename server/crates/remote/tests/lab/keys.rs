@@ -3,7 +3,9 @@
 use super::support::*;
 use quorate_remote::{Command, ConsoleKey, HostPool, Login, RemoteError, Target, list_agent_keys};
 use secrecy::SecretString;
-use std::{fs, path::Path, process, time::Duration};
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, process};
 
 /// Generates a key pair with ssh-keygen and returns the public key line.
 fn keygen(file: &Path, args: &[&str], passphrase: &str) -> String {

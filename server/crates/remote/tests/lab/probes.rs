@@ -1,11 +1,9 @@
 //! Facts, ports and disk of real hosts.
 
 use super::support::*;
-use quorate_domain::{
-    Timestamp,
-    etcd::version::Arch,
-    hosts::{EtcdFacts, PortReachability},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::etcd::version::Arch;
+use quorate_domain::hosts::{EtcdFacts, PortReachability};
 use quorate_remote::{Command, disk, facts, ports};
 use std::time::{Duration, UNIX_EPOCH};
 

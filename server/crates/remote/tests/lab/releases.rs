@@ -2,15 +2,12 @@
 
 use super::support::archive;
 use quorate_domain::etcd::version::{Arch, Version};
-use quorate_remote::{
-    RemoteError,
-    releases::{DigestTrust, DownloadProgress, Release, fetch_release},
-};
-use std::{fs, path::Path};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
-};
+use quorate_remote::RemoteError;
+use quorate_remote::releases::{DigestTrust, DownloadProgress, Release, fetch_release};
+use std::fs;
+use std::path::Path;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 const MIRROR: &str = "http://10.77.0.1:8000";
 const VERSION: Version = Version::new(3, 5, 16);

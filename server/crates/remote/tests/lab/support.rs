@@ -1,16 +1,16 @@
 //! Test support: leased lab hosts as targets, and a pool that can log in to them.
 
-use quorate_domain::{HostId, hosts::Elevation};
+use quorate_domain::HostId;
+use quorate_domain::hosts::Elevation;
 use quorate_remote::{Command, ConsoleKey, Host, HostPool, Login, Target};
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use secrecy::SecretString;
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
-use tokio::{io::AsyncReadExt, net::UnixStream};
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
 
 pub use quorate_testkit::until::until;
 

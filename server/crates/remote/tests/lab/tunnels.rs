@@ -1,7 +1,8 @@
 //! Tunnels are private, survive reconnects, and report errors at their remote end.
 
 use super::support::*;
-use std::{os::unix::fs::PermissionsExt, time::Duration};
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 #[tokio::test]
 async fn a_tunnel_is_private_and_survives_a_broken_connection() {

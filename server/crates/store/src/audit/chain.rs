@@ -158,7 +158,8 @@ impl ChainVerifier {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{Timestamp, audit::AuditOutcome};
+    use quorate_domain::Timestamp;
+    use quorate_domain::audit::AuditOutcome;
 
     fn row(seq: i64) -> AuditEvent {
         AuditEvent {

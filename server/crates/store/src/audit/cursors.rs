@@ -1,10 +1,9 @@
 //! The forwarding position of each audit log sink. A cursor never moves back, and every entry up to it was delivered at
 //! least once.
 
-use crate::{
-    Result, Store, Tx,
-    database::{cells::Cells, tx::Db},
-};
+use crate::database::cells::Cells;
+use crate::database::tx::Db;
+use crate::{Result, Store, Tx};
 use quorate_domain::Timestamp;
 
 /// The forwarding state of one sink.

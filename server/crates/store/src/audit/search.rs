@@ -1,13 +1,9 @@
 //! Searches the audit log. Filters apply after redaction, so that a search cannot reveal hidden content.
 
 use super::event_from_row;
-use crate::{
-    Result, Store,
-    database::{
-        cells,
-        tx::{Db, Query},
-    },
-};
+use crate::database::cells;
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store};
 use quorate_domain::audit::{AuditEvent, AuditFilter};
 
 /// The parts of the audit log that a reader may not see: other users' entries, and the object and detail of some

@@ -1,13 +1,9 @@
 //! Users' roles in individual clusters. A user's roles are replaced as a set. They are deleted with the user, but
 //! outlive their cluster. `quorate_domain::access` defines their permissions.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::Cells,
-        tx::{Db, Query},
-    },
-};
+use crate::database::cells::Cells;
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, Tx};
 use quorate_domain::{ClusterId, RoleAssignment, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;

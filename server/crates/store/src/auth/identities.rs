@@ -1,13 +1,9 @@
 //! Single sign-on identities. An issuer's subject maps to one user, and a user has at most one identity, which is
 //! deleted with the user.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::Cells,
-        tx::{Db, Query},
-    },
-};
+use crate::database::cells::Cells;
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, Tx};
 use quorate_domain::{Timestamp, UserId};
 use sqlx::sqlite::SqliteRow;
 

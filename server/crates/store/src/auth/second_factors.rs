@@ -1,14 +1,11 @@
 //! TOTP second factors and recovery codes. The TOTP key is encrypted and bound to its user, and recovery codes are
 //! stored as hashes. A single statement consumes a code, so that only one of two concurrent attempts succeeds.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::Cells,
-        tx::{Db, Query},
-    },
-    secrets::{encrypted_from_row, encryption::EncryptionContext},
-};
+use crate::database::cells::Cells;
+use crate::database::tx::{Db, Query};
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::EncryptionContext;
+use crate::{Result, Store, Tx};
 use quorate_domain::{Timestamp, UserId};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;

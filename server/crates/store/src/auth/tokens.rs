@@ -1,12 +1,8 @@
 //! API tokens. Only their hashes are stored. A token is deleted with its owner.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
 use quorate_domain::{ClusterId, Role, Timestamp, TokenId, TokenScope, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;

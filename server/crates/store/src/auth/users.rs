@@ -1,17 +1,11 @@
 //! Users. Names are unique, ignoring case. Every change of password, role or state increments `auth_epoch` in the same
 //! statement, which ends the user's sessions.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    Role, Timestamp, UserId,
-    auth::users::{UserKind, UserState},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::auth::users::{UserKind, UserState};
+use quorate_domain::{Role, Timestamp, UserId};
 use sqlx::sqlite::SqliteRow;
 
 /// A user, including the data needed to verify a login.

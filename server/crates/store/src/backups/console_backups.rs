@@ -1,22 +1,14 @@
 //! The records and the schedule of console backups. Each scheduled run starts only once. `database_backup` creates the
 //! files.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        backup::{BackupStamp, STAMP_SETTING},
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ConsoleBackupId, Timestamp, VaultId,
-    backups::{
-        console_backup::{ConsoleBackup, ConsoleSchedule},
-        snapshots::SnapshotState,
-    },
-    json_u64::JsonU64,
-};
+use crate::database::backup::{BackupStamp, STAMP_SETTING};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleSchedule};
+use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ConsoleBackupId, Timestamp, VaultId};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading console backups";

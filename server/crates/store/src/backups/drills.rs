@@ -2,16 +2,13 @@
 //! afterwards. The column `of_cluster` keeps the cluster ID permanently, and `cluster` only while the cluster is
 //! registered.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ClusterId, ClusterVisibility, HostId, Timestamp, backups::snapshots::Drill, ids::DrillId, json_u64::JsonU64,
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::backups::snapshots::Drill;
+use quorate_domain::ids::DrillId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, ClusterVisibility, HostId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading restore drills";

@@ -1,14 +1,12 @@
 //! Snapshot schedules. A schedule is deleted with its cluster. Its next run time is stored, so that a missed run is
 //! noticed after any downtime.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{ClusterId, Timestamp, backups::snapshots::Schedule, ids::ScheduleId};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::backups::snapshots::Schedule;
+use quorate_domain::ids::ScheduleId;
+use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading schedules";

@@ -4,19 +4,13 @@
 //! `failed`. Protected and in-progress snapshots cannot be deleted. The column `of_cluster` keeps the cluster ID after
 //! the cluster is removed.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ClusterId, ClusterVisibility,
-    backups::snapshots::{ContentSummary, Snapshot, SnapshotCursor, SnapshotState},
-    ids::{OperationId, ScheduleId, SnapshotId, VaultId},
-    json_u64::JsonU64,
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotCursor, SnapshotState};
+use quorate_domain::ids::{OperationId, ScheduleId, SnapshotId, VaultId};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, ClusterVisibility};
 use sqlx::sqlite::SqliteRow;
 
 /// Selects the snapshots to list. The default selects all.

@@ -1,14 +1,14 @@
 //! Vaults (backup storage). A row holds only the IDs of encrypted secrets. A vault cannot be deleted while it has
 //! snapshots or schedules.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{SecretId, backups::snapshots::Vault, ids::VaultId, json_u64::JsonU64, plural::pluralize};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::SecretId;
+use quorate_domain::backups::snapshots::Vault;
+use quorate_domain::ids::VaultId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::plural::pluralize;
 use sqlx::sqlite::SqliteRow;
 
 /// The encryption purpose of a vault's secret access key.

@@ -1,17 +1,11 @@
 //! The cluster timeline. Sequence numbers increase across all clusters and are never reused. Events are deleted with
 //! their cluster, or after 90 days (`prune`).
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    clusters::{ClusterEvent, ClusterEventKind},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
+use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 /// An event that has no sequence number yet.

@@ -1,19 +1,13 @@
 //! Cluster notes, users' saved filters, and batch queries for the fleet page. Notes are deleted with their cluster, and
 //! filters with their user. The page needs a fixed number of statements, regardless of the number of clusters.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    backups::{drills, snapshots},
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    ClusterId, HostId, UserId,
-    backups::snapshots::{Drill, Schedule, Snapshot},
-    clusters::fleet::{ClusterNotes, Maintenance, SavedFilter},
-};
+use crate::backups::{drills, snapshots};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot};
+use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance, SavedFilter};
+use quorate_domain::{ClusterId, HostId, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
 //! Revision marks: a cluster's revision over time, at most one per minute. They are used to calculate the revision bump
 //! of a restore. Marks are deleted with their cluster, or when they are old (`prune`).
 
-use crate::{
-    Result, Store, Tx,
-    database::{cells::Cells, tx::Db},
-};
-use quorate_domain::{ClusterId, Timestamp, json_u64::JsonU64};
+use crate::database::cells::Cells;
+use crate::database::tx::Db;
+use crate::{Result, Store, Tx};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, Timestamp};
 
 /// The retention of marks, in days.
 pub const MARK_DAYS: i64 = 90;

@@ -3,24 +3,18 @@
 //! A backup is consistent, and is verified before it is returned. It contains secrets only in encrypted form, and no
 //! sessions, one-time codes or master key. Its last line is a checksum of all preceding bytes. `restore` restores it.
 
-use crate::{
-    Result, Store, StoreError,
-    database::data_dir,
-    store::{base_options, schema_version, single_connection_pool},
-};
+use crate::database::data_dir;
+use crate::store::{base_options, schema_version, single_connection_pool};
+use crate::{Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use sqlx::{
-    Row, SqlitePool,
-    sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous},
-};
-use std::{
-    fs::{self, File, OpenOptions, TryLockError},
-    io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-};
+use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqliteSynchronous};
+use sqlx::{Row, SqlitePool};
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 
 /// The name prefix of temporary backup files in the data directory.

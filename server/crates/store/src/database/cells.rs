@@ -1,11 +1,15 @@
 //! Converts between database cells and domain types. A cell that does not parse causes a `Corrupt` error that names the
 //! column.
 
-use crate::{Result, StoreError, database::tx::Query};
+use crate::database::tx::Query;
+use crate::{Result, StoreError};
 use quorate_domain::{ClusterVisibility, Timestamp};
-use serde::{Serialize, de::DeserializeOwned};
-use sqlx::{ColumnIndex, Decode, Row, Sqlite, Type, sqlite::SqliteRow};
-use std::{fmt::Display, str::FromStr};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use sqlx::sqlite::SqliteRow;
+use sqlx::{ColumnIndex, Decode, Row, Sqlite, Type};
+use std::fmt::Display;
+use std::str::FromStr;
 
 /// Typed access to one row.
 pub(crate) trait Cells {

@@ -2,12 +2,10 @@
 //! one `serve` process can hold the lock; command-line tools can run alongside it.
 
 use crate::{Result, StoreError};
-use std::{
-    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
-    io::{self, Read, Seek, SeekFrom, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::{Path, PathBuf},
-};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 
 pub const DATABASE_FILE: &str = "quorate.db";
 pub const KEY_FILE: &str = "master.key";

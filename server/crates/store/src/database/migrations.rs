@@ -1,9 +1,7 @@
 //! The schema migrations, embedded from `migrations/`.
 
-use sqlx::{
-    SqlStr,
-    migrate::{Migration, MigrationType, Migrator},
-};
+use sqlx::SqlStr;
+use sqlx::migrate::{Migration, MigrationType, Migrator};
 use std::sync::LazyLock;
 
 pub static MIGRATOR: LazyLock<Migrator> = LazyLock::new(|| {

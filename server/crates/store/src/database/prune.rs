@@ -4,11 +4,10 @@
 //! Audit entries, operations and their logs are never deleted. Deletes run in small transactions, so that other writers
 //! do not wait long.
 
-use crate::{
-    DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError,
-    database::tx::Query,
-    keys::{files::DELETE_EXPIRED_FILE, undo::UNDO_QUOTA_BYTES},
-};
+use crate::database::tx::Query;
+use crate::keys::files::DELETE_EXPIRED_FILE;
+use crate::keys::undo::UNDO_QUOTA_BYTES;
+use crate::{DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use sqlx::{Executor, Row};
 

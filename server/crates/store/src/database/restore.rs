@@ -3,22 +3,16 @@
 //! The backup stays in a staging directory until it is verified, opened with its master key and migrated. An existing
 //! database is never overwritten, only moved aside. The key is installed before the database.
 
-use crate::{
-    MasterKey, Result, Store, StoreError,
-    database::{
-        backup::{self, BackupStamp, STAMP_SETTING, check_integrity, standalone_options},
-        data_dir::{self, DATABASE_FILE, KEY_FILE},
-    },
-    store::{is_newer_schema, schema_version, single_connection_pool},
-};
+use crate::database::backup::{self, BackupStamp, STAMP_SETTING, check_integrity, standalone_options};
+use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
+use crate::store::{is_newer_schema, schema_version, single_connection_pool};
+use crate::{MasterKey, Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use sqlx::Row;
-use std::{
-    fs::{self, DirBuilder},
-    io::{self, Read},
-    os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
-};
+use std::fs::{self, DirBuilder};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
 
 const STAGING_DIR: &str = "restoring";
 const DATABASE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];

@@ -1,16 +1,12 @@
 //! A write transaction, which holds the database's only writer connection. It starts with `BEGIN IMMEDIATE`, so its
 //! reads stay valid until it ends. After a database error, it rejects all further statements.
 
-use crate::{
-    Result, StoreError,
-    secrets::encryption::{Cipher, EncryptedValue, EncryptionContext},
-};
+use crate::secrets::encryption::{Cipher, EncryptedValue, EncryptionContext};
+use crate::{Result, StoreError};
 use secrecy::SecretString;
-use sqlx::{
-    Executor, Sqlite,
-    pool::PoolConnection,
-    sqlite::{SqliteArguments, SqliteRow},
-};
+use sqlx::pool::PoolConnection;
+use sqlx::sqlite::{SqliteArguments, SqliteRow};
+use sqlx::{Executor, Sqlite};
 use std::sync::Arc;
 
 /// A statement with its bound values.

@@ -1,17 +1,12 @@
 //! SSH host CAs, and the host keys from pasted known_hosts lines. Only public keys are stored. A CA cannot be deleted
 //! while a host is trusted through it.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    HostCaId, HostId, Timestamp,
-    hosts::{HostKey, Trust, ssh_key::SshPublicKey},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::hosts::ssh_key::SshPublicKey;
+use quorate_domain::hosts::{HostKey, Trust};
+use quorate_domain::{HostCaId, HostId, Timestamp};
 use serde::{Deserialize, Serialize};
 use sqlx::sqlite::SqliteRow;
 

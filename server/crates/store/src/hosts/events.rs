@@ -3,17 +3,11 @@
 //! An event is written in the same transaction as the change that it describes. Events are deleted with their host, or
 //! after 90 days (`prune`). Events about etcd are visible only to users who can see that cluster.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    ClusterVisibility, HostId, Timestamp,
-    hosts::history::{HistoryCursor, HostEvent, HostEventKind},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, Tx};
+use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
+use quorate_domain::{ClusterVisibility, HostId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 /// An event that has no sequence number yet.

@@ -1,11 +1,11 @@
 //! SSH keys for logging in to hosts. A private key is encrypted and bound to its row. A key cannot be deleted while a
 //! host uses it. An agent's keys are not stored; they are queried when needed.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{cells::Cells, tx::Db},
-};
-use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp, hosts::ssh_key::SshPublicKey};
+use crate::database::cells::Cells;
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::hosts::ssh_key::SshPublicKey;
+use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 

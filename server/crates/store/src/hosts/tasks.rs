@@ -1,14 +1,11 @@
 //! Pending cleanup tasks on hosts. There is one task per host and data directory. A task is deleted with its host, or
 //! in the transaction that gives the host a new member.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{ClusterId, HostId, HostTaskId, hosts::task::HostTask};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::{ClusterId, HostId, HostTaskId};
 use sqlx::sqlite::SqliteRow;
 
 // `fences_member` and `attempt` are derived from the operations table, so that they cannot disagree with it.

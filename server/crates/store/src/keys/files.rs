@@ -4,20 +4,15 @@
 //! file becomes visible once all parts are stored. It is deleted with its cluster, or when it has expired and no
 //! unfinished operation needs it (`prune`).
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{Cells, json},
-        tx::Db,
-    },
-    secrets::{encrypted_from_row, encryption::EncryptionContext},
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    ids::KeyFileId,
-    json_u64::JsonU64,
-    keys::{Key, KeyFile, ParseReport},
-};
+use crate::database::cells::{Cells, json};
+use crate::database::tx::Db;
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::EncryptionContext;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::ids::KeyFileId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyFile, ParseReport};
+use quorate_domain::{ClusterId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 

@@ -1,17 +1,11 @@
 //! Users' key rules and clusters' key settings. A user's rules are ordered, and are replaced as a set. They are deleted
 //! with the user, or with the cluster that they name. `quorate_domain::access` evaluates them.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ClusterId, UserId,
-    keys::{Key, KeyRule, KeySettings},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, Tx};
+use quorate_domain::keys::{Key, KeyRule, KeySettings};
+use quorate_domain::{ClusterId, UserId};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading key rules";

@@ -4,21 +4,17 @@
 //! etcd responds. Rows are deleted when they expire (`prune`), with their cluster, or oldest first when the cluster
 //! exceeds its quota.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-    secrets::{encrypted_from_row, encryption::EncryptionContext},
-};
-use base64::{Engine, prelude::BASE64_STANDARD};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    ids::KeyUndoId,
-    json_u64::JsonU64,
-    keys::{Key, KeyUndo},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::EncryptionContext;
+use crate::{Result, Store, StoreError, Tx};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_domain::ids::KeyUndoId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyUndo};
+use quorate_domain::{ClusterId, Timestamp};
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::sqlite::SqliteRow;
 use zeroize::Zeroizing;

@@ -1,16 +1,10 @@
 //! Alerts, and each cluster's settings for findings.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    ClusterId, ClusterVisibility, Timestamp,
-    monitoring::findings::{Alert, AlertState, FindingSettings},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings};
+use quorate_domain::{ClusterId, ClusterVisibility, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading alerts";

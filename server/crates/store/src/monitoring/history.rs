@@ -1,24 +1,18 @@
 //! Metric history. It has a database file of its own, so that it is absent from console backups and its writes never
 //! delay an operation. Samples are kept per minute for a day and per hour for 30 days.
 
-use crate::{
-    Result, Store, StoreError,
-    database::{
-        cells::{self, Cells},
-        data_dir,
-        tx::{Db, Query},
-    },
-    store::{base_options, single_connection_pool},
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    monitoring::history::{Metric, MetricMark, MetricRange, Sample},
-};
-use sqlx::{
-    Executor, Row, SqlitePool,
-    sqlite::{SqliteJournalMode, SqliteRow},
-};
-use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt, path::Path};
+use crate::database::cells::{self, Cells};
+use crate::database::data_dir;
+use crate::database::tx::{Db, Query};
+use crate::store::{base_options, single_connection_pool};
+use crate::{Result, Store, StoreError};
+use quorate_domain::monitoring::history::{Metric, MetricMark, MetricRange, Sample};
+use quorate_domain::{ClusterId, Timestamp};
+use sqlx::sqlite::{SqliteJournalMode, SqliteRow};
+use sqlx::{Executor, Row, SqlitePool};
+use std::fs::OpenOptions;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 
 /// Name of the history database in the data directory.
 pub const HISTORY_FILE: &str = "metrics.db";

@@ -3,17 +3,11 @@
 //! The `UPDATE` statement itself ensures that a request is decided only once, and approved only before it expires.
 //! Lists omit the plans, which are large. Open requests are deleted with their cluster; decided requests are kept.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ApprovalId, ClusterId, ClusterVisibility, OperationId, Timestamp, TokenId,
-    operations::approval::{ApprovalRequest, ApprovalState},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store, Tx};
+use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
+use quorate_domain::{ApprovalId, ClusterId, ClusterVisibility, OperationId, Timestamp, TokenId};
 use sqlx::sqlite::SqliteRow;
 
 /// An approval request with its plan.

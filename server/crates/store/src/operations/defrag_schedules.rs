@@ -1,16 +1,10 @@
 //! Defragmentation schedules. A schedule is deleted with its cluster.
 
-use crate::{
-    Result, Store, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, Tx};
+use quorate_domain::operations::defrag_schedule::{DefragRun, DefragSchedule, DefragSettings};
+use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 const READING: &str = "reading defragmentation schedules";

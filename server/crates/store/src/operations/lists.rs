@@ -2,17 +2,11 @@
 //! are large.
 
 use super::{OperationRow, READING, operation_from_row, select, state_from_row};
-use crate::{
-    Result, Store,
-    database::{
-        cells::{self, Cells},
-        tx::{Db, Query},
-    },
-};
-use quorate_domain::{
-    ClusterId, ClusterVisibility, HostId, OperationId, Timestamp,
-    operations::{LogEntry, OperationSummary},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::{Db, Query};
+use crate::{Result, Store};
+use quorate_domain::operations::{LogEntry, OperationSummary};
+use quorate_domain::{ClusterId, ClusterVisibility, HostId, OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 macro_rules! summaries {

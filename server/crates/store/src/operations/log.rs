@@ -3,14 +3,11 @@
 //! entries.
 
 use super::READING;
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{cells::Cells, tx::Db},
-};
-use quorate_domain::{
-    OperationId, Timestamp,
-    operations::{LogEntry, LogKind, OperationState, Progress, StepState},
-};
+use crate::database::cells::Cells;
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::operations::{LogEntry, LogKind, OperationState, Progress, StepState};
+use quorate_domain::{OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
 /// Longer details are truncated. The step output has the full error text.

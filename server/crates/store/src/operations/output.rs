@@ -1,17 +1,11 @@
 //! The output of steps, which `quorate-operations` has already redacted. It is truncated at 4 KiB per line and 1 MiB
 //! per step, with a notice. Sequence numbers increase within an operation and are not reused after pruning.
 
-use crate::{
-    Result, Store, StoreError, Tx,
-    database::{
-        cells::{self, Cells},
-        tx::Db,
-    },
-};
-use quorate_domain::{
-    OperationId, Timestamp,
-    operations::{OutputLine, StepProgress},
-};
+use crate::database::cells::{self, Cells};
+use crate::database::tx::Db;
+use crate::{Result, Store, StoreError, Tx};
+use quorate_domain::operations::{OutputLine, StepProgress};
+use quorate_domain::{OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 

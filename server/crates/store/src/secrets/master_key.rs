@@ -1,16 +1,12 @@
 //! The master key. It is created once, before the database, and changes only through rotation (`rotate`). A database
 //! without its key is an error, and nothing is overwritten.
 
-use crate::{
-    Result, StoreError,
-    database::data_dir::{self, DATABASE_FILE, KEY_FILE},
-};
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Read, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt},
-    path::{Path, PathBuf},
-};
+use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
+use crate::{Result, StoreError};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// The 32-byte key that encrypts all secrets of the console. Does not implement `Debug`, to keep it out of logs.

@@ -6,29 +6,21 @@
 //!
 //! If an unknown table has a `sealed` column, the rotation fails before it changes anything.
 
-use crate::{
-    DataDirLock, MasterKey, NewAudit, Result, Store, StoreError, Tx,
-    auth::second_factors,
-    database::{
-        cells::Cells,
-        data_dir::{self, DATABASE_FILE, KEY_FILE},
-        tx::{Db, Query},
-    },
-    keys::{files, undo},
-    pki,
-    secrets::{
-        encrypted_from_row,
-        encryption::{Cipher, EncryptionContext},
-    },
-    settings,
-    store::KEY_CHECK_CONTEXT,
-};
-use quorate_domain::{Timestamp, audit::AuditOutcome};
-use sqlx::{Executor, sqlite::SqliteRow};
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use crate::auth::second_factors;
+use crate::database::cells::Cells;
+use crate::database::data_dir::{self, DATABASE_FILE, KEY_FILE};
+use crate::database::tx::{Db, Query};
+use crate::keys::{files, undo};
+use crate::secrets::encrypted_from_row;
+use crate::secrets::encryption::{Cipher, EncryptionContext};
+use crate::store::KEY_CHECK_CONTEXT;
+use crate::{DataDirLock, MasterKey, NewAudit, Result, Store, StoreError, Tx, pki, settings};
+use quorate_domain::Timestamp;
+use quorate_domain::audit::AuditOutcome;
+use sqlx::Executor;
+use sqlx::sqlite::SqliteRow;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The result of a key rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]

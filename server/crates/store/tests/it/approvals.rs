@@ -1,10 +1,8 @@
 //! Approval requests for the two-person rule.
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation_id, user};
-use quorate_domain::{
-    ApprovalId, ClusterVisibility, Timestamp,
-    operations::approval::{ApprovalRequest, ApprovalState},
-};
+use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
+use quorate_domain::{ApprovalId, ClusterVisibility, Timestamp};
 use quorate_store::{ApprovalDecision, ApprovalRow};
 
 fn approval_row(n: u8, cluster_name: &str) -> ApprovalRow {

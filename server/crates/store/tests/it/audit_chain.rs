@@ -1,13 +1,9 @@
 //! The audit log's hash chain, tested against direct modification of the database file.
 
-use crate::{
-    support::{Fixture, database_at_schema, open},
-    users::audit,
-};
-use quorate_domain::{
-    Timestamp,
-    audit::{AuditFilter, AuditFinding, AuditOutcome},
-};
+use crate::support::{Fixture, database_at_schema, open};
+use crate::users::audit;
+use quorate_domain::Timestamp;
+use quorate_domain::audit::{AuditFilter, AuditFinding, AuditOutcome};
 use quorate_store::{AuditCursor, AuditRedaction, NewAudit, Store};
 use sqlx::{Connection, SqliteConnection};
 

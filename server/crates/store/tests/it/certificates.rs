@@ -1,7 +1,8 @@
 //! The lifetime of a cluster's CA key.
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation};
-use quorate_domain::{Timestamp, pki::CaSlot};
+use quorate_domain::Timestamp;
+use quorate_domain::pki::CaSlot;
 use quorate_store::{CertificateName, NewOperation, rotate_master_key};
 use secrecy::ExposeSecret;
 

@@ -1,10 +1,8 @@
 //! Claims allow one unfinished operation per cluster and per host, even under concurrency.
 
 use crate::support::{Fixture, cluster_id, operation, operation_id};
-use quorate_domain::{
-    Timestamp,
-    operations::{LogKind, OperationState},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::operations::{LogKind, OperationState};
 use quorate_store::{NewOperation, StoreError};
 
 fn expect_claimed(result: Result<(), StoreError>) -> (String, String) {

@@ -1,11 +1,9 @@
 //! Hosts, clusters and their events.
 
 use crate::support::{Fixture, cluster, cluster_id, host, operation, ssh_key};
-use quorate_domain::{
-    SecretId, Timestamp,
-    clusters::ClusterEventKind,
-    hosts::{Contact, Elevation, HostKey, HostSummary, Trust},
-};
+use quorate_domain::clusters::ClusterEventKind;
+use quorate_domain::hosts::{Contact, Elevation, HostKey, HostSummary, Trust};
+use quorate_domain::{SecretId, Timestamp};
 use quorate_store::{HostAddress, NewClusterEvent, SshKeyKind, SshKeyRow, StoreError};
 use secrecy::{ExposeSecret, SecretString};
 

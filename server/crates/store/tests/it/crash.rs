@@ -1,12 +1,12 @@
 //! After a crash, exactly the committed changes remain.
 
-use crate::{
-    support::{Fixture, open, operation, operation_id, user},
-    users::audit,
-};
-use quorate_domain::{Timestamp, operations::LogKind};
+use crate::support::{Fixture, open, operation, operation_id, user};
+use crate::users::audit;
+use quorate_domain::Timestamp;
+use quorate_domain::operations::LogKind;
 use quorate_store::DataDirLock;
-use std::{path::Path, process::Command};
+use std::path::Path;
+use std::process::Command;
 
 const DIR_VARIABLE: &str = "QUORATE_STORE_CRASH_DIR";
 

@@ -1,25 +1,19 @@
 //! Database backups: creation during writes, verification, restore and rejection.
 
 use crate::support::{self, Fixture, raw, user};
-use quorate_domain::{
-    ConsoleBackupId, SecretId, Timestamp, VaultId,
-    backups::{
-        console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule},
-        snapshots::SnapshotState,
-    },
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule};
+use quorate_domain::backups::snapshots::SnapshotState;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ConsoleBackupId, SecretId, Timestamp, VaultId};
 use quorate_store::{
     BackupStamp, CodePurpose, CodeRow, DATABASE_FILE, KEY_FILE, MasterKey, SessionRow, StagedBackup, Store, StoreError,
     VaultRow,
 };
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::Connection;
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);

@@ -1,14 +1,10 @@
 //! Cluster notes, saved filters, and the batch queries of the fleet page.
 
-use crate::{
-    snapshots::{drill, fixture_with_vault, good_snapshot, snapshot_from_row},
-    support::{Fixture, cluster, cluster_id, user},
-};
-use quorate_domain::{
-    Timestamp,
-    backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState},
-    clusters::fleet::{ClusterNotes, Maintenance, SavedFilter},
-};
+use crate::snapshots::{drill, fixture_with_vault, good_snapshot, snapshot_from_row};
+use crate::support::{Fixture, cluster, cluster_id, user};
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState};
+use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance, SavedFilter};
 use quorate_store::StoreError;
 
 fn maintenance() -> Maintenance {

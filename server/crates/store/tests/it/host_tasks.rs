@@ -1,7 +1,9 @@
 //! Host tasks: creation, problems, completion and automatic deletion.
 
 use crate::support::{Fixture, cluster, cluster_id, host_id, operation, operation_id};
-use quorate_domain::{HostTaskId, Timestamp, hosts::task::HostTask, operations::LogKind};
+use quorate_domain::hosts::task::HostTask;
+use quorate_domain::operations::LogKind;
+use quorate_domain::{HostTaskId, Timestamp};
 use quorate_store::{NewOperation, StoreError};
 
 fn task_from_row(host: &str, token: &str) -> HostTask {

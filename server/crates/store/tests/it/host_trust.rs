@@ -1,10 +1,9 @@
 //! Host trust: host CAs and pasted known_hosts keys.
 
 use crate::support::{Fixture, host_id};
-use quorate_domain::{
-    HostCaId, Timestamp,
-    hosts::{HostKey, Trust, ssh_key::SshPublicKey},
-};
+use quorate_domain::hosts::ssh_key::SshPublicKey;
+use quorate_domain::hosts::{HostKey, Trust};
+use quorate_domain::{HostCaId, Timestamp};
 use quorate_store::{HostCaRow, PastedKeys, StoreError};
 
 fn key(name: &str) -> HostKey {

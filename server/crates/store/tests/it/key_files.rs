@@ -1,13 +1,11 @@
 //! Key files: encrypted parts, visibility once complete, and deletion on expiry or with the cluster.
 
 use crate::support::{Fixture, cluster, cluster_id, operation};
-use quorate_domain::{
-    Timestamp,
-    ids::KeyFileId,
-    json_u64::JsonU64,
-    keys::{Key, KeyFile},
-    operations::LogKind,
-};
+use quorate_domain::Timestamp;
+use quorate_domain::ids::KeyFileId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyFile};
+use quorate_domain::operations::LogKind;
 use quorate_store::{NewOperation, StoreError};
 use secrecy::{ExposeSecret, SecretString};
 

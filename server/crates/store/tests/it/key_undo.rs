@@ -1,12 +1,10 @@
 //! Undo records: encrypted, and deleted on expiry or with their cluster.
 
 use crate::support::{Fixture, cluster, cluster_id};
-use quorate_domain::{
-    Timestamp,
-    ids::KeyUndoId,
-    json_u64::JsonU64,
-    keys::{Key, KeyMeta, KeyUndo},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::ids::KeyUndoId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyMeta, KeyUndo};
 use quorate_store::StoreError;
 
 const UNTIL: Timestamp = Timestamp(1000);

@@ -1,10 +1,8 @@
 //! The operation log accepts only valid transitions, and the operation's row follows it.
 
 use crate::support::{Fixture, operation, operation_id};
-use quorate_domain::{
-    ClusterVisibility, Timestamp,
-    operations::{LogKind, OperationState, Progress},
-};
+use quorate_domain::operations::{LogKind, OperationState, Progress};
+use quorate_domain::{ClusterVisibility, Timestamp};
 use quorate_store::StoreError;
 
 const KINDS: [LogKind; 12] = [

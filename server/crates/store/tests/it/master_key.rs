@@ -2,11 +2,9 @@
 
 use crate::support::{Fixture, open};
 use quorate_store::{DATABASE_FILE, DataDirLock, KEY_FILE, MasterKey, Store, StoreError};
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 
 fn mode(path: PathBuf) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777

@@ -1,14 +1,13 @@
 //! Opening databases that other releases wrote.
 
 use crate::support::{database_at_schema, open, raw};
-use quorate_domain::{
-    ClusterVisibility, Role, Timestamp,
-    auth::users::UserKind,
-    backups::snapshots::Drill,
-    hosts::{Contact, history::HistoryCursor},
-    json_u64::JsonU64,
-    operations::OperationState,
-};
+use quorate_domain::auth::users::UserKind;
+use quorate_domain::backups::snapshots::Drill;
+use quorate_domain::hosts::Contact;
+use quorate_domain::hosts::history::HistoryCursor;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::OperationState;
+use quorate_domain::{ClusterVisibility, Role, Timestamp};
 use quorate_store::{BackupStamp, DATABASE_FILE, KEY_FILE, MasterKey, Store, StoreError};
 use sqlx::Connection;
 

@@ -1,7 +1,9 @@
 //! Pruning keeps the database file from growing without limit.
 
 use crate::support::{self, Fixture, cluster, cluster_id, operation, operation_id, user};
-use quorate_domain::{Timestamp, clusters::ClusterEventKind, operations::LogKind};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::ClusterEventKind;
+use quorate_domain::operations::LogKind;
 use quorate_store::{
     CodePurpose, CodeRow, DATABASE_FILE, EVENT_DAYS, NewClusterEvent, NewOutput, OUTPUT_DAYS, PruneCounts, SessionRow,
 };

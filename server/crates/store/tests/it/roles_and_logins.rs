@@ -1,10 +1,8 @@
 //! Cluster roles, second factors and session lists.
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation, raw, session, user};
-use quorate_domain::{
-    ClusterId, ClusterRole, Role, RoleAssignment, Timestamp,
-    keys::{Key, KeyRule},
-};
+use quorate_domain::keys::{Key, KeyRule};
+use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, Timestamp};
 use quorate_store::{DATABASE_FILE, RoleInheritance, SessionRow, StoreError, UserRow};
 use secrecy::{ExposeSecret, SecretString};
 

@@ -1,11 +1,9 @@
 //! Master key rotation covers every table with encrypted values. The unit tests of `rotate` cover interruptions.
 
 use crate::support::{Fixture, cluster, cluster_id, open, ssh_key, user};
-use quorate_domain::{
-    KeyFileId, SecretId, Timestamp,
-    json_u64::JsonU64,
-    keys::{Key, KeyFile},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::{Key, KeyFile};
+use quorate_domain::{KeyFileId, SecretId, Timestamp};
 use quorate_store::{KEY_FILE, rotate_master_key};
 use secrecy::{ExposeSecret, SecretString};
 

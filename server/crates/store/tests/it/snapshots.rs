@@ -1,15 +1,13 @@
 //! Vaults, snapshots, schedules, drills and revision marks: their constraints and cascading deletes.
 
 use crate::support::{Fixture, cluster, cluster_id, operation_id};
-use quorate_domain::{
-    ClusterVisibility, DrillId, ScheduleId, SecretId, SnapshotId, Timestamp, VaultId,
-    backups::snapshots::{
-        ContentSummary, Drill, NewSchedule, Retention, Schedule, Snapshot, SnapshotCursor, SnapshotOrigin,
-        SnapshotState, Vault, VaultLocation,
-    },
-    etcd::version::Version,
-    json_u64::JsonU64,
+use quorate_domain::backups::snapshots::{
+    ContentSummary, Drill, NewSchedule, Retention, Schedule, Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState,
+    Vault, VaultLocation,
 };
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterVisibility, DrillId, ScheduleId, SecretId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{SnapshotFilter, StoreError, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 use secrecy::SecretString;
 

@@ -1,17 +1,17 @@
 //! Test fixtures: a store in a temporary directory, sample rows, and a raw connection to the database file.
 
-use quorate_domain::{
-    ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId,
-    auth::users::{UserKind, UserState},
-    clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode},
-    hosts::{Elevation, HostSummary, Trust, ssh_key::SshPublicKey},
-    json_u64::JsonU64,
-    operations::plan::OperationClass,
-};
+use quorate_domain::auth::users::{UserKind, UserState};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode};
+use quorate_domain::hosts::ssh_key::SshPublicKey;
+use quorate_domain::hosts::{Elevation, HostSummary, Trust};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId};
 use quorate_store::{
     DATABASE_FILE, MIGRATOR, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow,
 };
-use sqlx::{Connection, SqliteConnection, sqlite::SqliteConnectOptions};
+use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{Connection, SqliteConnection};
 use std::path::Path;
 use tempfile::TempDir;
 

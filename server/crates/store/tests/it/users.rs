@@ -1,11 +1,9 @@
 //! Users, one-time codes, sessions, tokens and the audit log.
 
 use crate::support::{self, Fixture, cluster_id, open, user};
-use quorate_domain::{
-    Role, Timestamp, TokenId,
-    audit::{AuditFilter, AuditOutcome},
-    auth::users::UserState,
-};
+use quorate_domain::audit::{AuditFilter, AuditOutcome};
+use quorate_domain::auth::users::UserState;
+use quorate_domain::{Role, Timestamp, TokenId};
 use quorate_store::{AuditRedaction, CodePurpose, CodeRow, NewAudit, SessionRow, StoreError, TokenRow};
 
 pub fn audit(actor: &str, action: &str) -> NewAudit {

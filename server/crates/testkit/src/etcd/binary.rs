@@ -1,11 +1,9 @@
 //! Finds etcd binaries for tests, without downloading anything. Several test processes can unpack concurrently, because
 //! the last step is a rename.
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
 
 /// The default state directory of the lab.
 const DEFAULT_LAB_DIR: &str = "/var/lib/quorate-lab";

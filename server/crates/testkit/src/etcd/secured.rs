@@ -1,13 +1,9 @@
 //! A real single-member etcd with TLS, client certificate authentication and optional user authentication.
 
-use super::{
-    CALL_TIMEOUT, EtcdProcess, SETTLE_TIMEOUT, VERSION, etcd_binary, member_config, peer_proxy::PeerProxy,
-    unique_loopback_address,
-};
-use crate::{
-    pki::{PemPair, Pki},
-    until::until,
-};
+use super::peer_proxy::PeerProxy;
+use super::{CALL_TIMEOUT, EtcdProcess, SETTLE_TIMEOUT, VERSION, etcd_binary, member_config, unique_loopback_address};
+use crate::pki::{PemPair, Pki};
+use crate::until::until;
 use quorate_etcd::{MemberClient, MemberEndpoint, RawCredentials};
 use std::path::Path;
 use tempfile::TempDir;

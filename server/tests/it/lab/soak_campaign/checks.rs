@@ -3,16 +3,13 @@
 use crate::lab::TIMEOUT;
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_etcd::{Consistency, MemberClient, MemberEndpoint, Range, RangeEnd};
-use quorate_testkit::{
-    lab::{Lab, LabHost},
-    until::{until, until_some},
-};
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use tokio::{task::JoinHandle, time::sleep};
+use quorate_testkit::lab::{Lab, LabHost};
+use quorate_testkit::until::{until, until_some};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
 const PREFIX: &str = "campaign/";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

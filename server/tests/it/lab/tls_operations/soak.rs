@@ -1,13 +1,13 @@
 //! The TLS operations on every layout, with rollbacks, crashes and expired certificates.
 
-use crate::lab::{TIMEOUT, cluster::LabCluster, crash::sigkill_in_every_step};
+use crate::lab::TIMEOUT;
+use crate::lab::cluster::LabCluster;
+use crate::lab::crash::sigkill_in_every_step;
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::Timestamp;
 use quorate_pki::Authority;
-use quorate_testkit::{
-    app::text,
-    until::{until, until_some},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::until::{until, until_some};
 use reqwest::Method;
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};

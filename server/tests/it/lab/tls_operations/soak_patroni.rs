@@ -1,9 +1,7 @@
 //! A real Patroni through all TLS operations.
 
-use crate::lab::{
-    cluster::LabCluster,
-    patroni::{LOGIN, Patroni},
-};
+use crate::lab::cluster::LabCluster;
+use crate::lab::patroni::{LOGIN, Patroni};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

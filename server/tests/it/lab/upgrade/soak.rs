@@ -2,10 +2,8 @@
 
 use super::{FILES, TIMEOUT, UpgradeFixture};
 use crate::lab::cluster::LabCluster;
-use quorate_testkit::{
-    app::text,
-    etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7},
-};
+use quorate_testkit::app::text;
+use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
 use serde_json::json;
 use tokio::process::Command;
 

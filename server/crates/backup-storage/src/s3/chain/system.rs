@@ -1,14 +1,17 @@
 //! Files, HTTP, processes and hashes for the credential library, from the crates that the console already has.
 
 use bytes::Bytes;
-use hmac::{Hmac, Mac, digest::KeyInit};
-use reqsign_core::{
-    CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, Result, StaticEnv, crypto::CryptoProvider,
-};
-use reqwest_of_object_store::{Client, redirect::Policy};
+use hmac::digest::KeyInit;
+use hmac::{Hmac, Mac};
+use reqsign_core::crypto::CryptoProvider;
+use reqsign_core::{CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, Result, StaticEnv};
+use reqwest_of_object_store::Client;
+use reqwest_of_object_store::redirect::Policy;
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
-use std::{collections::HashMap, path::PathBuf, time::Duration};
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,26 +1,20 @@
 //! One single sign-on attempt. It is valid once, for ten minutes, for one browser and provider. The browser stores its
 //! state, so an abandoned attempt costs nothing.
 
-use super::{
-    OidcError, VerifiedIdentity, enrollment,
-    provider::{ExpectedLogin, Provider},
-};
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    auth::{
-        Auth,
-        sessions::{LoginMethod, LoginOutcome, PENDING_LOGIN_TTL_MILLIS, REAUTHENTICATION_MILLIS},
-    },
-    error::CoreError,
-};
-use quorate_domain::{Problem, ProblemKind, Timestamp, UserId, audit::AuditOutcome, auth::oidc::OidcSettings};
+use super::provider::{ExpectedLogin, Provider};
+use super::{OidcError, VerifiedIdentity, enrollment};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::auth::sessions::{LoginMethod, LoginOutcome, PENDING_LOGIN_TTL_MILLIS, REAUTHENTICATION_MILLIS};
+use crate::error::CoreError;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::oidc::OidcSettings;
+use quorate_domain::{Problem, ProblemKind, Timestamp, UserId};
 use quorate_store::IdentityRow;
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
 
 /// The state of an attempt, which the browser stores, signed, until the callback. It has no `Debug`, because together
 /// with an authorization code it allows a login.

@@ -2,12 +2,11 @@
 //! re-authentication, which is impossible for such a user. A recent login at the provider replaces it, for enrollment
 //! only.
 
-use crate::{actor::Actor, auth::sessions::PENDING_LOGIN_TTL_MILLIS};
+use crate::actor::Actor;
+use crate::auth::sessions::PENDING_LOGIN_TTL_MILLIS;
 use quorate_domain::{Problem, ProblemKind, Timestamp, UserId};
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
 
 /// The time until which each user may enroll without re-authentication.
 #[derive(Debug, Default)]

@@ -3,8 +3,11 @@
 use super::provider::OidcError;
 use crate::error::root_cause;
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
-use reqwest::{Client, redirect::Policy};
-use std::{future::Future, pin::Pin, time::Duration};
+use reqwest::Client;
+use reqwest::redirect::Policy;
+use std::future::Future;
+use std::pin::Pin;
+use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest expected response, a key set, is a few KiB.

@@ -2,15 +2,13 @@
 //! matched, and the last admin with a password is never demoted.
 
 use super::VerifiedIdentity;
-use crate::{audit::AuditDraft, auth::Auth, error::CoreError};
-use quorate_domain::{
-    Problem, ProblemKind, Role,
-    audit::AuditOutcome,
-    auth::{
-        oidc::OidcSettings,
-        users::{UserState, check_user_name},
-    },
-};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::error::CoreError;
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::auth::oidc::OidcSettings;
+use quorate_domain::auth::users::{UserState, check_user_name};
+use quorate_domain::{Problem, ProblemKind, Role};
 use quorate_store::{IdentityRow, Tx, UserRow};
 
 impl Auth {

@@ -1,10 +1,8 @@
 //! Validates single sign-on settings, reporting all errors at their fields.
 
-use quorate_domain::{
-    Problem, Role,
-    auth::oidc::{OidcSettings, PasswordLoginPolicy},
-    problem::FieldError,
-};
+use quorate_domain::auth::oidc::{OidcSettings, PasswordLoginPolicy};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{Problem, Role};
 use url::{Host, Url};
 
 const MAX_GROUPS: usize = 200;

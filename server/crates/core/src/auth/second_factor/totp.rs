@@ -1,9 +1,11 @@
 //! TOTP (RFC 6238) with six digits, SHA-1 and 30-second steps. Adjacent steps are accepted for clock skew, and the
 //! matching step is returned so that it is used only once.
 
-use crate::{error::CoreError, random};
+use crate::error::CoreError;
+use crate::random;
 use qrcode::{Color, EcLevel, QrCode};
-use quorate_domain::{Timestamp, auth::users::TotpEnrolment};
+use quorate_domain::Timestamp;
+use quorate_domain::auth::users::TotpEnrolment;
 use secrecy::{ExposeSecret, SecretString};
 use std::fmt::Write as _;
 use totp_rs::{Algorithm, Secret, TOTP};

@@ -1,14 +1,14 @@
 //! Lists and ends sessions. A listing contains nothing that could be used as a session cookie. Ending a session is
 //! audited.
 
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    auth::{Auth, users::load_user},
-    error::CoreError,
-    permit::{Permit, act},
-};
-use quorate_domain::{SessionId, UserId, auth::users::SessionSummary};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::auth::users::load_user;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::auth::users::SessionSummary;
+use quorate_domain::{SessionId, UserId};
 
 /// An unrecognized user agent is truncated to this many characters.
 const MAX_USER_AGENT_CHARS: usize = 60;

@@ -3,13 +3,12 @@
 //! For a console admin, cluster roles only prevent mistakes: an admin who manages users can change their own roles.
 
 use super::{load_user, restricts_admin};
-use crate::{
-    audit::AuditDraft,
-    auth::Auth,
-    error::CoreError,
-    permit::{Permit, act},
-};
-use quorate_domain::{ClusterId, ClusterRole, Problem, Role, RoleAssignment, SnapshotId, UserId, problem::FieldError};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ClusterId, ClusterRole, Problem, Role, RoleAssignment, SnapshotId, UserId};
 use quorate_operations::Plan;
 use quorate_store::{RoleInheritance, Tx};
 

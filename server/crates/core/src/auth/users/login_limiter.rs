@@ -11,11 +11,9 @@
 use super::throttle::network_of;
 use crate::error::CoreError;
 use quorate_domain::{Problem, ProblemKind};
-use std::{
-    collections::VecDeque,
-    hash::{BuildHasher, RandomState},
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
 
 /// Networks are assigned to this many queues by a randomly keyed hash.

@@ -1,13 +1,14 @@
 //! Password hashing and rules. Hashing runs off the async workers, with two slots for unauthenticated clients and two
 //! for others (19 MiB each). An unknown user costs the same as a known one.
 
-use super::{common_passwords, login_limiter::LoginSlot};
+use super::common_passwords;
+use super::login_limiter::LoginSlot;
 use crate::error::CoreError;
-use argon2::{
-    Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version,
-    password_hash::{SaltString, rand_core::OsRng},
-};
-use quorate_domain::{Problem, auth::users::check_password_length};
+use argon2::password_hash::SaltString;
+use argon2::password_hash::rand_core::OsRng;
+use argon2::{Algorithm, Argon2, Params, PasswordHash, PasswordHasher, PasswordVerifier, Version};
+use quorate_domain::Problem;
+use quorate_domain::auth::users::check_password_length;
 use secrecy::{ExposeSecret, SecretString};
 use std::sync::Arc;
 use tokio::sync::{OnceCell, Semaphore};

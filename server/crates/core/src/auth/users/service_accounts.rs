@@ -1,15 +1,11 @@
 //! Service accounts. They have roles and tokens, cannot log in, and do not count as the last admin.
 
-use crate::{
-    audit::AuditDraft,
-    auth::Auth,
-    error::CoreError,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Problem, Role,
-    auth::users::{UserKind, UserState, UserSummary, check_user_name},
-};
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use quorate_domain::auth::users::{UserKind, UserState, UserSummary, check_user_name};
+use quorate_domain::{Problem, Role};
 use quorate_store::UserRow;
 
 impl Auth {
@@ -46,13 +42,11 @@ pub(super) fn reject_service_account(row: &UserRow) -> Result<(), CoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        Console,
-        actor::{Actor, AuthMethod},
-        auth::sessions::{LoginMethod, PendingLogin},
-        permit::act,
-        testing::test_console,
-    };
+    use crate::Console;
+    use crate::actor::{Actor, AuthMethod};
+    use crate::auth::sessions::{LoginMethod, PendingLogin};
+    use crate::permit::act;
+    use crate::testing::test_console;
     use quorate_domain::{ClusterId, ClusterRole, ProblemKind, RoleAssignment, Scope, UserId};
     use secrecy::SecretString;
 

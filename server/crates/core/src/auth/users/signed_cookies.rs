@@ -1,17 +1,18 @@
 //! Signed cookie values. A signature is valid for one purpose only, the signing key is encrypted at rest, and the
 //! values need no database row.
 
-use crate::{
-    auth::{Auth, sessions::LoggedIn},
-    error::CoreError,
-    random,
-};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use crate::auth::Auth;
+use crate::auth::sessions::LoggedIn;
+use crate::error::CoreError;
+use crate::random;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, Mac};
 use quorate_domain::{Timestamp, UserId};
 use quorate_store::UserRow;
 use secrecy::{ExposeSecret, SecretString};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
 const KEY_SETTING: &str = "browsers_key";

@@ -11,11 +11,9 @@
 //! the CLI.
 
 use quorate_domain::Timestamp;
-use std::{
-    collections::HashMap,
-    net::{IpAddr, Ipv6Addr},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Mutex, PoisonError};
 
 const MAX_DELAY_MILLIS: i64 = 15 * 60 * 1000;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;

@@ -1,13 +1,12 @@
 //! Lifts a user's login rate limit for ten minutes from the command line. The running console reads this from the
 //! database.
 
-use super::{load_user, throttle::Attempt};
-use crate::{
-    audit::AuditDraft,
-    auth::Auth,
-    error::CoreError,
-    permit::{Permit, act},
-};
+use super::load_user;
+use super::throttle::Attempt;
+use crate::audit::AuditDraft;
+use crate::auth::Auth;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
 use quorate_domain::{Timestamp, UserId};
 use std::collections::BTreeMap;
 

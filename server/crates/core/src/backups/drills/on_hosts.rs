@@ -2,22 +2,20 @@
 //! again or before its next drill.
 
 use super::RestoredContent;
-use crate::{
-    backups::{Backups, temporary_etcd::TempEtcdFailure},
-    error::{CoreError, chain},
-    jobs::Jobs,
-    permit::{Act, Permit},
-};
+use crate::backups::Backups;
+use crate::backups::temporary_etcd::TempEtcdFailure;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::permit::{Act, Permit};
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId, DrillId, HostId, Problem, ProblemKind, Scope,
-    backups::snapshots::{Drill, Snapshot},
-    etcd::version::Arch,
-};
+use quorate_domain::backups::snapshots::{Drill, Snapshot};
+use quorate_domain::etcd::version::Arch;
+use quorate_domain::{ClusterId, DrillId, HostId, Problem, ProblemKind, Scope};
 use quorate_etcd::content;
 use quorate_remote::releases;
 use quorate_temp_etcd::{HostScratchDir, HostTempEtcd, ReleaseArchive, ScratchDir};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 

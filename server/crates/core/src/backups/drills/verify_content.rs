@@ -1,19 +1,19 @@
 //! Verifies the content of a new snapshot in a temporary etcd; restores and drills compare against the result. Failures
 //! are retried with backoff, unless etcd rejects the snapshot or no known login works.
 
-use crate::{
-    backups::{Backups, snapshots::locked, storage::vault_problem, temporary_etcd::TempEtcdFailure},
-    error::{CoreError, chain},
-};
+use crate::backups::Backups;
+use crate::backups::snapshots::locked;
+use crate::backups::storage::vault_problem;
+use crate::backups::temporary_etcd::TempEtcdFailure;
+use crate::error::{CoreError, chain};
 use quorate_backup_storage::names;
-use quorate_domain::{
-    SecretId,
-    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin},
-    ids::SnapshotId,
-    operations::OperationState,
-};
+use quorate_domain::SecretId;
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin};
+use quorate_domain::ids::SnapshotId;
+use quorate_domain::operations::OperationState;
 use quorate_etcd::ContentAt;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The initial and maximum retry delays. They are long because the usual causes, such as a failed download or a full

@@ -1,13 +1,12 @@
 //! Enforces the size budget of backup storage, before the first byte and again when the size is known, and chooses file
 //! names.
 
-use crate::{backups::Backups, error::CoreError};
+use crate::backups::Backups;
+use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
-use quorate_domain::{
-    Problem, ProblemKind, SnapshotId, Timestamp,
-    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{Problem, ProblemKind, SnapshotId, Timestamp};
 
 /// The number of consecutive seconds that are tried to find an unused snapshot name.
 const MAX_NAME_ATTEMPTS: i64 = 60;

@@ -3,10 +3,8 @@
 
 use crate::backups::Backups;
 use futures::future::join_all;
-use quorate_domain::{
-    backups::snapshots::MemberFiles,
-    clusters::{ClusterMemberRecord, ClusterRecord},
-};
+use quorate_domain::backups::snapshots::MemberFiles;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_operations::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;

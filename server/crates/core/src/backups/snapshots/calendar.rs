@@ -3,15 +3,11 @@
 
 use chrono::{DateTime, Utc};
 use chrono_tz::Tz;
-use croner::{
-    Cron,
-    parser::{CronParser, Seconds, Year},
-};
-use quorate_domain::{
-    ScheduleId, Timestamp,
-    backups::snapshots::{NewSchedule, NextRun, Schedule},
-    problem::FieldError,
-};
+use croner::Cron;
+use croner::parser::{CronParser, Seconds, Year};
+use quorate_domain::backups::snapshots::{NewSchedule, NextRun, Schedule};
+use quorate_domain::problem::FieldError;
+use quorate_domain::{ScheduleId, Timestamp};
 use sha2::{Digest, Sha256};
 
 const MAX_JITTER_SECONDS: u32 = 24 * 3600;
@@ -119,7 +115,8 @@ fn occurrence_after(expression: &Cron, zone: Tz, now: Timestamp) -> Option<Times
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use quorate_domain::{VaultId, backups::snapshots::Retention};
+    use quorate_domain::VaultId;
+    use quorate_domain::backups::snapshots::Retention;
 
     fn at(text: &str) -> Timestamp {
         Timestamp(DateTime::parse_from_rfc3339(text).expect("a moment").timestamp_millis())

@@ -2,20 +2,20 @@
 //! audited once, even if it uses range requests.
 
 use super::{SnapshotReadGuard, locked};
-use crate::{
-    audit::AuditDraft,
-    backups::{Backups, storage::vault_problem},
-    error::CoreError,
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::storage::vault_problem;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
 use bytes::Bytes;
-use futures::{StreamExt, stream::BoxStream};
+use futures::StreamExt;
+use futures::stream::BoxStream;
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
-use quorate_domain::{
-    Problem, ProblemKind, SnapshotId,
-    backups::snapshots::{Manifest, Snapshot, SnapshotBundle},
-};
-use std::{ops::Range, path::Path, sync::Arc};
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotBundle};
+use quorate_domain::{Problem, ProblemKind, SnapshotId};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 
 /// Range requests within this time count as the same download.
 const DOWNLOAD_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
@@ -184,7 +184,9 @@ mod tests {
     use crate::testing::test_console;
     use futures::stream;
     use quorate_backup_storage::ContentKind;
-    use quorate_domain::{Timestamp, backups::snapshots::SnapshotOrigin, json_u64::JsonU64};
+    use quorate_domain::Timestamp;
+    use quorate_domain::backups::snapshots::SnapshotOrigin;
+    use quorate_domain::json_u64::JsonU64;
     use std::convert::Infallible;
 
     #[tokio::test]

@@ -1,10 +1,9 @@
 //! Backup health for all clusters, using a fixed number of queries. The result is the same as querying each cluster.
 
-use crate::{backups::Backups, error::CoreError};
-use quorate_domain::{
-    ClusterId,
-    backups::snapshots::{BackupHealth, Drill, Schedule, Snapshot},
-};
+use crate::backups::Backups;
+use crate::error::CoreError;
+use quorate_domain::ClusterId;
+use quorate_domain::backups::snapshots::{BackupHealth, Drill, Schedule, Snapshot};
 use quorate_store::BackupRows;
 use std::collections::HashMap;
 

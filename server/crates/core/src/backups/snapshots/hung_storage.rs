@@ -1,16 +1,13 @@
 //! Handles backup storage that hangs, such as an NFS mount without its server. A blocked thread cannot be cancelled, so
 //! the wait is bounded and nothing else starts there until it returns.
 
-use crate::{
-    backups::Backups,
-    error::{CoreError, chain},
-};
-use quorate_domain::{
-    Problem, SnapshotId,
-    backups::snapshots::{Snapshot, Vault, VaultLocation},
-};
+use crate::backups::Backups;
+use crate::error::{CoreError, chain};
+use quorate_domain::backups::snapshots::{Snapshot, Vault, VaultLocation};
+use quorate_domain::{Problem, SnapshotId};
 use std::time::Duration;
-use tokio::{task::JoinHandle, time::timeout};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 /// The stall timeout is this base plus the time to write the snapshot at `MIN_BYTES_PER_SECOND`, because the final sync
 /// reports no progress.
@@ -84,9 +81,12 @@ impl Backups {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{backups::snapshots::locked, testing::test_console};
-    use quorate_domain::{Timestamp, backups::snapshots::SnapshotOrigin};
-    use tokio::{sync::oneshot, task::yield_now};
+    use crate::backups::snapshots::locked;
+    use crate::testing::test_console;
+    use quorate_domain::Timestamp;
+    use quorate_domain::backups::snapshots::SnapshotOrigin;
+    use tokio::sync::oneshot;
+    use tokio::task::yield_now;
 
     #[tokio::test]
     async fn hung_disk_fails_the_snapshot_and_suspends_the_vault() {

@@ -66,7 +66,8 @@ fn ineligibility_reason(view: &ClusterView, member: &MemberView, term: u64) -> O
 mod tests {
     use super::*;
     use crate::live::fixtures::{member, view};
-    use quorate_domain::{Timestamp, json_u64::JsonU64};
+    use quorate_domain::Timestamp;
+    use quorate_domain::json_u64::JsonU64;
 
     fn order(view: &ClusterView) -> Vec<u64> {
         candidates(view).expect("somebody").iter().map(|member| member.id.0).collect()

@@ -1,12 +1,12 @@
 //! Tracks readers and deletions of snapshots under one lock, so that whichever comes second is refused.
 
 use super::locked;
-use crate::{backups::Backups, error::CoreError};
-use quorate_domain::{Problem, ProblemKind, SnapshotId, backups::snapshots::Snapshot};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
-};
+use crate::backups::Backups;
+use crate::error::CoreError;
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::{Problem, ProblemKind, SnapshotId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 
 #[derive(Default)]
 pub(super) struct Readers(Mutex<ReaderState>);

@@ -2,19 +2,16 @@
 //! its record.
 
 use super::{budget, locked};
-use crate::{
-    audit::AuditDraft,
-    backups::{Backups, storage::vault_problem},
-    error::{CoreError, chain},
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::storage::vault_problem;
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
-use quorate_domain::{
-    Problem, ProblemKind, SnapshotId,
-    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
 /// The status message of a snapshot while it is being verified.
 const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";

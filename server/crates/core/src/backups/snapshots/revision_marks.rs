@@ -1,11 +1,11 @@
 //! Records each cluster's revision once a minute, for calculating a revision bump. Only a member of a quorum is used,
 //! because an isolated member reports an old revision.
 
-use crate::{backups::Backups, error::CoreError, jobs::Jobs};
-use quorate_domain::{
-    clusters::{ClusterView, Reachability},
-    json_u64::JsonU64,
-};
+use crate::backups::Backups;
+use crate::error::CoreError;
+use crate::jobs::Jobs;
+use quorate_domain::clusters::{ClusterView, Reachability};
+use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 
 const MARK_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,24 +1,18 @@
 //! Scheduled snapshots and their retention. A due or missed run starts once. It waits while the cluster is busy, and
 //! for a few minutes if no member responds; otherwise a failure is recorded as a failed snapshot.
 
-use super::{
-    calendar, locked,
-    take::{ScheduledRun, SnapshotRequest, SnapshotStartError},
+use super::take::{ScheduledRun, SnapshotRequest, SnapshotStartError};
+use super::{calendar, locked};
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::backups::Backups;
+use crate::error::{CoreError, chain};
+use crate::jobs::Jobs;
+use crate::permit::{Permit, act};
+use quorate_domain::backups::snapshots::{
+    NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
 };
-use crate::{
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    backups::Backups,
-    error::{CoreError, chain},
-    jobs::Jobs,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Problem, ScheduleId, SnapshotId, Timestamp,
-    backups::snapshots::{
-        NewSchedule, NextRun, Retention, RetentionCandidate, Schedule, Snapshot, SnapshotOrigin, SnapshotState,
-    },
-    clusters::ClusterRecord,
-};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::{Problem, ScheduleId, SnapshotId, Timestamp};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

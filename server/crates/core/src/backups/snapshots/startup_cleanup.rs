@@ -3,19 +3,18 @@
 //! does not block startup.
 
 use super::{budget, locked};
-use crate::{
-    audit::AuditDraft,
-    backups::{Backups, storage::vault_problem},
-    error::{CoreError, chain},
-};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::storage::vault_problem;
+use crate::error::{CoreError, chain};
 use futures::future::join_all;
 use quorate_backup_storage::{Vault as Storage, VaultError};
-use quorate_domain::{
-    VaultId,
-    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation},
-};
+use quorate_domain::VaultId;
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation};
 use quorate_store::VaultRow;
-use std::{io, os::unix::fs::DirBuilderExt, time::Duration};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// How long startup waits for a local disk.

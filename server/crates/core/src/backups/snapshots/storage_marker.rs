@@ -2,18 +2,12 @@
 //! mark snapshots as failed. A location that lost its marker is not marked again.
 
 use super::{budget, locked};
-use crate::{
-    backups::{
-        Backups,
-        storage::{describe_location, vault_problem},
-    },
-    error::CoreError,
-};
+use crate::backups::Backups;
+use crate::backups::storage::{describe_location, vault_problem};
+use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultError};
-use quorate_domain::{
-    Problem, ProblemKind, VaultId,
-    backups::snapshots::{Snapshot, SnapshotState, Vault, VaultLocation},
-};
+use quorate_domain::backups::snapshots::{Snapshot, SnapshotState, Vault, VaultLocation};
+use quorate_domain::{Problem, ProblemKind, VaultId};
 use quorate_store::{SnapshotFilter, Tx};
 
 /// The number of recent good snapshots whose manifests are checked if the marker file is missing.

@@ -1,17 +1,13 @@
 //! Streams a snapshot from a member into a vault without buffering it. Cancellation, a stalled member and a full vault
 //! all produce an error message and leave no visible file in the vault.
 
-use crate::{
-    backups::Backups,
-    live::{EndpointResolver, MemberAddress},
-};
+use crate::backups::Backups;
+use crate::live::{EndpointResolver, MemberAddress};
 use quorate_backup_storage::{ContentKind, FileSummary, Vault as Storage, Writer};
-use quorate_domain::{
-    backups::snapshots::Snapshot,
-    clusters::{ClusterRecord, MemberView},
-    etcd::version::Version,
-    json_u64::JsonU64,
-};
+use quorate_domain::backups::snapshots::Snapshot;
+use quorate_domain::clusters::{ClusterRecord, MemberView};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{MemberClient, SnapshotChunk, SnapshotStream};
 use std::time::Duration;
 use tokio::time::Instant;

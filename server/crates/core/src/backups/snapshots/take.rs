@@ -2,32 +2,24 @@
 //! or quorum recovery. A snapshot becomes good only after the database, the members' files and the manifest are in the
 //! vault, in that order. On failure, the record contains the error and the files are removed.
 
-use super::{
-    budget,
-    hung_storage::{TASK_FAILED_MESSAGE, stall_timeout},
-    locked, member,
-    stream::{SnapshotFailure, SnapshotSource},
-};
-use crate::{
-    audit::AuditDraft,
-    backups::Backups,
-    error::{CoreError, chain},
-    permit::{Permit, act},
-};
+use super::hung_storage::{TASK_FAILED_MESSAGE, stall_timeout};
+use super::stream::{SnapshotFailure, SnapshotSource};
+use super::{budget, locked, member};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
 use quorate_backup_storage::{Vault as Storage, names};
-use quorate_domain::{
-    ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId,
-    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState},
-    clusters::{ClusterRecord, ClusterView, MemberView, live::LiveMessage},
-    json_u64::JsonU64,
-    operations::OperationKind,
-};
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, ScheduleId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{StoreError, VaultRow};
 use std::time::Duration;
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep},
-};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// How often progress is stored and published.

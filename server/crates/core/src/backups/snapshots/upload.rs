@@ -2,25 +2,21 @@
 //! no file and no row.
 
 use super::{budget, locked};
-use crate::{
-    audit::AuditDraft,
-    backups::{Backups, storage::vault_problem},
-    error::{CoreError, chain},
-    permit::{Permit, act},
-};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::backups::storage::vault_problem;
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
 use bytes::Bytes;
-use futures::{
-    Stream, StreamExt,
-    stream::{self, BoxStream},
-};
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
 use quorate_backup_storage::{ContentKind, FileSummary, Unpacked, Vault as Storage, VaultError, Writer, names, unpack};
-use quorate_domain::{
-    ClusterId, Problem, ProblemKind, SnapshotId, VaultId,
-    backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault},
-    clusters::live::LiveMessage,
-    json_u64::JsonU64,
-};
-use std::{io, time::Duration};
+use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, SnapshotState, Vault};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, Problem, ProblemKind, SnapshotId, VaultId};
+use std::io;
+use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 

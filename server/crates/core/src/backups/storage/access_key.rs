@@ -2,7 +2,8 @@
 //! replaced together and stored as one secret, separated by a line break.
 
 use super::NewVaultSecrets;
-use quorate_domain::{Problem, backups::snapshots::VaultLocation};
+use quorate_domain::Problem;
+use quorate_domain::backups::snapshots::VaultLocation;
 use secrecy::{ExposeSecret, SecretString};
 
 impl NewVaultSecrets {

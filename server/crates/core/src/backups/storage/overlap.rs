@@ -1,18 +1,16 @@
 //! Prevents overlapping backup storage, where each would delete the other's unfinished files. Paths are compared with
 //! links resolved.
 
-use crate::{backups::Backups, error::CoreError};
+use crate::backups::Backups;
+use crate::error::CoreError;
 use futures::future::join_all;
-use quorate_domain::{
-    Problem, VaultId,
-    backups::snapshots::{Vault, VaultLocation},
-};
+use quorate_domain::backups::snapshots::{Vault, VaultLocation};
+use quorate_domain::{Problem, VaultId};
 use quorate_store::Tx;
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
-use tokio::{task::spawn_blocking, time::timeout};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 /// If a disk does not respond in time, its path is compared without resolving links.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);

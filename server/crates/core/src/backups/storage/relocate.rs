@@ -1,15 +1,16 @@
 //! Backup storage inside the data directory follows that directory when it is moved, copied or restored elsewhere.
 
 use super::{DEFAULT_DIRECTORY, describe_location};
-use crate::{audit::AuditDraft, backups::Backups, error::CoreError};
+use crate::audit::AuditDraft;
+use crate::backups::Backups;
+use crate::error::CoreError;
 use quorate_backup_storage::{Vault as Storage, VaultSecrets};
 use quorate_domain::backups::snapshots::{SnapshotState, Vault, VaultLocation};
 use quorate_store::{SnapshotFilter, VaultRow};
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
-use tokio::{fs, time::timeout};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::fs;
+use tokio::time::timeout;
 
 /// Setting: the data directory at the last start, and earlier ones that still contain backup storage.
 const DATA_DIRECTORIES: &str = "data_directories";
@@ -114,8 +115,11 @@ fn relative_to<'a>(vault: &'a Vault, directories: &[PathBuf]) -> Option<&'a Path
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Actor, Console, backups::storage::NewVaultSecrets, testing::console_in};
-    use quorate_domain::{Scope, backups::snapshots::NewVault};
+    use crate::backups::storage::NewVaultSecrets;
+    use crate::testing::console_in;
+    use crate::{Actor, Console};
+    use quorate_domain::Scope;
+    use quorate_domain::backups::snapshots::NewVault;
     use std::process::Command;
 
     /// Runs the storage-related part of startup.

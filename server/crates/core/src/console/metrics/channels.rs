@@ -1,6 +1,7 @@
 //! Metrics for notification channels. A failing channel cannot deliver its own alert, so Prometheus must monitor it.
 
-use super::{flag, text::MetricsWriter};
+use super::flag;
+use super::text::MetricsWriter;
 use quorate_domain::notifications::Channel;
 
 pub(super) fn render(channels: &[Channel]) -> String {

@@ -2,11 +2,9 @@
 
 use super::*;
 use crate::live::fixtures;
-use quorate_domain::{
-    clusters::fleet::{ClusterNotes, Maintenance},
-    ids::UserId,
-    json_u64::JsonU64,
-};
+use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance};
+use quorate_domain::ids::UserId;
+use quorate_domain::json_u64::JsonU64;
 use std::collections::BTreeSet;
 
 const NOW: Timestamp = Timestamp(1_000_000);

@@ -3,18 +3,15 @@
 
 mod login;
 
-use crate::{
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    error::CoreError,
-    hosts::Hosts,
-};
-use quorate_domain::{
-    HostId, OperationId, SecretId, SshKeyId, Timestamp,
-    backups::console_backup::ConsoleSchedule,
-    clusters::live::LiveMessage,
-    hosts::{HostSummary, history::HostEventKind},
-    operations::OperationKind,
-};
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::error::CoreError;
+use crate::hosts::Hosts;
+use quorate_domain::backups::console_backup::ConsoleSchedule;
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::hosts::history::HostEventKind;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::{HostId, OperationId, SecretId, SshKeyId, Timestamp};
 use quorate_operations::effect::{SshKeySlot, SshKeyWork};
 use quorate_remote::{ConsoleKey, RemoteError};
 use quorate_store::{NewHostEvent, SshKeyKind, SshKeyRow, Tx};

@@ -1,10 +1,12 @@
 //! Linearizable key reads. An unreachable member causes a failover to another member; an error from etcd does not.
 
-use crate::{
-    error::CoreError,
-    keys::{Keys, client::key_problem},
-};
-use quorate_domain::{ClusterId, ids::LeaseId, json_u64::JsonU64, keys::KeyMeta};
+use crate::error::CoreError;
+use crate::keys::Keys;
+use crate::keys::client::key_problem;
+use quorate_domain::ClusterId;
+use quorate_domain::ids::LeaseId;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::KeyMeta;
 use quorate_etcd::{EtcdError, Pair, Range, RangeReply};
 use std::time::Duration;
 

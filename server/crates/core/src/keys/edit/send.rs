@@ -4,21 +4,15 @@
 //! response is lost, the change is never resent: the keys are read to determine the outcome.
 
 use super::read::{KeyReadError, REQUEST_TIMEOUT, meta_of, to_api_revision};
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::{CoreError, chain},
-    keys::{
-        Keys,
-        client::{ELECTION_WAIT, key_problem},
-    },
-};
-use quorate_domain::{
-    ClusterId, Problem, ProblemKind,
-    audit::AuditOutcome,
-    ids::KeyUndoId,
-    keys::{EditOutcome, EditResult, Key, KeyUndo},
-};
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::{CoreError, chain};
+use crate::keys::Keys;
+use crate::keys::client::{ELECTION_WAIT, key_problem};
+use quorate_domain::audit::AuditOutcome;
+use quorate_domain::ids::KeyUndoId;
+use quorate_domain::keys::{EditOutcome, EditResult, Key, KeyUndo};
+use quorate_domain::{ClusterId, Problem, ProblemKind};
 use quorate_etcd::{EtcdError, GuardedTxn, Pair, TxnOutcome, Write};
 use quorate_store::StoreError;
 use std::time::Duration;

@@ -2,11 +2,9 @@
 
 use super::*;
 use crate::live::assemble::tests::{LATE, ViewFixture};
-use quorate_domain::{
-    Timestamp,
-    json_u64::JsonU64,
-    operations::{OperationState, OperationSummary},
-};
+use quorate_domain::Timestamp;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::{OperationState, OperationSummary};
 
 struct HubFixture {
     hub: Arc<Hub>,

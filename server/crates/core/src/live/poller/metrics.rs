@@ -2,10 +2,8 @@
 //! reachability.
 
 use super::Poller;
-use crate::live::{
-    poll_schedule::{SCRAPE_INTERVAL, first_scrape_delay},
-    scrape::MetricsReading,
-};
+use crate::live::poll_schedule::{SCRAPE_INTERVAL, first_scrape_delay};
+use crate::live::scrape::MetricsReading;
 use quorate_domain::clusters::{ClusterView, MemberView, Reachability};
 use std::time::Duration;
 use tokio::time::Instant;

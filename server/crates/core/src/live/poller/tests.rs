@@ -1,9 +1,7 @@
 //! Tests of the poller's pure functions. Polling is tested against real processes in `tests/`.
 
-use super::{
-    super::poll_schedule::{FAST_INTERVAL, MAX_INTERVAL, poll_interval},
-    *,
-};
+use super::super::poll_schedule::{FAST_INTERVAL, MAX_INTERVAL, poll_interval};
+use super::*;
 use crate::live::assemble::tests::{CLUSTER, REFUSED, RaftState, ViewFixture, follows, no_leader};
 use quorate_domain::json_u64::JsonU64;
 

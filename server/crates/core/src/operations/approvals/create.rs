@@ -2,19 +2,15 @@
 //! and the number of open requests in a cluster is limited.
 
 use super::expiry::close_request;
-use crate::{
-    actor::{Actor, AuthMethod},
-    audit::AuditDraft,
-    error::CoreError,
-    operations::Operations,
+use crate::actor::{Actor, AuthMethod};
+use crate::audit::AuditDraft;
+use crate::error::CoreError;
+use crate::operations::Operations;
+use quorate_domain::operations::approval::{
+    ApprovalRequest, ApprovalState, MAX_OPEN_REQUESTS, REQUEST_TTL_MILLIS, normalize_reason,
 };
-use quorate_domain::{
-    ApprovalId, ClusterId, Problem, ProblemKind,
-    operations::{
-        approval::{ApprovalRequest, ApprovalState, MAX_OPEN_REQUESTS, REQUEST_TTL_MILLIS, normalize_reason},
-        plan::OperationClass,
-    },
-};
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{ApprovalId, ClusterId, Problem, ProblemKind};
 use quorate_operations::Plan;
 use quorate_store::ApprovalRow;
 use serde_json::Value;

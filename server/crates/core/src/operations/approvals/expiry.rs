@@ -1,17 +1,13 @@
 //! Ends expired or obsolete approval requests, with an audit record. Approval checks the same conditions itself; this
 //! job only keeps the lists current.
 
-use crate::{
-    actor::Actor,
-    audit::{AuditDraft, CONSOLE_ACTOR},
-    error::CoreError,
-    jobs::Jobs,
-    operations::Operations,
-};
-use quorate_domain::{
-    ClusterId, Timestamp,
-    operations::approval::{ApprovalRequest, ApprovalState},
-};
+use crate::actor::Actor;
+use crate::audit::{AuditDraft, CONSOLE_ACTOR};
+use crate::error::CoreError;
+use crate::jobs::Jobs;
+use crate::operations::Operations;
+use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
+use quorate_domain::{ClusterId, Timestamp};
 use quorate_store::{ApprovalDecision, Tx};
 use std::time::Duration;
 

@@ -3,17 +3,13 @@
 //! creator.
 
 use super::ApprovalContext;
-use crate::{
-    actor::{Actor, AuthMethod},
-    auth::tokens::InactiveReason,
-    error::CoreError,
-    operations::Operations,
-};
-use quorate_domain::{
-    Problem, ProblemKind, Rights, Scope, TokenId, UserId,
-    auth::users::UserState,
-    operations::approval::{ApprovalRequest, ApprovalState},
-};
+use crate::actor::{Actor, AuthMethod};
+use crate::auth::tokens::InactiveReason;
+use crate::error::CoreError;
+use crate::operations::Operations;
+use quorate_domain::auth::users::UserState;
+use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
+use quorate_domain::{Problem, ProblemKind, Rights, Scope, TokenId, UserId};
 use quorate_store::ApprovalRow;
 
 /// A user's access as stored in the database. It compares unequal after a change of rights, a token revocation or the
@@ -157,11 +153,11 @@ fn access_changed_error(access: &UserAccess) -> CoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{permit::act, testing::test_console};
-    use quorate_domain::{
-        ClusterId, Role, Timestamp,
-        auth::{tokens::CreateToken, users::UserSummary},
-    };
+    use crate::permit::act;
+    use crate::testing::test_console;
+    use quorate_domain::auth::tokens::CreateToken;
+    use quorate_domain::auth::users::UserSummary;
+    use quorate_domain::{ClusterId, Role, Timestamp};
     use secrecy::{ExposeSecret, SecretString};
 
     fn request(requester: &UserId) -> ApprovalRequest {

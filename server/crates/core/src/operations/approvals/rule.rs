@@ -1,22 +1,19 @@
 //! Enables and disables a cluster's two-person rule. One user can enable it. Disabling it takes two users or the CLI,
 //! and voids all open requests.
 
-use super::{ApprovalContext, create::NewApprovalRequest, expiry::void_open_requests};
-use crate::{
-    actor::Actor,
-    audit::AuditDraft,
-    error::{CoreError, chain},
-    operations::Operations,
-    permit::{Permit, act},
-};
-use quorate_domain::{
-    Action, ApprovalId, ClusterId, Problem, ProblemKind, Scope,
-    clusters::{ClusterEventKind, ClusterRecord, live::LiveMessage},
-    operations::{
-        approval::{RULE_OFF_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason},
-        plan::OperationClass,
-    },
-};
+use super::ApprovalContext;
+use super::create::NewApprovalRequest;
+use super::expiry::void_open_requests;
+use crate::actor::Actor;
+use crate::audit::AuditDraft;
+use crate::error::{CoreError, chain};
+use crate::operations::Operations;
+use crate::permit::{Permit, act};
+use quorate_domain::clusters::live::LiveMessage;
+use quorate_domain::clusters::{ClusterEventKind, ClusterRecord};
+use quorate_domain::operations::approval::{RULE_OFF_KIND, TwoPersonRule, TwoPersonRuleStatus, normalize_reason};
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{Action, ApprovalId, ClusterId, Problem, ProblemKind, Scope};
 use quorate_store::{NewClusterEvent, Tx};
 
 /// The reason given for requests that are voided when the rule is disabled.

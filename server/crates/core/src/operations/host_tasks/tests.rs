@@ -2,10 +2,9 @@
 
 use super::*;
 use crate::testing::test_console;
-use quorate_domain::{
-    ClusterId, OperationId, Timestamp,
-    operations::{LogKind, plan::OperationClass},
-};
+use quorate_domain::operations::LogKind;
+use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_operations::plan::{Lane, Step};
 use quorate_testkit::until::until;
 

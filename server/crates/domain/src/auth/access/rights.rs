@@ -5,12 +5,11 @@
 //! cluster.
 
 use super::{Action, Role, Scope, allows};
-use crate::{
-    ids::ClusterId,
-    keys::{self, Key, KeyRule},
-};
+use crate::ids::ClusterId;
+use crate::keys::{self, Key, KeyRule};
 use serde::{Deserialize, Serialize};
-use std::{fmt, str::FromStr};
+use std::fmt;
+use std::str::FromStr;
 
 /// A user's role in one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -1,9 +1,11 @@
 //! A pagination cursor for the snapshot list. It is self-contained, so pagination continues even if its row is deleted.
 
 use super::Snapshot;
-use crate::{ids::SnapshotId, time::Timestamp};
+use crate::ids::SnapshotId;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::{fmt, str::FromStr};
+use std::fmt;
+use std::str::FromStr;
 
 /// The position after a snapshot. The list is sorted newest first, with ties broken by ID. The text form is the start
 /// time and the ID: `1795000000000_sn-…`.

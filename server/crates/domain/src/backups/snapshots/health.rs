@@ -93,11 +93,9 @@ impl BackupHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        backups::snapshots::{ContentSummary, NewSchedule, Retention},
-        ids::{ClusterId, DrillId, ScheduleId, VaultId},
-        json_u64::JsonU64,
-    };
+    use crate::backups::snapshots::{ContentSummary, NewSchedule, Retention};
+    use crate::ids::{ClusterId, DrillId, ScheduleId, VaultId};
+    use crate::json_u64::JsonU64;
 
     const HOUR: i64 = 3_600_000;
 

@@ -1,12 +1,10 @@
 //! A snapshot that is opened for read-only browsing, like a cluster. It gets a new cluster ID that is valid only while
 //! it is open. A user who may open a snapshot may read all of its keys.
 
-use crate::{
-    ids::{ClusterId, SnapshotId},
-    json_u64::JsonU64,
-    keys::Key,
-    time::Timestamp,
-};
+use crate::ids::{ClusterId, SnapshotId};
+use crate::json_u64::JsonU64;
+use crate::keys::Key;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The phase of an opened snapshot.

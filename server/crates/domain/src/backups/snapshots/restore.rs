@@ -1,11 +1,9 @@
 //! Parameters of restores and quorum recovery. They do not include the typed confirmation, and a plan fills in all
 //! defaults.
 
-use crate::{
-    ids::{ClusterId, HostId, SnapshotId},
-    json_u64::JsonU64,
-    operations::install::InstallParams,
-};
+use crate::ids::{ClusterId, HostId, SnapshotId};
+use crate::json_u64::JsonU64;
+use crate::operations::install::InstallParams;
 use serde::{Deserialize, Serialize};
 
 /// The revision bump of a restore. It raises the revision so that watchers and caches never see a reused revision, and

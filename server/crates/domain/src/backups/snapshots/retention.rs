@@ -1,7 +1,8 @@
 //! Snapshot retention. A snapshot is kept if it is the newest intact one, is protected, or matches any rule. Periods
 //! are in UTC, so that all consoles calculate the same result.
 
-use crate::{ids::SnapshotId, time::Timestamp};
+use crate::ids::SnapshotId;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A retention policy. Each periodic rule keeps the newest snapshot of each of the last N periods that have a snapshot.

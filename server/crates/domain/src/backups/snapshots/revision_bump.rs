@@ -1,7 +1,8 @@
 //! Calculates the revision bump of a restore. The bump is never less than the number of revisions that the console
 //! observed since the snapshot, because a revision that clients have seen must not be reused.
 
-use crate::{json_u64::JsonU64, time::Timestamp};
+use crate::json_u64::JsonU64;
+use crate::time::Timestamp;
 
 /// A bump costs nothing, and this is more than a cluster can write unobserved in one minute.
 const MIN_BUMP: u64 = 1_000_000;

@@ -1,10 +1,8 @@
 //! Snapshot schedules. `core` evaluates the cron expressions.
 
 use super::Retention;
-use crate::{
-    ids::{ClusterId, HostId, ScheduleId, VaultId},
-    time::Timestamp,
-};
+use crate::ids::{ClusterId, HostId, ScheduleId, VaultId};
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Settings of a snapshot schedule.

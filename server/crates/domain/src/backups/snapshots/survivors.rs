@@ -2,11 +2,9 @@
 //! restart without a quorum recovery. Data that cannot be read is never treated as absent.
 
 use super::RecoverySource;
-use crate::{
-    clusters::quorum::quorum,
-    ids::{ClusterId, HostId},
-    json_u64::JsonU64,
-};
+use crate::clusters::quorum::quorum;
+use crate::ids::{ClusterId, HostId};
+use crate::json_u64::JsonU64;
 use serde::{Deserialize, Serialize};
 
 mod recovery_options;

@@ -1,6 +1,9 @@
 //! Backup storage (vaults): locations, settings and validation.
 
-use crate::{ids::VaultId, json_u64::JsonU64, problem::FieldError, time::Timestamp};
+use crate::ids::VaultId;
+use crate::json_u64::JsonU64;
+use crate::problem::FieldError;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The location of backup storage.

@@ -1,7 +1,9 @@
 //! Text and label filters for clusters and hosts, shared by the server and the browser. All terms must match, so adding
 //! a term never adds results.
 
-use crate::{clusters::ClusterView, problem::FieldError, time::Timestamp};
+use crate::clusters::ClusterView;
+use crate::problem::FieldError;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 const MAX_QUERY_CHARS: usize = 200;
@@ -101,13 +103,9 @@ pub fn search_text(view: &ClusterView, now: Timestamp, hosts: &[(crate::ids::Hos
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        clusters::{
-            fleet::{ClusterNotes, Maintenance},
-            quorum::Tolerance,
-        },
-        ids::{HostId, MemberId, UserId},
-    };
+    use crate::clusters::fleet::{ClusterNotes, Maintenance};
+    use crate::clusters::quorum::Tolerance;
+    use crate::ids::{HostId, MemberId, UserId};
 
     fn view() -> ClusterView {
         let member = crate::clusters::MemberView {

@@ -1,11 +1,9 @@
 //! Bulk actions on hosts: selection, labelling and checks. Shared by the server and the browser.
 
 use super::{Filter, normalize_labels};
-use crate::{
-    hosts::{Contact, HostSummary, Trust},
-    ids::HostId,
-    operations::plan::{Check, Verdict},
-};
+use crate::hosts::{Contact, HostSummary, Trust};
+use crate::ids::HostId;
+use crate::operations::plan::{Check, Verdict};
 use serde::{Deserialize, Serialize};
 
 /// A selection of registered hosts. Omitting both fields selects all hosts.
@@ -109,7 +107,9 @@ pub fn update_labels(labels: &[String], set: &[String], remove: &[String]) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{hosts::preflight::sample, ids::ClusterId, time::Timestamp};
+    use crate::hosts::preflight::sample;
+    use crate::ids::ClusterId;
+    use crate::time::Timestamp;
 
     fn host() -> HostSummary {
         let contact = Contact::Ok { at: Timestamp(1) };

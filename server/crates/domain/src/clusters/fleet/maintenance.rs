@@ -1,7 +1,9 @@
 //! Maintenance windows, during which other users cannot start operations on a cluster. A window has an end, a reason
 //! and an owner, and expires by itself. `core` enforces it when an operation starts.
 
-use crate::{ids::UserId, problem::FieldError, time::Timestamp};
+use crate::ids::UserId;
+use crate::problem::FieldError;
+use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 const DAY_MILLIS: i64 = 86_400_000;

@@ -2,7 +2,8 @@
 //! observed. The engine evaluates each change again immediately before making it.
 
 use super::Tolerance;
-use crate::{clusters::MemberRole, ids::MemberId};
+use crate::clusters::MemberRole;
+use crate::ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// The state of a member that the quorum rules need.

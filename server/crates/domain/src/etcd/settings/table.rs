@@ -1,9 +1,7 @@
 //! The flags of `etcdmain/config.go` and `embed/config.go` in etcd 3.4 to 3.7.
 
-use super::{
-    Setting, Successor,
-    Value::{self, Bool, Choice, Duration, Gates, Managed, Number, Retention, Text},
-};
+use super::Value::{self, Bool, Choice, Duration, Gates, Managed, Number, Retention, Text};
+use super::{Setting, Successor};
 use crate::etcd::version::Version;
 
 /// Each feature gate with the first minor version that has it.

@@ -2,7 +2,8 @@
 //! environment, so nothing else would report its loss.
 
 use super::{FEATURE_GATES, Successor, feature_gates, find, predecessor, value};
-use crate::{clusters::config::Settings, etcd::version::Version};
+use crate::clusters::config::Settings;
+use crate::etcd::version::Version;
 use std::collections::BTreeMap;
 
 /// The changes that keep a member's behavior on another release.

@@ -1,11 +1,10 @@
 //! Ansible's INI inventory format: groups, group variables, child groups and host ranges.
 
 use super::HostList;
-use crate::{
-    hosts::NewHost,
-    names::{SshTarget, check_name, split_port, url_host},
-};
-use std::{collections::BTreeMap, net::IpAddr};
+use crate::hosts::NewHost;
+use crate::names::{SshTarget, check_name, split_port, url_host};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// Bounds the expansion of ranges and the depth of groups; parsing runs on every keystroke.
 const MAX_HOSTS: usize = 1000;

@@ -2,14 +2,10 @@
 //! The facts must have been collected for the same directory and ports.
 
 use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or};
-use crate::{
-    etcd::conf::{DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH},
-    hosts::{EtcdFacts, HostFacts},
-    operations::{
-        install::Footprint,
-        plan::{Check, Verdict},
-    },
-};
+use crate::etcd::conf::{DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use crate::hosts::{EtcdFacts, HostFacts};
+use crate::operations::install::Footprint;
+use crate::operations::plan::{Check, Verdict};
 
 /// Returns the conflict checks of the host `name` for an etcd with this footprint and these ports.
 pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports: [u16; 2]) -> Vec<Check> {
@@ -111,10 +107,8 @@ fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
 mod tests {
     use super::*;
     use crate::hosts::preflight::{host_checks, sample};
-    use crate::{
-        hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, HostSummary, PortInUse},
-        ids::{ClusterId, OperationId},
-    };
+    use crate::hosts::{DEFAULT_DATA_DIR, DEFAULT_PORTS, HostSummary, PortInUse};
+    use crate::ids::{ClusterId, OperationId};
 
     /// Facts of a host that runs an etcd that the console does not manage.
     fn facts_with_foreign_etcd() -> HostFacts {

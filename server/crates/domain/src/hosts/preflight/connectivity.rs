@@ -2,10 +2,8 @@
 //! pass, so the result does not depend on whether a process is listening yet.
 
 use super::{check, pass_or};
-use crate::{
-    hosts::PortReachability,
-    operations::plan::{Check, Verdict},
-};
+use crate::hosts::PortReachability;
+use crate::operations::plan::{Check, Verdict};
 
 fn describe(reachability: PortReachability) -> &'static str {
     match reachability {

@@ -1,13 +1,9 @@
 //! Checks installation parameters against one host's facts.
 
 use super::{check, conflicts, disk_check, machine_checks, pass_or, source};
-use crate::{
-    hosts::{DiskLatency, HostFacts, HostSummary},
-    operations::{
-        install::{Footprint, InstallParams},
-        plan::{Check, Verdict},
-    },
-};
+use crate::hosts::{DiskLatency, HostFacts, HostSummary};
+use crate::operations::install::{Footprint, InstallParams};
+use crate::operations::plan::{Check, Verdict};
 
 /// Returns the checks of one host for an installation. `address` and `footprint` are those of the new member.
 pub fn install_checks(
@@ -65,11 +61,10 @@ fn latency_check(name: &str, disk: &DiskLatency, data_dir: &str) -> Check {
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::sample::{facts, host, params},
-        *,
-    };
-    use crate::{hosts::PortInUse, json_u64::JsonU64};
+    use super::super::sample::{facts, host, params};
+    use super::*;
+    use crate::hosts::PortInUse;
+    use crate::json_u64::JsonU64;
 
     fn failed_checks(facts: &HostFacts) -> Vec<String> {
         install_checks(&host(), facts, &params(), "10.77.0.11", &Footprint::new("/var/lib/etcd"))

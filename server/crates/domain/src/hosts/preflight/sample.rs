@@ -1,10 +1,8 @@
 //! A fresh host and installation parameters for the preflight tests.
 
-use crate::{
-    hosts::*,
-    ids::HostId,
-    operations::install::{InstallMember, InstallParams},
-};
+use crate::hosts::*;
+use crate::ids::HostId;
+use crate::operations::install::{InstallMember, InstallParams};
 
 pub fn facts() -> HostFacts {
     HostFacts { ..crate::fixtures::host_facts() }

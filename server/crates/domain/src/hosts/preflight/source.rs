@@ -1,17 +1,11 @@
 //! Checks that a host can get the etcd binaries from the selected source.
 
 use super::check;
-use crate::{
-    etcd::version::Version,
-    hosts::{
-        HostFacts,
-        packages::{Packages, PinnedPackage},
-    },
-    operations::{
-        install::{BIN_DIR, BinarySource, InstallParams},
-        plan::{Check, Verdict},
-    },
-};
+use crate::etcd::version::Version;
+use crate::hosts::HostFacts;
+use crate::hosts::packages::{Packages, PinnedPackage};
+use crate::operations::install::{BIN_DIR, BinarySource, InstallParams};
+use crate::operations::plan::{Check, Verdict};
 
 /// The binaries that a member needs.
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
@@ -119,10 +113,8 @@ fn check_package(packages: Option<&Packages>, required_version: Version) -> Chec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hosts::{
-        packages::tests::{apt, package},
-        preflight::sample,
-    };
+    use crate::hosts::packages::tests::{apt, package};
+    use crate::hosts::preflight::sample;
 
     fn verdict(source: BinarySource, modify: impl Fn(&mut HostFacts)) -> (Verdict, String) {
         let mut facts = sample::facts();

@@ -1,12 +1,12 @@
 //! Rules for database size, latency and elections. Each gives one finding per cluster and names the worst member.
 
-use super::{ClusterObservation, Finding, FindingCode as Code, Severity, rules::member_name};
-use crate::{
-    clusters::{MemberStatus, MemberView, space::fragmentation},
-    monitoring::history::RecentMemberMetrics,
-    operations::OperationKind,
-    plural::{format_bytes, pluralize},
-};
+use super::rules::member_name;
+use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
+use crate::clusters::space::fragmentation;
+use crate::clusters::{MemberStatus, MemberView};
+use crate::monitoring::history::RecentMemberMetrics;
+use crate::operations::OperationKind;
+use crate::plural::{format_bytes, pluralize};
 
 /// A defragmentation that frees less is not worth its pause.
 const MIN_RECLAIMABLE_BYTES: u64 = 100 << 20;

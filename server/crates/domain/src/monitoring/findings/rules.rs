@@ -2,14 +2,12 @@
 //! an outage or an operation.
 
 use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, resources, upkeep};
-use crate::{
-    Timestamp,
-    backups::snapshots::BackupHealth,
-    clusters::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms},
-    monitoring::history::RecentMetrics,
-    operations::{OperationKind, OperationState, OperationSummary},
-    plural::pluralize,
-};
+use crate::Timestamp;
+use crate::backups::snapshots::BackupHealth;
+use crate::clusters::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms};
+use crate::monitoring::history::RecentMetrics;
+use crate::operations::{OperationKind, OperationState, OperationSummary};
+use crate::plural::pluralize;
 
 /// An operation that waits this long for a confirmation was probably forgotten.
 const FORGOTTEN_MILLIS: u64 = 15 * 60_000;

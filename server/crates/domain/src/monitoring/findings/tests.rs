@@ -1,19 +1,16 @@
 //! The rules and the alert timing, driven together as the console drives them.
 
 use super::{FindingCode as Code, *};
-use crate::{
-    MemberId,
-    backups::snapshots::BackupHealth,
-    clusters::{
-        ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
-        quorum::Tolerance,
-    },
-    fixtures,
-    json_u64::JsonU64,
-    monitoring::history::{RecentMemberMetrics, RecentMetrics},
-    operations::{OperationState, OperationSummary},
-    pki::CertificateUse,
+use crate::backups::snapshots::BackupHealth;
+use crate::clusters::quorum::Tolerance;
+use crate::clusters::{
+    ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
 };
+use crate::json_u64::JsonU64;
+use crate::monitoring::history::{RecentMemberMetrics, RecentMetrics};
+use crate::operations::{OperationState, OperationSummary};
+use crate::pki::CertificateUse;
+use crate::{MemberId, fixtures};
 
 const GIB: u64 = 1 << 30;
 const DAY: i64 = 86_400_000;

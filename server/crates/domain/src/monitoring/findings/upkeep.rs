@@ -1,15 +1,13 @@
 //! Rules for backups, certificates, disks, configuration and versions.
 
 use super::{ClusterObservation, Finding, FindingCode as Code, Severity};
-use crate::{
-    Timestamp,
-    backups::snapshots::BackupHealth,
-    clusters::{ClusterRecord, ClusterView, capability},
-    etcd::version::{self, Version},
-    operations::OperationKind,
-    pki::{CertificateStatus, CertificateUse, ClusterPki},
-    plural::{format_bytes, pluralize},
-};
+use crate::Timestamp;
+use crate::backups::snapshots::BackupHealth;
+use crate::clusters::{ClusterRecord, ClusterView, capability};
+use crate::etcd::version::{self, Version};
+use crate::operations::OperationKind;
+use crate::pki::{CertificateStatus, CertificateUse, ClusterPki};
+use crate::plural::{format_bytes, pluralize};
 
 const DAY_MILLIS: i64 = 86_400_000;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;

@@ -1,13 +1,11 @@
 //! Changes to a member's peer or client URL: validation, and the resulting listen URLs. The planner checks that the
 //! port is free and that the address belongs to the host.
 
-use crate::{
-    clusters::Scheme,
-    ids::{ClusterId, MemberId},
-    names::{check_address, is_loopback, split_url, url_host},
-    operations::install::{check_member_address, check_port},
-    problem::FieldError,
-};
+use crate::clusters::Scheme;
+use crate::ids::{ClusterId, MemberId};
+use crate::names::{check_address, is_loopback, split_url, url_host};
+use crate::operations::install::{check_member_address, check_port};
+use crate::problem::FieldError;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 

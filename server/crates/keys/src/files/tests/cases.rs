@@ -1,7 +1,9 @@
 //! Tests with the sample files in `tests/cases`, which come from other tools and are easy to misread.
 
 use super::*;
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
 
 fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/cases")

@@ -1,18 +1,16 @@
 //! Cancellation at the end of a step, within a step, and with a crash.
 
 use super::{Fault, Fixture, can_roll_back, fault_plans};
-use crate::{
-    effect::{Action, ClusterTarget, Condition, Effect},
-    error::OperationError,
-    executor::{Executor, LaneWork, StepContext},
-    kinds::promote_member,
-};
-use futures::{FutureExt, future::ready};
-use quorate_domain::{
-    clusters::ConnectionMode,
-    operations::{LogKind, OperationAction, OperationState, Progress, StepState},
-};
-use std::{collections::BTreeSet, sync::Arc};
+use crate::effect::{Action, ClusterTarget, Condition, Effect};
+use crate::error::OperationError;
+use crate::executor::{Executor, LaneWork, StepContext};
+use crate::kinds::promote_member;
+use futures::FutureExt;
+use futures::future::ready;
+use quorate_domain::clusters::ConnectionMode;
+use quorate_domain::operations::{LogKind, OperationAction, OperationState, Progress, StepState};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl Fixture {
     /// Cancels while a step is blocked, then resumes the step until the operation pauses or the engine crashes.

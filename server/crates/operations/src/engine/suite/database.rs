@@ -2,7 +2,9 @@
 //! are copied.
 
 use quorate_store::{MasterKey, Store};
-use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt};
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
 

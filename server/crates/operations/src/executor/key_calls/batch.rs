@@ -4,10 +4,8 @@
 use super::REQUEST_TIMEOUT;
 use quorate_domain::keys::{ImportAction, ImportMode};
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, PutLease, Write};
-use quorate_keys::{
-    bulk::{self, decide},
-    files::KeyRecord,
-};
+use quorate_keys::bulk::{self, decide};
+use quorate_keys::files::KeyRecord;
 use std::collections::BTreeMap;
 
 pub(super) struct PutOptions {
@@ -137,7 +135,8 @@ async fn restored_lease(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::{LeaseId, keys::Key};
+    use quorate_domain::LeaseId;
+    use quorate_domain::keys::Key;
     use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
 
     fn record(value: &str) -> KeyRecord {

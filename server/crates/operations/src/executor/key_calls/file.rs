@@ -1,13 +1,13 @@
 //! Reads and writes key files with at most one part in memory. A new file is invisible until it is finished.
 
 use crate::context::Inventory;
-use quorate_domain::{KeyFileId, keys::Key};
-use quorate_keys::{
-    bulk::{self, PartWriter},
-    files::KeyRecord,
-};
+use quorate_domain::KeyFileId;
+use quorate_domain::keys::Key;
+use quorate_keys::bulk::{self, PartWriter};
+use quorate_keys::files::KeyRecord;
 use secrecy::{ExposeSecret, SecretString};
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Reads a key file sequentially.
 pub(super) struct KeyFileReader {

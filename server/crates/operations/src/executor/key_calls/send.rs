@@ -1,10 +1,13 @@
 //! Sends bulk key requests through one member at a time, with retries. A request is resent only if it certainly changed
 //! nothing; after a lost response, the batch is planned again.
 
-use super::{BulkRun, REQUEST_TIMEOUT, batch::BatchAction};
+use super::batch::BatchAction;
+use super::{BulkRun, REQUEST_TIMEOUT};
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, RangeReply, TxnOutcome};
-use quorate_keys::{RangeReader, bulk, files::KeyRecord};
-use std::{collections::BTreeMap, time::Duration};
+use quorate_keys::files::KeyRecord;
+use quorate_keys::{RangeReader, bulk};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Attempts per page or batch; enough to outlast a leader election.

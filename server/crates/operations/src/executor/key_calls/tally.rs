@@ -2,10 +2,8 @@
 
 use super::{BulkError, BulkRun};
 use crate::executor::REPORT_INTERVAL;
-use quorate_domain::{
-    json_u64::JsonU64,
-    operations::{StepProgress, format_thousands},
-};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::{StepProgress, format_thousands};
 use std::time::Instant;
 
 #[derive(Default)]

@@ -1,23 +1,20 @@
 //! The first connection to a cluster that is being adopted, and the choice between direct access and SSH tunnels.
 
 use super::inspect::{DEADLINE, status_error};
-use crate::{
-    context::Planner,
-    discover::Locator,
-    effect::{ClusterTarget, MemberTarget},
-    error::PlanError,
-};
+use crate::context::Planner;
+use crate::discover::Locator;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::error::PlanError;
 use futures::future::join_all;
-use quorate_domain::{
-    HostId,
-    clusters::{ConnectionMode, Scheme, client_url, is_local_url},
-    hosts::HostSummary,
-    names::split_url,
-    operations::adopt::{AdoptParams, client_urls},
-};
+use quorate_domain::HostId;
+use quorate_domain::clusters::{ConnectionMode, Scheme, client_url, is_local_url};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 use quorate_etcd::{MemberClient, StatusReply};
 use std::time::Duration;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -2,19 +2,15 @@
 //! to reach the cluster at all is an error.
 
 use super::connect;
-use crate::{
-    context::Planner,
-    discover::{self, EtcdServer, Locator, MemberLocation},
-    effect::{ClusterTarget, MemberTarget},
-    error::PlanError,
-    observe::advertised_target,
-};
+use crate::context::Planner;
+use crate::discover::{self, EtcdServer, Locator, MemberLocation};
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::error::PlanError;
+use crate::observe::advertised_target;
 use futures::future::join_all;
-use quorate_domain::{
-    clusters::{ClusterRecord, ConnectionMode, Layout, client_url},
-    hosts::HostSummary,
-    operations::adopt::AdoptParams,
-};
+use quorate_domain::clusters::{ClusterRecord, ConnectionMode, Layout, client_url};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::adopt::AdoptParams;
 use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList, StatusReply};
 use std::time::Duration;
 

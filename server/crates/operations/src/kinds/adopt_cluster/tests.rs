@@ -1,9 +1,9 @@
 use super::*;
-use crate::{config::MemberConfig, discover::EtcdServer, kinds::install_cluster::tests::host};
-use quorate_domain::{
-    MemberId, SecretId,
-    clusters::{Layout, MemberStatus},
-};
+use crate::config::MemberConfig;
+use crate::discover::EtcdServer;
+use crate::kinds::install_cluster::tests::host;
+use quorate_domain::clusters::{Layout, MemberStatus};
+use quorate_domain::{MemberId, SecretId};
 use quorate_etcd::{ListedMember, StatusReply};
 use std::collections::BTreeSet;
 

@@ -1,9 +1,7 @@
 //! The configurations that a member passes through on its way from HTTP to HTTPS.
 
-use crate::{
-    certificates::{Side, managed_settings},
-    config::{MemberConfig, SettingChange},
-};
+use crate::certificates::{Side, managed_settings};
+use crate::config::{MemberConfig, SettingChange};
 
 const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
 

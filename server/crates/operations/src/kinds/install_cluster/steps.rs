@@ -1,19 +1,15 @@
 //! The steps of an install. Pure. Host work has one lane per host, and cluster-wide work runs from the console.
 
-use crate::{
-    certificates,
-    config::MemberConfig,
-    effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork},
-    plan::{Lane, Step},
-    provision::{Provision, ProvisionHost},
-    steps::{ReversibleActions, accounts},
-};
-use quorate_domain::{
-    clusters::Scheme,
-    etcd::conf::{CONF_PATH, EtcdConf, InitialState, Setting},
-    operations::install::InstallParams,
-    pki::CaSlot,
-};
+use crate::certificates;
+use crate::config::MemberConfig;
+use crate::effect::{Action, ClusterTarget, Condition, Effect, LaneLocation, NewCluster, PkiWork};
+use crate::plan::{Lane, Step};
+use crate::provision::{Provision, ProvisionHost};
+use crate::steps::{ReversibleActions, accounts};
+use quorate_domain::clusters::Scheme;
+use quorate_domain::etcd::conf::{CONF_PATH, EtcdConf, InitialState, Setting};
+use quorate_domain::operations::install::InstallParams;
+use quorate_domain::pki::CaSlot;
 
 const AGREE_SECONDS: u32 = 60;
 

@@ -1,23 +1,15 @@
 //! The checks, warnings and notes of a quorum recovery. Pure.
 
-use super::{
-    MemberDisposition, SourceInputs, SurvivorReport, source_host,
-    steps::{DataSource, RecoveryPlanBuilder},
-};
-use crate::{
-    kinds::restore_in_place::{
-        MemberRestore,
-        inspect::{HostInspection, MemberHost},
-    },
-    restoring,
-};
-use quorate_domain::{
-    HostId,
-    backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice},
-    clusters::{ClusterMemberRecord, ClusterRecord},
-    etcd::version::Version,
-    operations::plan::{Check, Verdict},
-};
+use super::steps::{DataSource, RecoveryPlanBuilder};
+use super::{MemberDisposition, SourceInputs, SurvivorReport, source_host};
+use crate::kinds::restore_in_place::MemberRestore;
+use crate::kinds::restore_in_place::inspect::{HostInspection, MemberHost};
+use crate::restoring;
+use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// Reports a member's disposition, and fails if the user's confirmations do not match it.
 pub(super) fn member_check(

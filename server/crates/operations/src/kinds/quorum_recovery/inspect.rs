@@ -2,33 +2,27 @@
 //! can open it. Read-only, and needs no quorum.
 
 use super::voters;
-use crate::{
-    context::Planner,
-    effect::ClusterTarget,
-    error::PlanError,
-    kinds::restore_in_place::inspect::{MemberHost, inspect_hosts_except},
-    membership::{self, host_of},
-    quorum_probe::DECLARED_OFF_TIMEOUT,
-    restoring, service,
-    steps::binaries::Release,
-    survivor::{self, DataDirState},
-};
+use crate::context::Planner;
+use crate::effect::ClusterTarget;
+use crate::error::PlanError;
+use crate::kinds::restore_in_place::inspect::{MemberHost, inspect_hosts_except};
+use crate::membership::{self, host_of};
+use crate::quorum_probe::DECLARED_OFF_TIMEOUT;
+use crate::steps::binaries::Release;
+use crate::survivor::{self, DataDirState};
+use crate::{restoring, service};
 use futures::future::join_all;
-use quorate_domain::{
-    ClusterId, HostId, SnapshotId, Timestamp,
-    backups::snapshots::{
-        MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary,
-        rank_survivors, recovery_options, restart_advice,
-    },
-    clusters::{ClusterMemberRecord, ClusterRecord},
-    etcd::version::{Arch, Version},
-    json_u64::JsonU64,
+use quorate_domain::backups::snapshots::{
+    MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary,
+    rank_survivors, recovery_options, restart_advice,
 };
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use quorate_remote::{Command, releases, strip_host_prefix};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -267,10 +261,8 @@ pub(super) async fn newest_patch(base: &str, version: Version, arch: Arch) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
 
     /// Starts a mirror that serves only the SHA256SUMS of these versions.
     async fn mirror(available: &'static [Version]) -> String {

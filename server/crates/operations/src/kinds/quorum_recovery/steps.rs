@@ -6,26 +6,23 @@
 //!   of their own.
 //! - Data is copied before it is opened or moved.
 
-use crate::{
-    effect::{
-        Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostCleanup, LaneLocation, MemberTarget, SnapshotRef,
-        SnapshotWork,
-    },
-    kinds::restore_in_place::{MemberRestore, RestorePlanBuilder, ports},
-    membership,
-    plan::{Lane, Step},
-    service::{self, PriorState, Service},
-    steps::{
-        ReversibleActions,
-        rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path},
-        restore::{RestoreSpec, processing_seconds, transfer_seconds},
-        retire::Retirement,
-    },
+use crate::effect::{
+    Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostCleanup, LaneLocation, MemberTarget, SnapshotRef,
+    SnapshotWork,
 };
-use quorate_domain::{
-    HostId, backups::snapshots::SurvivingData, clusters::ClusterMemberRecord, hosts::HostSummary,
-    operations::plan::Confirmation,
-};
+use crate::kinds::restore_in_place::{MemberRestore, RestorePlanBuilder, ports};
+use crate::membership;
+use crate::plan::{Lane, Step};
+use crate::service::{self, PriorState, Service};
+use crate::steps::ReversibleActions;
+use crate::steps::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path};
+use crate::steps::restore::{RestoreSpec, processing_seconds, transfer_seconds};
+use crate::steps::retire::Retirement;
+use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::SurvivingData;
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::plan::Confirmation;
 
 /// Where the new cluster's data comes from.
 pub(super) enum DataSource<'a> {

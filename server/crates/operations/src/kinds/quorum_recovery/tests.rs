@@ -1,19 +1,16 @@
 //! Tests for the steps and checks of a quorum recovery.
 
 use super::*;
-use crate::{
-    effect::{Action, Condition, Effect, LaneLocation},
-    kinds::{install_cluster::tests::host, restore_in_place::tests::inspection},
-    membership::sample,
-    plan::{Lane, Step},
-};
-use quorate_domain::{
-    Timestamp,
-    backups::snapshots::{LogPosition, RevisionBump, WalState},
-    etcd::version::{Arch, Version},
-    json_u64::JsonU64,
-    operations::plan::{Check, Verdict},
-};
+use crate::effect::{Action, Condition, Effect, LaneLocation};
+use crate::kinds::install_cluster::tests::host;
+use crate::kinds::restore_in_place::tests::inspection;
+use crate::membership::sample;
+use crate::plan::{Lane, Step};
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::{LogPosition, RevisionBump, WalState};
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 fn member_data(term: u64, index: u64) -> SurvivingData {
     SurvivingData {

@@ -1,10 +1,10 @@
 //! Compares etcd's own member list with the console's inventory, for a cluster without quorum.
 
-use crate::{context::Planner, kinds::restore_in_place::inspect::MemberHost, survivor};
-use quorate_domain::{
-    backups::snapshots::{MembershipDifference, Survivor},
-    clusters::ClusterRecord,
-};
+use crate::context::Planner;
+use crate::kinds::restore_in_place::inspect::MemberHost;
+use crate::survivor;
+use quorate_domain::backups::snapshots::{MembershipDifference, Survivor};
+use quorate_domain::clusters::ClusterRecord;
 use quorate_etcd::MemberList;
 
 /// An entry in etcd's member list.

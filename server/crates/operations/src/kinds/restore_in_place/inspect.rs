@@ -2,29 +2,26 @@
 //! failed check.
 
 use super::settings;
-use crate::{
-    config::MemberConfig,
-    context::Planner,
-    effect::{ClusterTarget, MemberTarget},
-    error::PlanError,
-    membership::is_loopback_url,
-    observe::Observation,
-    restoring,
-    service::{self, PriorState},
-};
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::error::PlanError;
+use crate::membership::is_loopback_url;
+use crate::observe::Observation;
+use crate::restoring;
+use crate::service::{self, PriorState};
 use futures::future::join_all;
-use quorate_domain::{
-    HostId,
-    clusters::{ClusterMemberRecord, ClusterRecord},
-    etcd::version::Version,
-    hosts::HostSummary,
-    json_u64::JsonU64,
-    names::check_name,
-    operations::plan::Check,
-};
+use quorate_domain::HostId;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::names::check_name;
+use quorate_domain::operations::plan::Check;
 use quorate_etcd::StatusReply;
 use quorate_remote::{Command, Host};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(20);

@@ -1,11 +1,10 @@
 //! A member's settings during and after a restore. Pure.
 
-use crate::{
-    config::{MemberConfig, SettingChange},
-    membership,
-    observe::LOOPBACK,
-};
-use quorate_domain::{clusters::ClusterMemberRecord, names::split_url};
+use crate::config::{MemberConfig, SettingChange};
+use crate::membership;
+use crate::observe::LOOPBACK;
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::names::split_url;
 use std::path::Path;
 
 /// etcd's default for `listen-client-urls`.

@@ -4,27 +4,24 @@
 //! rollback restores the old data.
 
 use super::inspect::{HostInspection, MemberHost};
-use crate::{
-    config::MemberConfig,
-    effect::{
-        Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, MemberCall, MemberRef, MemberTarget,
-        SnapshotRef, SnapshotWork,
-    },
-    membership,
-    plan::{Lane, Step},
-    restoring::InheritedAlarms,
-    service::{self, Service},
-    steps::{
-        ReversibleActions,
-        files::{self, Ownership},
-        restore::{self, RestoreSpec},
-        restored_revision_path,
-    },
+use crate::config::MemberConfig;
+use crate::effect::{
+    Action, ClusterTarget, ClusterUpdate, Condition, Effect, LaneLocation, MemberCall, MemberRef, MemberTarget,
+    SnapshotRef, SnapshotWork,
 };
-use quorate_domain::{
-    backups::snapshots::ContentSummary, clusters::ClusterMemberRecord, json_u64::JsonU64, names::split_url,
-    operations::plan::Confirmation, plural::pluralize,
-};
+use crate::membership;
+use crate::plan::{Lane, Step};
+use crate::restoring::InheritedAlarms;
+use crate::service::{self, Service};
+use crate::steps::files::{self, Ownership};
+use crate::steps::restore::{self, RestoreSpec};
+use crate::steps::{ReversibleActions, restored_revision_path};
+use quorate_domain::backups::snapshots::ContentSummary;
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::json_u64::JsonU64;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::plan::Confirmation;
+use quorate_domain::plural::pluralize;
 
 /// Restored members must load their database before they elect a leader.
 const AGREE_SECONDS: u32 = 180;

@@ -1,11 +1,14 @@
 //! Tests for the steps and checks of an in-place restore.
 
-use super::{
-    settings::{on_loopback, open_and_closed_configs, wal_dir},
-    *,
-};
-use crate::{config::MemberConfig, kinds::install_cluster::tests::host, membership::sample, plan::Lane};
-use quorate_domain::{clusters::ClusterMemberRecord, etcd::version::Version, json_u64::JsonU64};
+use super::settings::{on_loopback, open_and_closed_configs, wal_dir};
+use super::*;
+use crate::config::MemberConfig;
+use crate::kinds::install_cluster::tests::host;
+use crate::membership::sample;
+use crate::plan::Lane;
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::json_u64::JsonU64;
 
 pub(crate) const CONF: &str = "name: 'lab1'\ndata-dir: '/var/lib/etcd'\ninitial-cluster-token: 'demo-1'\n\
                     listen-client-urls: 'http://10.77.0.11:2379,http://localhost:2379'\nlog-level: info\n";

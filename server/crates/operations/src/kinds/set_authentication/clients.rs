@@ -1,14 +1,10 @@
 //! The clients that can be recognized by their keys, and how authentication affects them.
 
-use quorate_domain::{
-    clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login},
-    etcd::{
-        auth::{EtcdAuth, ROOT},
-        version::Version,
-    },
-    keys::Key,
-    operations::plan::{Check, Verdict},
-};
+use quorate_domain::clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login};
+use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::keys::Key;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd};
 use std::time::Duration;
 

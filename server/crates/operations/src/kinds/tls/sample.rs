@@ -1,15 +1,15 @@
 //! Surveys for tests of the TLS plans.
 
 use super::{Node, TlsSurvey};
-use crate::{
-    certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id},
-    config::MemberConfig,
-    effect::MemberTarget,
-    membership::{PlanningContext, sample},
-    plan::Plan,
-    steps::files::Ownership,
-};
-use quorate_domain::{Timestamp, operations::plan::Verdict, pki::ClusterPki};
+use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id};
+use crate::config::MemberConfig;
+use crate::effect::MemberTarget;
+use crate::membership::{PlanningContext, sample};
+use crate::plan::Plan;
+use crate::steps::files::Ownership;
+use quorate_domain::Timestamp;
+use quorate_domain::operations::plan::Verdict;
+use quorate_domain::pki::ClusterPki;
 use quorate_pki::{Authority, inspect};
 
 pub const NOW: Timestamp = Timestamp(1_800_000_000_000);

@@ -1,13 +1,11 @@
 //! The steps and actions of the TLS operations.
 
 use super::{Node, TlsSurvey};
-use crate::{
-    certificates::KeyPairFiles,
-    effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork},
-    membership::{self, ClusterMember},
-    plan::{Lane, Step},
-    steps::{ReversibleActions, files, start_marker},
-};
+use crate::certificates::KeyPairFiles;
+use crate::effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork};
+use crate::membership::{self, ClusterMember};
+use crate::plan::{Lane, Step};
+use crate::steps::{ReversibleActions, files, start_marker};
 use quorate_domain::pki::CaSlot;
 
 /// Includes the start of a member that was not running.

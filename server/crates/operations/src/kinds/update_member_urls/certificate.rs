@@ -1,22 +1,16 @@
 //! Makes sure that a member's certificates are valid for its new URLs.
 
-use crate::{
-    certificates::{Side, TlsFiles, issuer},
-    config::MemberConfig,
-    context::Planner,
-    effect::PkiWork,
-    membership::ClusterMember,
-    steps::{ReversibleActions, files},
-};
-use quorate_domain::{
-    Timestamp,
-    names::split_url,
-    operations::{
-        membership::UpdateUrlsParams,
-        plan::{Check, Verdict},
-    },
-    pki::ClusterPki,
-};
+use crate::certificates::{Side, TlsFiles, issuer};
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::PkiWork;
+use crate::membership::ClusterMember;
+use crate::steps::{ReversibleActions, files};
+use quorate_domain::Timestamp;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::membership::UpdateUrlsParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::pki::ClusterPki;
 
 /// A TLS listener that moves to another name or address.
 struct AddressChange {

@@ -1,23 +1,17 @@
 //! Checks that a member's new addresses are available on its host, and reachable from the other members and the
 //! console. Read-only. A port that the member itself uses counts as free, because the member restarts.
 
-use crate::{
-    context::Planner,
-    effect::MemberRef,
-    kinds::remove_member,
-    membership::{ClusterMember, PlanningContext},
-    provision::check_client_port,
-    steps::ReversibleActions,
-};
+use crate::context::Planner;
+use crate::effect::MemberRef;
+use crate::kinds::remove_member;
+use crate::membership::{ClusterMember, PlanningContext};
+use crate::provision::check_client_port;
+use crate::steps::ReversibleActions;
 use futures::future::join_all;
-use quorate_domain::{
-    hosts::{DEFAULT_DATA_DIR, HostFacts, preflight},
-    names::split_url,
-    operations::{
-        membership::UpdateUrlsParams,
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::hosts::{DEFAULT_DATA_DIR, HostFacts, preflight};
+use quorate_domain::names::split_url;
+use quorate_domain::operations::membership::UpdateUrlsParams;
+use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_remote::{facts, firewall, ports};
 use std::net::IpAddr;
 
@@ -127,7 +121,8 @@ fn address_checks(facts: &HostFacts, member_ref: &MemberRef, params: &UpdateUrls
 mod tests {
     use super::*;
     use crate::kinds::install_cluster::tests::{facts, host};
-    use quorate_domain::{ClusterId, MemberId, hosts::PortInUse};
+    use quorate_domain::hosts::PortInUse;
+    use quorate_domain::{ClusterId, MemberId};
 
     fn verdicts(peer_url: &str, client_url: &str) -> Vec<(String, bool)> {
         let mut facts = facts(&host(2));

@@ -1,19 +1,16 @@
 //! The members of a cluster whose version changes, with the facts about their hosts.
 
-use crate::{
-    config::MemberConfig,
-    effect::LaneLocation,
-    membership::{ClusterMember, PlanningContext},
-};
+use crate::config::MemberConfig;
+use crate::effect::LaneLocation;
+use crate::membership::{ClusterMember, PlanningContext};
 use futures::future::join_all;
-use quorate_domain::{
-    etcd::version::{Arch, Version},
-    hosts::packages::Packages,
-    operations::plan::{Check, Verdict},
-    plural::format_bytes,
-};
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::hosts::packages::Packages;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::plural::format_bytes;
 use quorate_remote::{Command, Host, RemoteError, packages};
-use std::{ops::Range, time::Duration};
+use std::ops::Range;
+use std::time::Duration;
 
 /// The space for one staged release.
 const RELEASE_BYTES: u64 = 100 << 20;

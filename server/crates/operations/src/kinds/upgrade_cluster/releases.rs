@@ -1,21 +1,16 @@
 //! Chooses the source of the binaries and the releases of the path, and verifies that the hosts can get them.
 
 use super::nodes::Node;
-use crate::{
-    error::PlanError,
-    provision::{Recipient, ResolvedRelease, resolve_archives},
-    steps::{ReversibleActions, staging::StagingDir},
-};
+use crate::error::PlanError;
+use crate::provision::{Recipient, ResolvedRelease, resolve_archives};
+use crate::steps::ReversibleActions;
+use crate::steps::staging::StagingDir;
 use futures::future::join_all;
-use quorate_domain::{
-    etcd::version::{Arch, Version},
-    hosts::packages::{PackageManager, Packages, PinnedPackage, shared_releases},
-    operations::{
-        install::{BinarySource, InstallParams},
-        plan::{Check, Verdict},
-        upgrade::{self, UpgradeParams},
-    },
-};
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::hosts::packages::{PackageManager, Packages, PinnedPackage, shared_releases};
+use quorate_domain::operations::install::{BinarySource, InstallParams};
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::operations::upgrade::{self, UpgradeParams};
 use quorate_remote::releases::newest_available;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,25 +1,19 @@
 //! The steps of an upgrade or a downgrade. The planner tracks each member's version and configuration along the path.
 
-use super::{
-    nodes::Node,
-    releases::{Releases, pins, staged},
-};
-use crate::{
-    config::{MemberConfig, SettingChange},
-    effect::{Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, VersionState, minor_version},
-    membership::{self, PlanningContext},
-    plan::{Lane, Plan, Step},
-    steps::{ReversibleActions, packages, staging::StagingDir, start_marker},
-    upgrade_clients::V2Data,
-};
-use quorate_domain::{
-    MemberId,
-    etcd::{settings::translate, version::Version},
-    operations::{
-        install::BinarySource,
-        plan::{Check, Verdict},
-    },
-};
+use super::nodes::Node;
+use super::releases::{Releases, pins, staged};
+use crate::config::{MemberConfig, SettingChange};
+use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, SnapshotWork, VersionState, minor_version};
+use crate::membership::{self, PlanningContext};
+use crate::plan::{Lane, Plan, Step};
+use crate::steps::staging::StagingDir;
+use crate::steps::{ReversibleActions, packages, start_marker};
+use crate::upgrade_clients::V2Data;
+use quorate_domain::MemberId;
+use quorate_domain::etcd::settings::translate;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::operations::install::BinarySource;
+use quorate_domain::operations::plan::{Check, Verdict};
 
 /// The leader updates the cluster version every 4 s.
 const CLUSTER_VERSION_SECONDS: u32 = 60;

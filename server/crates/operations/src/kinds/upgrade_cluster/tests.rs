@@ -1,6 +1,11 @@
-use super::{nodes::Facts, *};
-use crate::{effect::Effect, membership::sample, provision::ResolvedRelease, runbook};
-use quorate_domain::{etcd::version::Arch, operations::install::InstallParams};
+use super::nodes::Facts;
+use super::*;
+use crate::effect::Effect;
+use crate::membership::sample;
+use crate::provision::ResolvedRelease;
+use crate::runbook;
+use quorate_domain::etcd::version::Arch;
+use quorate_domain::operations::install::InstallParams;
 
 fn versions(text: &str) -> Vec<Version> {
     text.split(' ').map(|version| version.parse().expect("a version")).collect()

@@ -1,22 +1,16 @@
 //! The layout of a new member, derived from the template. Pure.
 
-use super::{
-    identity::{Translation, distinct},
-    template::{TLS_SETTINGS, Template, ancestors, parent},
-};
-use crate::{
-    config::{ConfigFile, FileRole, MemberConfig, SettingChange},
-    effect::{Action, Effect},
-    membership::existing_cluster_settings,
-    provision::{Blueprint, Directory},
-    steps::files::Ownership,
-};
-use quorate_domain::{
-    clusters::{DEFAULT_UNIT, Layout},
-    etcd::conf::UNIT,
-    hosts::EtcdFacts,
-    operations::install::Footprint,
-};
+use super::identity::{Translation, distinct};
+use super::template::{TLS_SETTINGS, Template, ancestors, parent};
+use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
+use crate::effect::{Action, Effect};
+use crate::membership::existing_cluster_settings;
+use crate::provision::{Blueprint, Directory};
+use crate::steps::files::Ownership;
+use quorate_domain::clusters::{DEFAULT_UNIT, Layout};
+use quorate_domain::etcd::conf::UNIT;
+use quorate_domain::hosts::EtcdFacts;
+use quorate_domain::operations::install::Footprint;
 use std::collections::BTreeMap;
 
 const LISTENERS: [&str; 4] =

@@ -1,10 +1,9 @@
 //! Translates the names, addresses and URLs of an existing member into those of a new member. Pure.
 
-use quorate_domain::{
-    clusters::is_local_url,
-    names::{is_loopback, split_url, url_host},
-};
-use std::{collections::BTreeMap, net::IpAddr};
+use quorate_domain::clusters::is_local_url;
+use quorate_domain::names::{is_loopback, split_url, url_host};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// Member and host names that are also common in paths, where they do not refer to the member.
 const GENERIC_NAMES: [&str; 3] = ["etcd", "default", "localhost"];

@@ -1,32 +1,25 @@
 //! Inspects the hosts of new members and decides their layout. Changes nothing.
 
-use super::{
-    JoinPlan, JoinRequest, NewMember,
-    copy::UnitSource,
-    identity::{Identity, Translation, same_network, url_address},
-    template::Template,
-    tls::Sources,
-};
-use crate::{
-    certificates::TlsFiles,
-    context::Planner,
-    error::PlanError,
-    membership::{ClusterMember, PlanningContext, hosts::release_if_removed},
-    provision::{self, PeerEndpoint, Survey, SurveyedHost},
-};
+use super::copy::UnitSource;
+use super::identity::{Identity, Translation, same_network, url_address};
+use super::template::Template;
+use super::tls::Sources;
+use super::{JoinPlan, JoinRequest, NewMember};
+use crate::certificates::TlsFiles;
+use crate::context::Planner;
+use crate::error::PlanError;
+use crate::membership::hosts::release_if_removed;
+use crate::membership::{ClusterMember, PlanningContext};
+use crate::provision::{self, PeerEndpoint, Survey, SurveyedHost};
 use futures::future::join_all;
-use quorate_domain::{
-    MemberId,
-    clusters::is_local_url,
-    etcd::version::Version,
-    hosts::{EtcdFacts, HostFacts, HostSummary},
-    names::split_url,
-    operations::{
-        install::{BinarySource, InstallMember, InstallParams},
-        membership::check_new_members,
-        plan::{Check, Verdict},
-    },
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::is_local_url;
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::{EtcdFacts, HostFacts, HostSummary};
+use quorate_domain::names::split_url;
+use quorate_domain::operations::install::{BinarySource, InstallMember, InstallParams};
+use quorate_domain::operations::membership::check_new_members;
+use quorate_domain::operations::plan::{Check, Verdict};
 use std::collections::BTreeMap;
 
 /// Inspects the hosts of the new members and completes the request.

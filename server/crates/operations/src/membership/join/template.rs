@@ -1,23 +1,21 @@
 //! Reads the existing member whose layout new members copy.
 
 use super::identity::{Identity, Translation, distinct, url_address};
-use crate::{
-    certificates::TlsFiles,
-    config::MemberConfig,
-    membership::{ClusterMember, PlanningContext},
-    provision,
-    steps::files::Ownership,
-};
+use crate::certificates::TlsFiles;
+use crate::config::MemberConfig;
+use crate::membership::{ClusterMember, PlanningContext};
+use crate::provision;
+use crate::steps::files::Ownership;
 use futures::future::join_all;
-use quorate_domain::{
-    MemberId,
-    clusters::is_local_url,
-    hosts::HostSummary,
-    names::{check_address, split_url},
-    operations::install::{BIN_DIR, Footprint},
-};
+use quorate_domain::MemberId;
+use quorate_domain::clusters::is_local_url;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::{check_address, split_url};
+use quorate_domain::operations::install::{BIN_DIR, Footprint};
 use quorate_remote::{Command, Host, packages};
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 
 /// The settings that name certificates, keys and trusted CAs.
 pub(super) const TLS_SETTINGS: [&str; 10] = [

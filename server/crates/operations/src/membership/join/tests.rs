@@ -1,24 +1,18 @@
-use super::{
-    identity::Identity,
-    inspect::{assume_removed, check_names_are_free, default_source, template_checks},
-    tls::Sources,
-    *,
-};
-use crate::{
-    certificates::{KeyPairFiles, Side, TlsFiles, TrustFile},
-    effect::{Effect, PkiWork},
-    error::PlanError,
-    kinds::install_cluster::tests::{facts, host},
-    membership::sample,
-    steps::files::Ownership,
-};
-use quorate_domain::{
-    Timestamp,
-    etcd::version::{Arch, Version},
-    hosts::packages::{Package, PackageManager, Packages},
-    operations::plan::Verdict,
-    pki::ClusterPki,
-};
+use super::identity::Identity;
+use super::inspect::{assume_removed, check_names_are_free, default_source, template_checks};
+use super::tls::Sources;
+use super::*;
+use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile};
+use crate::effect::{Effect, PkiWork};
+use crate::error::PlanError;
+use crate::kinds::install_cluster::tests::{facts, host};
+use crate::membership::sample;
+use crate::steps::files::Ownership;
+use quorate_domain::Timestamp;
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
+use quorate_domain::operations::plan::Verdict;
+use quorate_domain::pki::ClusterPki;
 use quorate_pki::{Authority, inspect};
 use std::collections::BTreeMap;
 

@@ -1,22 +1,16 @@
 //! The certificates of a new member. The template's trusted CAs are copied; its private keys are never read.
 
-use super::{
-    copy::NewFile,
-    identity::{Translation, distinct, url_address},
-    template::Template,
-};
-use crate::{
-    certificates::{self, KeyPairFiles, Side, TlsFiles},
-    config::MemberConfig,
-    effect::{Action, Issuer, PkiWork},
-};
-use quorate_domain::{
-    Timestamp,
-    clusters::is_local_url,
-    names::is_loopback,
-    operations::plan::{Check, Verdict},
-    pki::{CertificateInfo, ClusterPki},
-};
+use super::copy::NewFile;
+use super::identity::{Translation, distinct, url_address};
+use super::template::Template;
+use crate::certificates::{self, KeyPairFiles, Side, TlsFiles};
+use crate::config::MemberConfig;
+use crate::effect::{Action, Issuer, PkiWork};
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::is_local_url;
+use quorate_domain::names::is_loopback;
+use quorate_domain::operations::plan::{Check, Verdict};
+use quorate_domain::pki::{CertificateInfo, ClusterPki};
 
 /// The system's own CA bundles, which must not be overwritten.
 const SYSTEM_BUNDLES: [&str; 3] =

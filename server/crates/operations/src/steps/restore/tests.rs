@@ -1,7 +1,8 @@
 //! Tests for moving data directories and detecting a stopped member.
 
 use super::*;
-use quorate_domain::{SnapshotId, json_u64::JsonU64};
+use quorate_domain::SnapshotId;
+use quorate_domain::json_u64::JsonU64;
 
 fn spec(wal_dir: Option<&'static str>, bump: Option<u64>) -> RestoreSpec<'static> {
     RestoreSpec {

@@ -1,7 +1,8 @@
 //! Tests of storage failures, which need access to the writer connection.
 
 use crate::{MasterKey, NewAudit, Store, StoreError};
-use quorate_domain::{Timestamp, audit::AuditOutcome};
+use quorate_domain::Timestamp;
+use quorate_domain::audit::AuditOutcome;
 use sqlx::Executor;
 
 async fn open_store() -> (tempfile::TempDir, Store) {

@@ -1,11 +1,11 @@
 //! Reads verified claims. A claim of an unexpected type counts as missing.
 
 use super::{LEEWAY_MILLIS, OidcError};
-use openidconnect::{AdditionalClaims, IdTokenClaims, core::CoreGenderClaim};
-use quorate_domain::{
-    Timestamp,
-    auth::{oidc::OidcSettings, users::check_user_name},
-};
+use openidconnect::core::CoreGenderClaim;
+use openidconnect::{AdditionalClaims, IdTokenClaims};
+use quorate_domain::Timestamp;
+use quorate_domain::auth::oidc::OidcSettings;
+use quorate_domain::auth::users::check_user_name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -2,10 +2,8 @@
 //! secret is included.
 
 use super::super::http::RequestError;
-use openidconnect::{
-    ClaimsVerificationError, DiscoveryError, RequestTokenError, StandardErrorResponse, UserInfoError,
-    core::CoreErrorResponseType,
-};
+use openidconnect::core::CoreErrorResponseType;
+use openidconnect::{ClaimsVerificationError, DiscoveryError, RequestTokenError, StandardErrorResponse, UserInfoError};
 use quorate_domain::{Problem, ProblemKind};
 
 /// A single sign-on failure.

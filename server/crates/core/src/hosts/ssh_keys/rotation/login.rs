@@ -2,10 +2,8 @@
 //! over the open connection if the login then fails.
 
 use quorate_domain::hosts::KeyInstallResult;
-use quorate_operations::{
-    effect::SshKeySlot,
-    executor::{MIN_ATTEMPTS, retry_delay},
-};
+use quorate_operations::effect::SshKeySlot;
+use quorate_operations::executor::{MIN_ATTEMPTS, retry_delay};
 use quorate_remote::{ConsoleKey, HostPool, RemoteError, Target};
 use std::slice;
 

@@ -1,14 +1,13 @@
 //! Tests for the console's records of its keys. The lab tests cover the changes on hosts.
 
 use super::*;
-use crate::{Console, testing::console_in};
+use crate::Console;
+use crate::testing::console_in;
 use quorate_domain::hosts::{HostKey, Trust};
 use quorate_operations::executor::MIN_ATTEMPTS;
 use serde_json::json;
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering},
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 

@@ -5,13 +5,11 @@
 //! as unknown.
 
 use super::{RecoveryOption, SurvivingData, Survivor, WalState};
-use crate::{
-    backups::snapshots::{RecoverySource, Snapshot},
-    ids::ClusterId,
-    json_u64::JsonU64,
-    plural::pluralize,
-    time::Timestamp,
-};
+use crate::backups::snapshots::{RecoverySource, Snapshot};
+use crate::ids::ClusterId;
+use crate::json_u64::JsonU64;
+use crate::plural::pluralize;
+use crate::time::Timestamp;
 use std::cmp::Reverse;
 
 const UNDETECTABLE_LOSS: &str = "Writes that were committed only on the lost members cannot be detected.";

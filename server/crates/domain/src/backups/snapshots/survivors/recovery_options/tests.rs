@@ -1,10 +1,9 @@
 //! Tests of the order and the data loss of recovery options.
 
-use super::{super::tests::member, *};
-use crate::{
-    backups::snapshots::{SnapshotOrigin, SurvivorState},
-    ids::{SnapshotId, VaultId},
-};
+use super::super::tests::member;
+use super::*;
+use crate::backups::snapshots::{SnapshotOrigin, SurvivorState};
+use crate::ids::{SnapshotId, VaultId};
 
 fn cluster_id() -> ClusterId {
     ClusterId::from_random([1; 10])
