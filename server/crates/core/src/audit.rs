@@ -5,7 +5,6 @@ mod object_names;
 mod ship;
 mod syslog;
 mod unauthenticated;
-pub(crate) mod webhook;
 
 pub use crate::config::audit_sinks::{AuditSink, SyslogServer, SyslogTransport, WebhookUrl};
 pub use export::{AuditExportStream, AuditFormat};

@@ -2,9 +2,11 @@
 //! secret. The full cause chain is logged once, during the conversion.
 
 use quorate_domain::{Problem, ProblemKind};
+use quorate_operations::CallError;
 use quorate_store::StoreError;
 use std::error::Error;
-use std::fmt::Write as _;
+
+pub use quorate_operations::error::chain;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {
@@ -55,6 +57,12 @@ impl From<StoreError> for CoreError {
     }
 }
 
+impl From<CoreError> for CallError {
+    fn from(error: CoreError) -> Self {
+        Self::console(error)
+    }
+}
+
 /// Converts an error for the user, and logs the internal details once.
 impl From<CoreError> for Problem {
     fn from(error: CoreError) -> Self {
@@ -100,17 +108,6 @@ fn store_problem(error: StoreError) -> Problem {
 pub(crate) fn capitalize(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
-}
-
-/// Formats an error and all its sources on one line, outermost first.
-pub fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let _ = write!(text, ": {cause}");
-        next = cause.source();
-    }
-    text
 }
 
 /// Returns the root cause of an error, usually the message from the OS or the TLS library.

@@ -27,6 +27,7 @@ pub mod pki;
 mod random;
 #[cfg(test)]
 mod testing;
+mod webhook;
 
 pub use actor::{Actor, AuthMethod};
 pub use auth::oidc::{OidcAttempt, OidcCallback, OidcOutcome};

@@ -10,6 +10,7 @@ mod consistency;
 mod defrag_schedule;
 mod host_tasks;
 mod inventory;
+mod progress;
 mod redaction;
 mod renewal;
 mod start;
@@ -74,8 +75,8 @@ impl Operations {
     /// Creates the engine. It resumes no operation until its `recover` is called.
     pub(crate) fn start_engine(&self) -> Result<(), CoreError> {
         let inventory = Arc::new(inventory::ConsoleInventory::new(self.clone()));
-        let planner = Planner { inventory, hosts: self.hosts.pool()?.clone() };
-        let events = Arc::new(inventory::Broadcast::new(self.clone()));
+        let planner = Planner::new(inventory, self.hosts.pool()?.clone());
+        let events = Arc::new(progress::Broadcast::new(self.clone()));
         start_once(&self.engine, Engine::new(self.store.clone(), planner, events, self.config.abort_after_log_entries))
     }
 
@@ -108,7 +109,7 @@ impl Operations {
         params: &serde_json::Value,
     ) -> Result<quorate_domain::operations::OperationParams, CoreError> {
         let cluster = named_cluster(params);
-        let params = parse_kind(kind)?.params(params).map_err(|error| PlanError::Malformed(error.to_string()))?;
+        let params = parse_kind(kind)?.params(params).map_err(PlanError::from)?;
         self.keys.check_keys(permit.actor(), &params).await?;
         self.check_references(permit, cluster.as_ref(), params.references()).await?;
         Ok(params)

@@ -5,6 +5,7 @@
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Effect, KeysCall, describe_prefix};
+use crate::error::CallError;
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::ReversibleActions;
 use quorate_domain::KeyFileId;
@@ -70,7 +71,7 @@ pub(crate) enum RecordOrigin {
 impl Planner {
     /// Returns a client for a responding voter, preferably one that has a leader. A partitioned member responds too,
     /// but cannot serve reads or writes.
-    pub async fn any_member(&self, cluster: &ClusterTarget, timeout: Duration) -> Result<MemberClient, String> {
+    pub async fn any_member(&self, cluster: &ClusterTarget, timeout: Duration) -> Result<MemberClient, CallError> {
         let (mut problems, mut leaderless) = (Vec::new(), None);
         for member in &cluster.members {
             let problem = match self.client(cluster, member).await {
@@ -83,11 +84,11 @@ impl Planner {
                     }
                     _ => return Ok(client),
                 },
-                Err(error) => error,
+                Err(error) => error.to_string(),
             };
             problems.push(format!("{}: {problem}", member.name));
         }
-        leaderless.ok_or_else(|| format!("no member of {} is reachable ({})", cluster.name, problems.join("; ")))
+        Ok(leaderless.ok_or_else(|| format!("no member of {} is reachable ({})", cluster.name, problems.join("; ")))?)
     }
 
     /// Scans `prefix` at `revision`, or at the current revision. If only unchanged keys count, the scan continues even
@@ -98,7 +99,7 @@ impl Planner {
         prefix: &Key,
         revision: Option<u64>,
         only_unchanged: bool,
-    ) -> Result<PrefixScan, String> {
+    ) -> Result<PrefixScan, CallError> {
         let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
         let mut reader =
             RangeReader::new(vec![(prefix.0.clone(), prefix.prefix_end().map(|end| end.0))], revision, false);
@@ -110,7 +111,7 @@ impl Planner {
                     reader.switch_to_latest();
                     continue;
                 }
-                page => page.map_err(|error| error.to_string())?,
+                page => page?,
             };
             reader.advance(&page);
             // The count in the first page covers the whole range.
@@ -134,9 +135,9 @@ impl Planner {
         Ok(scan)
     }
 
-    pub(crate) async fn revision(&self, cluster: &ClusterTarget) -> Result<u64, String> {
+    pub(crate) async fn revision(&self, cluster: &ClusterTarget) -> Result<u64, CallError> {
         let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
-        let status = client.status(PROBE_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let status = client.status(PROBE_TIMEOUT).await?;
         Ok(status.status.revision.0)
     }
 
@@ -147,7 +148,7 @@ impl Planner {
         origin: &RecordOrigin,
         mode: ImportMode,
         revision: Option<u64>,
-    ) -> Result<ImportForecast, String> {
+    ) -> Result<ImportForecast, CallError> {
         let client = self.any_member(cluster, PROBE_TIMEOUT).await?;
         let mut records = RecordBatches::open(self, origin).await?;
         let mut forecast = ImportForecast { records: records.count, ..ImportForecast::default() };
@@ -158,8 +159,7 @@ impl Planner {
             && let Some(batch) = records.next().await?
         {
             forecast.records = forecast.records.max(records.count);
-            let existing =
-                bulk::read_existing(&client, &batch, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+            let existing = bulk::read_existing(&client, &batch, REQUEST_TIMEOUT).await?;
             for record in &batch {
                 bytes += (record.key.0.len() + record.value.len()) as u64;
                 forecast.add_record(record, decide(mode, record, existing.get(record.key.as_bytes()), revision));
@@ -282,10 +282,10 @@ enum BatchSource<'a> {
 }
 
 impl<'a> RecordBatches<'a> {
-    async fn open(planner: &'a Planner, origin: &'a RecordOrigin) -> Result<Self, String> {
+    async fn open(planner: &'a Planner, origin: &'a RecordOrigin) -> Result<Self, CallError> {
         let (source, count) = match origin {
             RecordOrigin::File(id) => {
-                let stored = planner.inventory.key_file(id).await?;
+                let stored = planner.key_files.key_file(id).await?;
                 let stored = stored.ok_or_else(|| format!("file {id} is no longer available"))?;
                 (BatchSource::File { id, next: 0, parts: stored.parts }, stored.file.keys.0)
             }
@@ -306,18 +306,18 @@ impl<'a> RecordBatches<'a> {
         Ok(Self { planner, source, count, batches: VecDeque::new() })
     }
 
-    async fn next(&mut self) -> Result<Option<Vec<KeyRecord>>, String> {
+    async fn next(&mut self) -> Result<Option<Vec<KeyRecord>>, CallError> {
         while self.batches.is_empty() {
             let records = match &mut self.source {
                 BatchSource::File { next, parts, .. } if *next >= *parts => return Ok(None),
                 BatchSource::File { id, next, .. } => {
-                    let part = self.planner.inventory.key_file_part(id, *next).await?;
+                    let part = self.planner.key_files.key_file_part(id, *next).await?;
                     *next += 1;
                     bulk::parse_part(part.expose_secret()).map_err(|error| error.to_string())?
                 }
                 BatchSource::Range { reader, .. } if reader.is_done() => return Ok(None),
                 BatchSource::Range { client, reader, prefix, to } => {
-                    let page = reader.fetch_page(client, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+                    let page = reader.fetch_page(client, REQUEST_TIMEOUT).await?;
                     reader.advance(&page);
                     self.count = self.count.max(page.count);
                     page.pairs.into_iter().map(|pair| bulk::record_with_prefix(pair, prefix, Some(*to))).collect()
@@ -331,24 +331,7 @@ impl<'a> RecordBatches<'a> {
 
 /// An empty plan for a key operation, which involves no hosts.
 pub(crate) fn plan(kind: OperationKind, record: &ClusterRecord, title: String, params: Value) -> Plan {
-    Plan {
-        kind: kind.name().into(),
-        kind_version: kind.traits().version,
-        title,
-        params,
-        cluster: Some(record.id.clone()),
-        cluster_name: record.name.clone(),
-        hosts: Vec::new(),
-        steps: Vec::new(),
-        checks: Vec::new(),
-        warnings: Vec::new(),
-        notes: Vec::new(),
-        point_of_no_return: None,
-        expected_seconds: 2,
-        class: kind.traits().class,
-        confirm: None,
-        logins: Vec::new(),
-    }
+    Plan { expected_seconds: 2, ..Plan::new(kind, title, params).for_cluster(record) }
 }
 
 /// A step that runs one bulk key call.
@@ -367,7 +350,7 @@ pub(crate) fn kubernetes_warning() -> String {
 }
 
 /// The failed check for keys that could not be read.
-pub(crate) fn scan_failed_check(reason: &str) -> Check {
+pub(crate) fn scan_failed_check(reason: &CallError) -> Check {
     Check::new(
         "keys",
         "",

@@ -13,10 +13,10 @@ use quorate_domain::operations::plan::{Check, Verdict};
 impl Planner {
     /// Why `kind` cannot run on a cluster, if it cannot.
     async fn refusal(&self, id: &ClusterId, kind: OperationKind) -> Result<Option<Capability>, PlanError> {
-        let Some(mut record) = self.inventory.cluster(id).await? else { return Ok(None) };
+        let Some(mut record) = self.clusters.cluster(id).await? else { return Ok(None) };
         // The recorded version can predate an upgrade. Planners check the running one.
         record.version = record.version.max(Version::OLDEST_MANAGED);
-        let pki = self.inventory.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
+        let pki = self.secrets.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
         Ok(Some(capability(&record, &pki, kind)).filter(|capability| !capability.possible))
     }
 

@@ -8,6 +8,7 @@ pub use issuer::issuer;
 
 use crate::config::SettingChange;
 use crate::effect::{Issuer, PkiWork, Run};
+use crate::error::CallError;
 use crate::steps::ReversibleActions;
 use crate::steps::files::backup_path;
 use async_trait::async_trait;
@@ -35,13 +36,13 @@ pub trait CertificateStore: Send + Sync {
         issuer: &Issuer,
         common_name: &str,
         names: &[String],
-    ) -> Result<KeyPair, String>;
+    ) -> Result<KeyPair, CallError>;
 
     /// The CAs in `cas` and `extra_pem` as one PEM file.
-    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, String>;
+    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, CallError>;
 
     /// Applies a PKI change that affects only the console.
-    async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), String>;
+    async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError>;
 }
 
 /// The ID for the console's new credentials. Planning twice gives the same ID, and cluster names are unique.

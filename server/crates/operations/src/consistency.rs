@@ -2,6 +2,7 @@
 
 use crate::context::Planner;
 use crate::effect::ClusterTarget;
+use crate::error::CallError;
 use crate::observe::Observation;
 use futures::future::join_all;
 use quorate_domain::clusters::space::{ConsistencyReport, MemberHash};
@@ -38,7 +39,7 @@ impl Planner {
     ///
     /// # Errors
     /// The cluster has no quorum.
-    pub async fn compare_hashes(&self, cluster: &ClusterTarget) -> Result<ConsistencyReport, String> {
+    pub async fn compare_hashes(&self, cluster: &ClusterTarget) -> Result<ConsistencyReport, CallError> {
         let mut attempt = 1;
         loop {
             let observation = self.observe(cluster).await?;
@@ -80,7 +81,7 @@ impl Planner {
         let Some(target) = observation.targets.get(&member.id) else {
             return Err(observation.errors.get(&member.id).cloned().unwrap_or_default().into());
         };
-        let client = self.client(cluster, target).await?;
+        let client = self.client(cluster, target).await.map_err(String::from)?;
         let compacted = client.is_compacted_to(revision, READ_TIMEOUT).await?;
         Ok((client, compacted))
     }

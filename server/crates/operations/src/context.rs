@@ -3,6 +3,7 @@
 
 use crate::certificates::CertificateStore;
 use crate::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
+use crate::error::CallError;
 use async_trait::async_trait;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
@@ -16,150 +17,29 @@ use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
 use quorate_etcd::Access;
-use quorate_remote::Target;
+use quorate_remote::{HostPool, Target};
 use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-/// Access to the console's hosts, clusters, snapshots and stored files.
+/// The registered hosts and the SSH keys that log in to them.
 #[async_trait]
-pub trait Inventory: Send + Sync {
+pub trait HostStore: Send + Sync {
     /// Returns the SSH target of a host, with its sudo password decrypted. Fails if the host is unknown or untrusted,
     /// or its key has changed.
-    async fn target(&self, host: &HostId) -> Result<Target, String>;
+    async fn target(&self, host: &HostId) -> Result<Target, CallError>;
 
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError>;
 
-    /// Whether a cluster of this name is under management (case-insensitive).
-    async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError>;
-
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError>;
-
-    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError>;
-
-    /// Patroni namespaces to search in addition to the default one.
-    fn patroni_namespaces(&self) -> &[String] {
-        &[]
-    }
 
     /// Whether this console has ever changed anything on a host.
     async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
 
-    /// Returns decrypted etcd client credentials.
-    async fn credentials(&self, id: &SecretId) -> Result<Access, String>;
-
-    /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its
-    /// password.
-    async fn store_login(
-        &self,
-        cluster: &ClusterId,
-        id: &SecretId,
-        user: &str,
-        password: SecretString,
-    ) -> Result<(), String>;
-
-    /// The public parts of a cluster's CAs and certificates.
-    async fn pki(&self, _cluster: &ClusterId) -> Result<ClusterPki, String> {
-        Ok(ClusterPki::default())
-    }
-
-    /// The keys that certificate effects need.
-    fn certificate_store(&self) -> Option<&dyn CertificateStore> {
-        None
-    }
-
     /// Reports that a host presented a key other than the pinned one. A user must review the key before the host is
     /// used again.
     fn report_host_key_change(&self, host: &HostId);
-
-    /// Adds a cluster to the inventory. Idempotent.
-    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String>;
-
-    /// Removes a cluster from the inventory. Succeeds if the cluster does not exist.
-    async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), String>;
-
-    async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError>;
-
-    /// Updates the record of a cluster. Idempotent.
-    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String>;
-
-    /// Why a new snapshot schedule would have no working storage, if so.
-    async fn backup_storage_problem(&self) -> Option<String> {
-        None
-    }
-
-    /// Returns when the status that the console shows for a cluster reflects all changes so far.
-    async fn refresh_status(&self, _id: &ClusterId) {}
-
-    async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError>;
-
-    /// Downloads a snapshot from its vault to a local file, decrypts it and verifies its digest. Idempotent. The caller
-    /// removes the file.
-    async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String>;
-
-    /// Saves a snapshot of one member to a vault. A repeated call by the same operation returns the first snapshot.
-    async fn save_snapshot(
-        &self,
-        operation: &OperationId,
-        cluster: &ClusterId,
-        member: &str,
-    ) -> Result<Snapshot, String>;
-
-    /// Scans a member's keys at `revision`. Uses the current revision if `revision` is `None` or has been compacted.
-    async fn scan_content(
-        &self,
-        cluster: &ClusterTarget,
-        member: &str,
-        revision: Option<JsonU64>,
-    ) -> Result<ContentSummary, String>;
-
-    /// The recorded revisions of a cluster, oldest first.
-    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
-
-    /// The snapshots that quorum recovery can use, newest first. Uploaded snapshots come last, because their age is
-    /// unknown.
-    async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
-
-    /// The local scratch directory for snapshots in transit from a vault to a host.
-    fn vault_scratch_dir(&self) -> PathBuf;
-
-    async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError>;
-
-    /// The cluster tokens that operations assigned, up to and including the operation that created `task`.
-    async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
-
-    /// Records a pending cleanup task for an unreachable host. Idempotent.
-    async fn create_host_task(
-        &self,
-        operation: &OperationId,
-        cluster: &ClusterId,
-        cleanup: &HostCleanup,
-    ) -> Result<(), String>;
-
-    /// Closes the task. Succeeds if the task does not exist.
-    async fn close_host_task(&self, cleanup: &HostCleanup) -> Result<(), String>;
-
-    /// Returns a stored key file if it is complete.
-    async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, String>;
-
-    /// Returns one decrypted part of a key file. Parts are numbered from 0.
-    async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, String>;
-
-    /// Starts a key file for an operation, discarding any parts from an earlier attempt.
-    async fn start_key_file(
-        &self,
-        id: &KeyFileId,
-        cluster: &ClusterId,
-        operation: &OperationId,
-        purpose: &str,
-    ) -> Result<(), String>;
-
-    /// Encrypts and stores one part.
-    async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), String>;
-
-    /// Marks a key file as complete, which makes it available until it expires. `size` is (bytes, keys), and all keys
-    /// start with `prefix`. Fails if a part is missing.
-    async fn finish_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String>;
 
     /// The console's previous SSH keys that some hosts may still require.
     async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError>;
@@ -171,8 +51,154 @@ pub trait Inventory: Send + Sync {
         operation: &OperationId,
         host: Option<&HostId>,
         work: SshKeyWork,
-    ) -> Result<Vec<String>, String>;
+    ) -> Result<Vec<String>, CallError>;
+}
 
+/// The clusters under management.
+#[async_trait]
+pub trait ClusterStore: Send + Sync {
+    async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError>;
+
+    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError>;
+
+    /// Whether a cluster of this name is under management (case-insensitive).
+    async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError>;
+
+    /// Adds a cluster to the inventory. Idempotent.
+    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), CallError>;
+
+    /// Removes a cluster from the inventory. Succeeds if the cluster does not exist.
+    async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), CallError>;
+
+    /// Updates the record of a cluster. Idempotent.
+    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), CallError>;
+
+    /// Returns when the status that the console shows for a cluster reflects all changes so far.
+    async fn refresh_status(&self, _id: &ClusterId) {}
+
+    /// The recorded revisions of a cluster, oldest first.
+    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
+}
+
+/// The console's credentials for etcd.
+#[async_trait]
+pub trait CredentialStore: Send + Sync {
+    /// Returns decrypted etcd client credentials.
+    async fn credentials(&self, id: &SecretId) -> Result<Access, CallError>;
+
+    /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its
+    /// password.
+    async fn store_login(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        user: &str,
+        password: SecretString,
+    ) -> Result<(), CallError>;
+
+    /// The public parts of a cluster's CAs and certificates.
+    async fn pki(&self, _cluster: &ClusterId) -> Result<ClusterPki, CallError> {
+        Ok(ClusterPki::default())
+    }
+
+    /// The keys that certificate effects need.
+    fn certificate_store(&self) -> Option<&dyn CertificateStore> {
+        None
+    }
+}
+
+/// Snapshots and their storage.
+#[async_trait]
+pub trait SnapshotStore: Send + Sync {
+    async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError>;
+
+    /// The snapshots that quorum recovery can use, newest first. Uploaded snapshots come last, because their age is
+    /// unknown.
+    async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError>;
+
+    /// Downloads a snapshot from its vault to a local file, decrypts it and verifies its digest. Idempotent. The caller
+    /// removes the file.
+    async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), CallError>;
+
+    /// Saves a snapshot of one member to a vault. A repeated call by the same operation returns the first snapshot.
+    async fn save_snapshot(
+        &self,
+        operation: &OperationId,
+        cluster: &ClusterId,
+        member: &str,
+    ) -> Result<Snapshot, CallError>;
+
+    /// Scans a member's keys at `revision`. Uses the current revision if `revision` is `None` or has been compacted.
+    async fn scan_content(
+        &self,
+        cluster: &ClusterTarget,
+        member: &str,
+        revision: Option<JsonU64>,
+    ) -> Result<ContentSummary, CallError>;
+
+    /// Why a new snapshot schedule would have no working storage, if so.
+    async fn backup_storage_problem(&self) -> Option<String> {
+        None
+    }
+
+    /// The local scratch directory for snapshots in transit from a vault to a host.
+    fn vault_scratch_dir(&self) -> PathBuf;
+}
+
+/// Cleanups that wait for an unreachable host.
+#[async_trait]
+pub trait HostTaskStore: Send + Sync {
+    async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError>;
+
+    /// The cluster tokens that operations assigned, up to and including the operation that created `task`.
+    async fn earlier_cluster_tokens(&self, task: &HostTask) -> Result<Vec<String>, StoreError>;
+
+    /// Records a pending cleanup task for an unreachable host. Idempotent.
+    async fn create_host_task(
+        &self,
+        operation: &OperationId,
+        cluster: &ClusterId,
+        cleanup: &HostCleanup,
+    ) -> Result<(), CallError>;
+
+    /// Closes the task. Succeeds if the task does not exist.
+    async fn close_host_task(&self, cleanup: &HostCleanup) -> Result<(), CallError>;
+}
+
+/// Encrypted files of keys, for imports and rollbacks.
+#[async_trait]
+pub trait KeyFileStore: Send + Sync {
+    /// Returns a stored key file if it is complete.
+    async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, CallError>;
+
+    /// Returns one decrypted part of a key file. Parts are numbered from 0.
+    async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, CallError>;
+
+    /// Starts a key file for an operation, discarding any parts from an earlier attempt.
+    async fn start_key_file(
+        &self,
+        id: &KeyFileId,
+        cluster: &ClusterId,
+        operation: &OperationId,
+        purpose: &str,
+    ) -> Result<(), CallError>;
+
+    /// Encrypts and stores one part.
+    async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), CallError>;
+
+    /// Marks a key file as complete, which makes it available until it expires. `size` is (bytes, keys), and all keys
+    /// start with `prefix`. Fails if a part is missing.
+    async fn finish_key_file(
+        &self,
+        id: &KeyFileId,
+        parts: u32,
+        size: (u64, u64),
+        prefix: &Key,
+    ) -> Result<(), CallError>;
+}
+
+/// The clock, randomness and the console's settings.
+pub trait Environment: Send + Sync {
     fn now(&self) -> Timestamp;
 
     /// 80 random bits for an id or a token.
@@ -188,6 +214,11 @@ pub trait Inventory: Send + Sync {
     fn reboot_wait(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
+
+    /// Patroni namespaces to search in addition to the default one.
+    fn patroni_namespaces(&self) -> &[String] {
+        &[]
+    }
 }
 
 /// Receives engine events after they are committed to the log. Implementations must not block.
@@ -200,6 +231,38 @@ pub trait EngineEvents: Send + Sync {
 /// The dependencies that planners use.
 #[derive(Clone)]
 pub struct Planner {
-    pub inventory: std::sync::Arc<dyn Inventory>,
-    pub hosts: quorate_remote::HostPool,
+    pub hosts: Arc<dyn HostStore>,
+    pub clusters: Arc<dyn ClusterStore>,
+    pub secrets: Arc<dyn CredentialStore>,
+    pub snapshots: Arc<dyn SnapshotStore>,
+    pub host_tasks: Arc<dyn HostTaskStore>,
+    pub key_files: Arc<dyn KeyFileStore>,
+    pub environment: Arc<dyn Environment>,
+    pub pool: HostPool,
+}
+
+impl Planner {
+    /// Creates a planner whose stores are all provided by `inventory`.
+    pub fn new<I>(inventory: Arc<I>, pool: HostPool) -> Self
+    where
+        I: HostStore
+            + ClusterStore
+            + CredentialStore
+            + SnapshotStore
+            + HostTaskStore
+            + KeyFileStore
+            + Environment
+            + 'static,
+    {
+        Self {
+            hosts: inventory.clone(),
+            clusters: inventory.clone(),
+            secrets: inventory.clone(),
+            snapshots: inventory.clone(),
+            host_tasks: inventory.clone(),
+            key_files: inventory.clone(),
+            environment: inventory,
+            pool,
+        }
+    }
 }

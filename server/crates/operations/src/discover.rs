@@ -7,6 +7,7 @@ pub(crate) use locate::{Locator, MemberLocation};
 pub(crate) use process::EtcdServer;
 
 use crate::config::MemberConfig;
+use crate::error::CallError;
 use crate::steps::HOST_DIR;
 use process::{LIST_PROCESSES_SCRIPT, ProcessInfo, layout_of};
 use quorate_domain::clusters::Layout;
@@ -48,7 +49,7 @@ const LIST_UNITS_SCRIPT: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/sys
 ///
 /// # Errors
 /// A command could not be run.
-pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, String> {
+pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
     let mut servers = Vec::new();
     for running in ProcessInfo::parse(&command_output(host, Command::script(LIST_PROCESSES_SCRIPT, &[])).await?) {
         let mut yaml = None;
@@ -64,7 +65,7 @@ pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, String> {
     Ok(servers)
 }
 
-async fn layout(host: &Host, running: &ProcessInfo) -> Result<(Layout, Option<MemberConfig>), String> {
+async fn layout(host: &Host, running: &ProcessInfo) -> Result<(Layout, Option<MemberConfig>), CallError> {
     let unit = match running.unit() {
         Ok(unit) => unit,
         Err(reason) => return Ok((Layout::unmanaged(reason), None)),
@@ -78,14 +79,14 @@ async fn layout(host: &Host, running: &ProcessInfo) -> Result<(Layout, Option<Me
     let value = |key: &str| properties.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
     // A unit that only happens to contain the process, such as sshd's or cron's, must never be stopped.
     let layout = match running.is_started_by(value("MainPID=")) {
-        true => Layout { conf: value("FragmentPath=").to_owned(), unit, unmanaged_reason: reason },
+        true => Layout { conf: value("FragmentPath=").to_owned(), unit, unmanaged_reason: reason.into() },
         false => Layout::unmanaged("its etcd has no systemd unit of its own"),
     };
     Ok((layout, None))
 }
 
 /// The etcd servers that the units of a host would start, whether they run or not.
-async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, String> {
+async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
     let mut servers = Vec::new();
     for unit in command_output(host, Command::script(LIST_UNITS_SCRIPT, &[])).await?.lines() {
         if let Ok(config) = MemberConfig::read(host, unit).await {
@@ -102,7 +103,7 @@ pub(crate) async fn other_managers(
     host: &Host,
     process: Option<&EtcdServer>,
     used_before: bool,
-) -> Result<Vec<&'static str>, String> {
+) -> Result<Vec<&'static str>, CallError> {
     let listed = command_output(host, Command::new(["ls", "-d", "--"]).args(TOOL_PATHS.map(|(path, _)| path))).await?;
     let mut tools: Vec<&str> =
         TOOL_PATHS.iter().filter(|(path, _)| listed.lines().any(|l| l == *path)).map(|s| s.1).collect();
@@ -117,7 +118,7 @@ pub(crate) async fn other_managers(
 }
 
 /// The output of a command, whatever its exit status.
-async fn command_output(host: &Host, command: Command) -> Result<String, String> {
-    let output = host.run(command.root().deadline(DEADLINE)).await.map_err(|error| error.to_string())?;
+async fn command_output(host: &Host, command: Command) -> Result<String, CallError> {
+    let output = host.run(command.root().deadline(DEADLINE)).await?;
     Ok(output.text().into_owned())
 }

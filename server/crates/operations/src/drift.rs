@@ -3,7 +3,7 @@
 
 use crate::config::{ConfigFile, FileRole, MemberConfig, SettingChange};
 use crate::context::Planner;
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::{ClusterMember, PlanningContext, initial_cluster};
 use crate::render;
 use crate::steps::accounts;
@@ -43,7 +43,7 @@ pub(crate) struct InstalledFile {
 pub(crate) struct DriftInspection {
     pub context: PlanningContext,
     /// In the order of the context's members. The error says why a host was not read.
-    pub services: Vec<Result<ServiceState, String>>,
+    pub services: Vec<Result<ServiceState, CallError>>,
     shared: Settings,
     initial_cluster: String,
     version: Version,
@@ -72,7 +72,7 @@ impl DriftInspection {
         Ok(Self::new(context, services))
     }
 
-    pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, String>>) -> Self {
+    pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, CallError>>) -> Self {
         let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
         let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
         let (initial_cluster, version) = (initial_cluster(&context, &[], &[]), context.version());
@@ -121,7 +121,7 @@ impl DriftInspection {
             id: member.listed.id,
             name: member.name(),
             host: member.host.as_ref().map(|host| host.id.clone()),
-            problem: service.as_ref().err().cloned().unwrap_or_default(),
+            problem: service.as_ref().err().map(String::from).unwrap_or_default(),
             unmanaged_reason: layout.check_controllable().err().unwrap_or_default(),
             files: config
                 .zip(service.as_ref().ok())
@@ -163,7 +163,7 @@ impl DriftInspection {
         };
         let mut drift = match &member.config {
             Ok(config) => self.differences(member, config),
-            Err(reason) => vec![item("file", reason, "a readable configuration", false)],
+            Err(reason) => vec![item("file", &reason.to_string(), "a readable configuration", false)],
         };
         for file in &actual.installed {
             drift.extend(match &file.text {
@@ -197,7 +197,7 @@ async fn read_service(
     planner: &Planner,
     context: &PlanningContext,
     member: &ClusterMember,
-) -> Result<ServiceState, String> {
+) -> Result<ServiceState, CallError> {
     let Some(host) = &member.connection else {
         return Err(member.host_access.clone().err().unwrap_or_else(|| "host unreachable".into()));
     };
@@ -207,8 +207,8 @@ async fn read_service(
     let recorded_dir = member.record.as_ref().map(|r| r.data_dir.as_str()).filter(|dir| !dir.is_empty());
     let (client, peer) = context.ports();
     let facts =
-        facts::gather(host, recorded_dir.unwrap_or("/var/lib/etcd"), &[client, peer], planner.inventory.now()).await;
-    let etcd = facts.map_err(|error| error.to_string())?.etcd;
+        facts::gather(host, recorded_dir.unwrap_or("/var/lib/etcd"), &[client, peer], planner.environment.now()).await;
+    let etcd = facts?.etcd;
     let (path, unit) = etcd.unit_file();
     let installed = vec![
         InstalledFile { label: "unit", path, expected: UNIT, text: unit.map(str::to_owned) },
@@ -217,12 +217,11 @@ async fn read_service(
     Ok(ServiceState { enabled: etcd.unit_enabled, version: etcd.binary_version, installed })
 }
 
-async fn read_adopted(host: &Host, member: &ClusterMember) -> Result<ServiceState, String> {
+async fn read_adopted(host: &Host, member: &ClusterMember) -> Result<ServiceState, CallError> {
     let binary = member.config.as_ref().map_or("true", |config| config.binary.as_str());
     let command = Command::script(r#""$1" --version"#, &[binary]).root().deadline(Duration::from_secs(10));
-    let output = host.run(command).await.map_err(|error| error.to_string())?;
-    let disabled = member.layout().check_controllable().is_ok()
-        && member.service().status(host).await.map_err(|error| error.to_string())?.disabled;
+    let output = host.run(command).await?;
+    let disabled = member.layout().check_controllable().is_ok() && member.service().status(host).await?.disabled;
     let text = output.text();
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok());
     Ok(ServiceState { enabled: !disabled, version, installed: Vec::new() })

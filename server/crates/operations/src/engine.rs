@@ -134,9 +134,8 @@ impl Engine {
     /// Builds the row of a new operation. The caller inserts it with its audit record, then calls `resume`. `cluster`
     /// is the cluster to change or create; it is ignored if the plan has no cluster name.
     pub fn new_operation(&self, plan: &Plan, actor: &str, cluster: ClusterId) -> Result<NewOperation, PlanError> {
-        let json_error = |e: serde_json::Error| PlanError::Malformed(e.to_string());
         Ok(NewOperation {
-            id: OperationId::from_random(self.0.planner.inventory.random()),
+            id: OperationId::from_random(self.0.planner.environment.random()),
             kind: plan.kind.clone(),
             kind_version: plan.kind_version,
             class: plan.class,
@@ -145,11 +144,11 @@ impl Engine {
             cluster_name: plan.cluster_name.clone(),
             actor: actor.to_owned(),
             approved_by: String::new(),
-            plan_json: serde_json::to_string(plan).map_err(json_error)?,
-            view_json: serde_json::to_string(&render::plan_view(plan)).map_err(json_error)?,
+            plan_json: serde_json::to_string(plan)?,
+            view_json: serde_json::to_string(&render::plan_view(plan))?,
             step_count: u32::try_from(plan.steps.len()).unwrap_or(u32::MAX),
             hosts: plan.hosts.clone(),
-            started_at: self.0.planner.inventory.now(),
+            started_at: self.0.planner.environment.now(),
         })
     }
 
@@ -335,7 +334,7 @@ impl Engine {
     /// Called before the last log entry, so that a client that sees the operation end also sees its result.
     async fn refresh_status(&self, row: &OperationRow) {
         if let Some(cluster) = &row.cluster {
-            self.0.planner.inventory.refresh_status(cluster).await;
+            self.0.planner.clusters.refresh_status(cluster).await;
         }
     }
 
@@ -370,7 +369,7 @@ impl Engine {
     }
 
     fn now(&self) -> quorate_domain::Timestamp {
-        self.0.planner.inventory.now()
+        self.0.planner.environment.now()
     }
 
     /// The cluster in the plan's last `MembersAgree` wait, and the members that may be down.

@@ -2,8 +2,11 @@
 
 use quorate_domain::OperationId;
 use quorate_domain::problem::FieldError;
+use quorate_etcd::EtcdError;
 use quorate_remote::RemoteError;
 use quorate_store::StoreError;
+use std::error::Error;
+use std::sync::Arc;
 
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
@@ -12,7 +15,7 @@ pub enum PlanError {
     Invalid(Vec<FieldError>),
     /// The parameters do not match the schema of the operation kind.
     #[error("invalid parameters for this operation: {0}")]
-    Malformed(String),
+    Malformed(#[from] serde_json::Error),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -23,8 +26,96 @@ impl PlanError {
     }
 }
 
+/// A failed call to a host, a member or the console's stores. It is `Clone`, because planners keep the outcome of each
+/// call and report it in several checks.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CallError {
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    #[error(transparent)]
+    Etcd(Arc<EtcdError>),
+    #[error(transparent)]
+    Operation(Arc<OperationError>),
+    /// A failure inside the console, such as in its database or in a file. The message includes all causes.
+    #[error("{}", chain(.0.as_ref()))]
+    Console(Arc<dyn Error + Send + Sync>),
+    #[error("{context}: {source}")]
+    Context { context: String, source: Arc<dyn Error + Send + Sync> },
+    /// The call is not possible, or its answer is not usable.
+    #[error("{0}")]
+    Message(String),
+}
+
+impl CallError {
+    pub fn console(error: impl Error + Send + Sync + 'static) -> Self {
+        Self::Console(Arc::new(error))
+    }
+
+    pub fn context(context: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
+        Self::Context { context: context.into(), source: Arc::new(source) }
+    }
+}
+
+impl From<EtcdError> for CallError {
+    fn from(error: EtcdError) -> Self {
+        Self::Etcd(Arc::new(error))
+    }
+}
+
+impl From<OperationError> for CallError {
+    fn from(error: OperationError) -> Self {
+        Self::Operation(Arc::new(error))
+    }
+}
+
+impl From<StoreError> for CallError {
+    fn from(error: StoreError) -> Self {
+        Self::console(error)
+    }
+}
+
+impl From<std::io::Error> for CallError {
+    fn from(error: std::io::Error) -> Self {
+        Self::console(error)
+    }
+}
+
+impl From<String> for CallError {
+    fn from(message: String) -> Self {
+        Self::Message(message)
+    }
+}
+
+impl From<&str> for CallError {
+    fn from(message: &str) -> Self {
+        Self::Message(message.to_owned())
+    }
+}
+
+/// An error becomes text where it enters a check or the log.
+impl From<CallError> for String {
+    fn from(error: CallError) -> Self {
+        error.to_string()
+    }
+}
+
+impl From<&CallError> for String {
+    fn from(error: &CallError) -> Self {
+        error.to_string()
+    }
+}
+
+/// Formats an error and all its sources on one line, outermost first.
+pub fn chain(error: &dyn Error) -> String {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {
+    /// Never retried, because only the caller knows whether the call is safe to repeat.
+    #[error(transparent)]
+    Call(#[from] CallError),
     /// A command ended with an unexpected status.
     #[error("{stderr} (`{command}` exited with status {status})")]
     Command {
@@ -38,12 +129,8 @@ pub enum OperationError {
     #[error("{source}")]
     Host { host: String, source: RemoteError },
     /// The host is no longer in the inventory, or the console may not use it.
-    #[error("{host}: {reason}")]
-    Inventory {
-        /// The host's name or ID.
-        host: String,
-        reason: String,
-    },
+    #[error("{host}: {source}")]
+    Inventory { host: String, source: CallError },
     /// A condition was not met before the deadline.
     #[error("timed out after {seconds} s: {last_reason}")]
     Timeout {
@@ -56,7 +143,7 @@ pub enum OperationError {
     Verify(String),
     /// The action is not possible while a member is down, and is safe to repeat.
     #[error("{0}")]
-    MemberDown(String),
+    MemberDown(CallError),
     /// A user cancelled the operation, and the step stopped midway.
     #[error("cancelled by a user")]
     Cancelled,

@@ -6,7 +6,7 @@
 
 use crate::context::Planner;
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use crate::plan::Lane;
 use crate::{render, shell};
 use futures::future::BoxFuture;
@@ -191,7 +191,7 @@ impl StepExecutor {
             Effect::PushArchive { version, arch, sha256, base_url, path } => {
                 let (name, host) = self.connect_host(location).await?;
                 let host_error = |source| OperationError::Host { host: name.clone(), source };
-                let cache = self.planner.inventory.release_cache();
+                let cache = self.planner.environment.release_cache();
                 let release = releases::fetch_release(base_url, *version, *arch, &cache, &mut |_| {})
                     .await
                     .map_err(host_error)?;
@@ -222,8 +222,8 @@ impl StepExecutor {
             Effect::Pki(work) => self.pki_work(location, work).await,
             Effect::SshKey(work) => {
                 let host = if let LaneLocation::Host { id, .. } = location { Some(id) } else { None };
-                let result = self.planner.inventory.run_ssh_key_work(&self.task.operation, host, *work).await;
-                result.map_err(OperationError::Verify)?.into_iter().for_each(|line| self.print(location, line));
+                let result = self.planner.hosts.run_ssh_key_work(&self.task.operation, host, *work).await;
+                result?.into_iter().for_each(|line| self.print(location, line));
                 Ok(())
             }
             Effect::Member { cluster, call, deadline_seconds } => {
@@ -233,30 +233,29 @@ impl StepExecutor {
             | Effect::ForgetCluster { .. }
             | Effect::UpdateCluster(_)
             | Effect::CreateHostTask(_)
-            | Effect::CloseHostTask(_) => self.update_inventory(location, effect).await.map_err(OperationError::Verify),
+            | Effect::CloseHostTask(_) => self.update_inventory(location, effect).await.map_err(OperationError::Call),
         }
     }
 
     /// Applies an effect that changes only the inventory.
-    async fn update_inventory(&self, location: &LaneLocation, effect: &Effect) -> Result<(), String> {
-        let inventory = &self.planner.inventory;
+    async fn update_inventory(&self, location: &LaneLocation, effect: &Effect) -> Result<(), CallError> {
         if let Effect::CloseHostTask(cleanup) = effect {
             // The task belongs to the host, so the cluster need not exist.
-            return inventory.close_host_task(cleanup).await;
+            return self.planner.host_tasks.close_host_task(cleanup).await;
         }
         let id = self.task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
         match effect {
             Effect::RegisterCluster(new) => {
-                inventory.register_cluster(id, new).await?;
+                self.planner.clusters.register_cluster(id, new).await?;
                 self.print(location, format!("added {} to the console", new.name));
             }
             Effect::ForgetCluster { name } => {
-                inventory.unregister_cluster(id).await?;
+                self.planner.clusters.unregister_cluster(id).await?;
                 self.print(location, format!("removed {name} from the console"));
             }
-            Effect::UpdateCluster(update) => inventory.update_cluster(id, update).await?,
+            Effect::UpdateCluster(update) => self.planner.clusters.update_cluster(id, update).await?,
             Effect::CreateHostTask(cleanup) => {
-                inventory.create_host_task(&self.task.operation, id, cleanup).await?;
+                self.planner.host_tasks.create_host_task(&self.task.operation, id, cleanup).await?;
                 self.print(
                     location,
                     format!(
@@ -274,7 +273,7 @@ impl StepExecutor {
         match location {
             LaneLocation::Host { id, name } => Ok((name.clone(), self.planner.connect(id, name).await?)),
             LaneLocation::Cluster { .. } | LaneLocation::Console => {
-                Err(OperationError::Inventory { host: location.name().to_owned(), reason: "not a host".into() })
+                Err(OperationError::Inventory { host: location.name().to_owned(), source: "not a host".into() })
             }
         }
     }
@@ -302,7 +301,7 @@ impl StepExecutor {
         &self,
         location: &LaneLocation,
         condition: &Condition,
-    ) -> Result<Result<(), String>, OperationError> {
+    ) -> Result<Result<(), CallError>, OperationError> {
         let (argv, expected) = match condition {
             Condition::Succeeds { argv } => (argv, ""),
             Condition::Prints { argv, text } => (argv, text.as_str()),
@@ -311,13 +310,21 @@ impl StepExecutor {
                 return Ok(self.caught_up(cluster, member, *entries).await);
             }
             Condition::NoQuorum { cluster, off } => {
-                return Ok(self.planner.probe_quorum(cluster, off).await.majority.map_or(Ok(()), Err));
+                return Ok(self
+                    .planner
+                    .probe_quorum(cluster, off)
+                    .await
+                    .majority
+                    .map_or(Ok(()), |reason| Err(reason.into())));
             }
             Condition::Serves { cluster, member, peer, path } => {
-                return self.check_served_certificate(location, (cluster, member, *peer), path).await;
+                let served = self.check_served_certificate(location, (cluster, member, *peer), path).await?;
+                return Ok(served.map_err(CallError::from));
             }
             Condition::Leads { cluster, member } => return Ok(self.check_leader(cluster, member).await),
-            Condition::Version { cluster, state } => return self.check_version(cluster, state).await,
+            Condition::Version { cluster, state } => {
+                return Ok(self.check_version(cluster, state).await?.map_err(CallError::from));
+            }
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
                 return Ok(self.check_content(cluster, member, content, *revision).await);
@@ -330,7 +337,7 @@ impl StepExecutor {
         Ok(if output.status == 0 && stdout.contains(expected) {
             Ok(())
         } else {
-            Err(format!("{} exited with status {}", shell::command_line(argv), output.status))
+            Err(format!("{} exited with status {}", shell::command_line(argv), output.status).into())
         })
     }
 
@@ -355,7 +362,7 @@ impl StepExecutor {
                     );
                     return Ok(());
                 }
-                Ok(Err(reason)) => reason,
+                Ok(Err(reason)) => reason.to_string(),
                 Err(error) if error.is_transient() => error.to_string(),
                 Err(error) => return Err(error),
             };

@@ -142,7 +142,7 @@ fn base_plan(
     title: String,
     params: &impl Serialize,
 ) -> Result<Plan, PlanError> {
-    let params = serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?;
+    let params = serde_json::to_value(params)?;
     Ok(context.plan(kind, title, params))
 }
 
@@ -150,8 +150,8 @@ fn base_plan(
 /// random hex digits.
 fn ensure_token(planner: &Planner, token: &mut String) -> Result<(), PlanError> {
     if token.is_empty() {
-        let day = planner.inventory.now().to_utc_text()[..10].replace('-', "");
-        *token = format!("{day}-{}", hex::encode(&planner.inventory.random()[..4]));
+        let day = planner.environment.now().to_utc_text()[..10].replace('-', "");
+        *token = format!("{day}-{}", hex::encode(&planner.environment.random()[..4]));
     }
     check_name(token).map_err(|message| PlanError::field("token", message))
 }

@@ -39,7 +39,7 @@ mod upgrade_clients;
 #[cfg(test)]
 extern crate self as quorate_operations;
 
-pub use context::{EngineEvents, Inventory, Planner};
+pub use context::{EngineEvents, Planner};
 pub use engine::Engine;
-pub use error::{OperationError, PlanError};
+pub use error::{CallError, OperationError, PlanError};
 pub use plan::Plan;

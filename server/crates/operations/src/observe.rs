@@ -5,7 +5,7 @@
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberRef, MemberTarget};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use crate::route;
 use futures::future::{join_all, select_ok};
 use quorate_domain::clusters::quorum::{MemberState, Roster};
@@ -74,14 +74,14 @@ impl Observation {
 }
 
 struct MemberResponse {
-    status: Result<StatusReply, String>,
-    list: Result<MemberList, String>,
+    status: Result<StatusReply, CallError>,
+    list: Result<MemberList, CallError>,
     wrong_password: bool,
 }
 
 impl Planner {
     /// Creates a client for one member, using the cluster's connection mode.
-    pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, String> {
+    pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
         // Release 0.1.0 recorded wildcard addresses.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
         let (connection_mode, dialed) = match member.loopback {
@@ -89,21 +89,21 @@ impl Planner {
             false => (cluster.reach, url.clone()),
         };
         let host = member.host.clone();
-        let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(|e| e.to_string()) });
+        let host = host.map(|id| async move { self.connect(&id, &member.name).await.map_err(CallError::from) });
         // Boxed, because the SSH login would otherwise be part of the future of every caller.
         let via = Box::pin(route::transport(connection_mode, &dialed, host)).await?;
         let access = match &cluster.access {
-            Some(id) => self.inventory.credentials(id).await?,
+            Some(id) => self.secrets.credentials(id).await?,
             None => Access::default(),
         };
         let endpoint = MemberEndpoint { url, via, access };
-        MemberClient::connect(&endpoint).map_err(|e| e.to_string())
+        MemberClient::connect(&endpoint).map_err(CallError::from)
     }
 
     /// A member's host, or `None` if it is not registered.
     pub async fn host_of(&self, member: &ClusterMemberRecord) -> Result<Option<HostSummary>, StoreError> {
         match &member.host {
-            Some(host) => self.inventory.host(host).await,
+            Some(host) => self.hosts.host(host).await,
             None => Ok(None),
         }
     }
@@ -114,11 +114,11 @@ impl Planner {
         id: &HostId,
         name: &str,
     ) -> Result<std::sync::Arc<quorate_remote::Host>, OperationError> {
-        let target = self.inventory.target(id).await;
-        let target = target.map_err(|reason| OperationError::Inventory { host: name.to_owned(), reason })?;
-        self.hosts.host(&target).await.map_err(|source| {
+        let target = self.hosts.target(id).await;
+        let target = target.map_err(|source| OperationError::Inventory { host: name.to_owned(), source })?;
+        self.pool.host(&target).await.map_err(|source| {
             if source.is_host_key_changed() {
-                self.inventory.report_host_key_change(id);
+                self.hosts.report_host_key_change(id);
             }
             OperationError::Host { host: name.to_owned(), source }
         })
@@ -126,8 +126,8 @@ impl Planner {
 
     /// Queries every member for its status and a linearizable member list. Fails if no member can confirm a list, or if
     /// the lists differ.
-    pub async fn observe(&self, cluster: &ClusterTarget) -> Result<Observation, String> {
-        self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)
+    pub async fn observe(&self, cluster: &ClusterTarget) -> Result<Observation, CallError> {
+        Ok(self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)?)
     }
 
     /// Like [`Self::observe`], with a typed error.
@@ -162,23 +162,24 @@ impl Planner {
             Err(error) if error.is_unsupported_by_learner() => {
                 Box::pin(self.query_learner(cluster, member, &client)).await
             }
-            response => response.map_err(|e| e.to_string()),
+            response => response.map_err(CallError::from),
         };
         let leaderless = status.as_ref().is_ok_and(|reply| reply.status.leader.is_none());
         let list =
             list.map_err(|error| if leaderless && error.is_unresponsive() { EtcdError::NoLeader } else { error });
         let wrong_password = list.as_ref().is_err_and(EtcdError::is_wrong_password);
-        MemberResponse { wrong_password, status, list: list.map_err(|e| e.to_string()) }
+        MemberResponse { wrong_password, status, list: list.map_err(CallError::from) }
     }
 
     async fn client_with_timeout(
         &self,
         cluster: &ClusterTarget,
         member: &MemberTarget,
-    ) -> Result<MemberClient, String> {
+    ) -> Result<MemberClient, CallError> {
         let result = timeout(CONNECT_TIMEOUT, self.client(cluster, member)).await;
-        result
-            .unwrap_or_else(|_| Err(format!("connection to the host timed out after {} s", CONNECT_TIMEOUT.as_secs())))
+        result.unwrap_or_else(|_| {
+            Err(format!("connection to the host timed out after {} s", CONNECT_TIMEOUT.as_secs()).into())
+        })
     }
 
     /// Queries a learner's status when authentication is enabled. A learner cannot authenticate clients, so the first
@@ -188,7 +189,7 @@ impl Planner {
         cluster: &ClusterTarget,
         member: &MemberTarget,
         learner: &MemberClient,
-    ) -> Result<StatusReply, String> {
+    ) -> Result<StatusReply, CallError> {
         let others = cluster.members.iter().filter(|other| other.peer_url != member.peer_url);
         let queries: Vec<_> = others.map(|voter| Box::pin(self.query_learner_via(cluster, voter, learner))).collect();
         if queries.is_empty() {
@@ -202,9 +203,9 @@ impl Planner {
         cluster: &ClusterTarget,
         voter: &MemberTarget,
         learner: &MemberClient,
-    ) -> Result<StatusReply, String> {
+    ) -> Result<StatusReply, CallError> {
         let voter = self.client_with_timeout(cluster, voter).await?;
-        learner.learner_status(&voter, DEADLINE).await.map_err(|e| e.to_string())
+        learner.learner_status(&voter, DEADLINE).await.map_err(CallError::from)
     }
 
     /// Queries a member that was added outside the console at its advertised URL, if that is directly reachable.
@@ -317,7 +318,7 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
                 statuses.insert(listed.id, status);
             }
             Err(reason) => {
-                errors.insert(listed.id, reason);
+                errors.insert(listed.id, reason.to_string());
             }
         }
     }
@@ -407,8 +408,8 @@ mod tests {
         };
         let response = |list: Result<MemberList, &str>| MemberResponse {
             wrong_password: false,
-            status: Err(String::new()),
-            list: list.map_err(str::to_owned),
+            status: Err(String::new().into()),
+            list: list.map_err(CallError::from),
         };
         let two_members = list(vec![listed(1, false), listed(2, false)]);
         let differing = [response(Ok(two_members.clone())), response(Ok(list(vec![listed(1, false)])))];

@@ -3,7 +3,7 @@
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::plan::Plan;
 use crate::{kinds, membership};
 use futures::future::select_ok;
@@ -34,16 +34,13 @@ impl Planner {
         &self,
         cluster: &ClusterRecord,
         member: &ClusterMemberRecord,
-    ) -> Result<Vec<PatroniScope>, String> {
+    ) -> Result<Vec<PatroniScope>, CallError> {
         let target = MemberTarget::from(member);
         let query = async {
             let client = self.client(&ClusterTarget::from(cluster), &target).await?;
-            client
-                .patroni_scopes(self.inventory.patroni_namespaces(), DEADLINE)
-                .await
-                .map_err(|error| error.to_string())
+            client.patroni_scopes(self.environment.patroni_namespaces(), DEADLINE).await.map_err(CallError::from)
         };
-        timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name)))
+        timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
     }
 
     /// Adds warnings about the plan's impact on Patroni.

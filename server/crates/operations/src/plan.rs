@@ -4,7 +4,9 @@ mod digest;
 
 use crate::effect::{Action, Condition, Effect, LaneLocation, Run};
 use crate::steps::ReversibleActions;
+use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::operations::plan::{Check, Confirmation, OperationClass, Verdict};
+use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{ClusterId, HostId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -112,6 +114,43 @@ pub struct Login {
 }
 
 impl Plan {
+    /// A plan without steps that claims nothing.
+    pub fn new(kind: OperationKind, title: String, params: Value) -> Self {
+        Self {
+            kind: kind.name().into(),
+            kind_version: kind.traits().version,
+            title,
+            params,
+            cluster: None,
+            cluster_name: String::new(),
+            hosts: Vec::new(),
+            steps: Vec::new(),
+            checks: Vec::new(),
+            warnings: Vec::new(),
+            notes: Vec::new(),
+            point_of_no_return: None,
+            expected_seconds: 5,
+            class: kind.traits().class,
+            confirm: None,
+            logins: Vec::new(),
+        }
+    }
+
+    /// Makes the plan claim an existing cluster.
+    pub fn for_cluster(self, record: &ClusterRecord) -> Self {
+        Self { cluster: Some(record.id.clone()), cluster_name: record.name.clone(), ..self }
+    }
+
+    /// `None` for a stored plan whose kind this version does not know.
+    pub fn kind(&self) -> Option<OperationKind> {
+        OperationKind::parse(&self.kind)
+    }
+
+    /// `None` for a stored plan whose parameters this version cannot read.
+    pub fn params(&self) -> Option<OperationParams> {
+        self.kind()?.params(&self.params).ok()
+    }
+
     /// Whether no check has failed.
     pub fn can_start(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)

@@ -27,7 +27,7 @@ use quorate_domain::operations::plan::{Check, Verdict};
 pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> Result<Vec<HostSummary>, PlanError> {
     let mut hosts = Vec::new();
     for (i, member) in members.iter().enumerate() {
-        let host = planner.inventory.host(&member.host).await?;
+        let host = planner.hosts.host(&member.host).await?;
         let missing = || PlanError::field(format!("members.{i}.host"), format!("Host {} not found", member.host));
         hosts.push(host.ok_or_else(missing)?);
     }

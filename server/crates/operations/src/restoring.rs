@@ -1,9 +1,15 @@
-//! Read-only planning helpers shared by restores: snapshot and version checks, disk space and the revision bump.
+//! Planning shared by restores and quorum recovery: snapshot and version checks, disk space and the revision bump.
 //! Anything that prevents a restore becomes a failed check.
 
 mod alarms;
+pub(crate) mod inspect;
+mod member_checks;
+pub(crate) mod settings;
+mod steps;
 
 pub(crate) use alarms::{InheritedAlarms, smallest_quota};
+pub(crate) use member_checks::{members_check, unregistered_host_check, unusable_config};
+pub(crate) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 
 use crate::context::Planner;
 use crate::effect::SnapshotRef;
@@ -26,7 +32,7 @@ pub(crate) const WAL_BYTES: u64 = 128 << 20;
 
 /// Loads a snapshot, or returns a validation error for the field `snapshot`.
 pub(crate) async fn load_snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snapshot, PlanError> {
-    let snapshot = planner.inventory.snapshot(id).await?;
+    let snapshot = planner.snapshots.snapshot(id).await?;
     snapshot.ok_or_else(|| PlanError::field("snapshot", format!("Snapshot {id} not found")))
 }
 
@@ -47,8 +53,8 @@ pub(crate) async fn fill_in_bump(
     }
     let number = match (cluster, snapshot_revision) {
         (Some(cluster), Some(revision)) => {
-            let marks = planner.inventory.revision_marks(cluster).await?;
-            calculate_bump(&marks, live_revision, revision, planner.inventory.now())
+            let marks = planner.clusters.revision_marks(cluster).await?;
+            calculate_bump(&marks, live_revision, revision, planner.environment.now())
         }
         _ => FALLBACK_BUMP,
     };

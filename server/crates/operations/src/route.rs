@@ -1,6 +1,7 @@
 //! Routes the console's connection to a member's client port: directly, or through the SSH connection to its host. With
 //! a tunnel, TLS still verifies the host name in the URL.
 
+use crate::error::CallError;
 use quorate_domain::clusters::ConnectionMode;
 use quorate_domain::names::{is_loopback, split_url};
 use quorate_etcd::Via;
@@ -25,8 +26,8 @@ const OWN_ADDRESS_SCRIPT: &str =
 pub async fn transport(
     connection_mode: ConnectionMode,
     url: &str,
-    host: Option<impl Future<Output = Result<Arc<Host>, String>>>,
-) -> Result<Via, String> {
+    host: Option<impl Future<Output = Result<Arc<Host>, CallError>>>,
+) -> Result<Via, CallError> {
     let (host, (address, port)) = match (connection_mode, host, split_url(url)) {
         (ConnectionMode::Ssh, None, _) => return Err("no registered host for the SSH tunnel".into()),
         (ConnectionMode::Ssh, Some(host), authority) => (host, authority?),
@@ -38,7 +39,7 @@ pub async fn transport(
     }
     let host = host.await?;
     let destination = tunnel_destination(&host, &address).await;
-    host.tunnel(&destination, port).await.map(Via::Unix).map_err(|error| error.to_string())
+    host.tunnel(&destination, port).await.map(Via::Unix).map_err(CallError::from)
 }
 
 /// Whether the console can resolve `address`.

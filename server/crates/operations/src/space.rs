@@ -2,6 +2,7 @@
 
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, MemberTarget, SpaceCall};
+use crate::error::CallError;
 use crate::membership::{self, ClusterMember, PlanningContext, alarms};
 use crate::plan::{Lane, Plan, Step};
 use crate::steps::ReversibleActions;
@@ -23,14 +24,14 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 const HEALTHY_SECONDS: u32 = 900;
 
 /// The free bytes in each member's data directory, or why they are unknown.
-pub(crate) type FreeDiskSpace = BTreeMap<MemberId, Result<u64, String>>;
+pub(crate) type FreeDiskSpace = BTreeMap<MemberId, Result<u64, CallError>>;
 
 /// The free bytes on the file system of `directory`.
-pub(crate) async fn free_bytes(host: &Host, directory: &str) -> Result<u64, String> {
+pub(crate) async fn free_bytes(host: &Host, directory: &str) -> Result<u64, CallError> {
     let df = Command::new(["df", "--output=avail", "--block-size=1", "--", directory]).root();
-    let output = host.run_ok(df).await.map_err(|error| format!("cannot read the free disk space: {error}"))?;
+    let output = host.run_ok(df).await.map_err(|error| CallError::context("cannot read the free disk space", error))?;
     let free = output.text().lines().last().and_then(|line| line.trim().parse().ok());
-    free.ok_or_else(|| format!("cannot read the free disk space: df printed {:?}", output.text()))
+    Ok(free.ok_or_else(|| format!("cannot read the free disk space: df printed {:?}", output.text()))?)
 }
 
 /// The disk space for a second copy of a database.
@@ -43,10 +44,10 @@ pub(crate) async fn free_disk_space(context: &PlanningContext) -> FreeDiskSpace 
     join_all(context.members.iter().map(member_free_space)).await.into_iter().collect()
 }
 
-async fn member_free_space(member: &ClusterMember) -> (MemberId, Result<u64, String>) {
+async fn member_free_space(member: &ClusterMember) -> (MemberId, Result<u64, CallError>) {
     let free = match (&member.host_access, &member.connection, &member.record) {
         (Ok(()), Some(host), Some(record)) => free_bytes(host, &record.data_dir).await,
-        _ => Err(member.host_access.clone().err().unwrap_or_default()),
+        _ => Err(member.host_access.clone().err().unwrap_or_else(|| "".into())),
     };
     (member.listed.id, free)
 }

@@ -26,7 +26,7 @@ pub(crate) async fn patroni_checks(
     let Ok(observed) = &context.observation else { return Vec::new() };
     let read = async {
         let client = planner.leader_client(&context.target(), observed).await?;
-        let clusters = client.patroni_clusters(planner.inventory.patroni_namespaces(), DEADLINE).await;
+        let clusters = client.patroni_clusters(planner.environment.patroni_namespaces(), DEADLINE).await;
         // etcd 3.4 cannot report its authentication status.
         let authenticated = client.auth_enabled().await.unwrap_or(client.login_user().is_some());
         clusters.map(|clusters| (clusters, authenticated)).map_err(|error| error.to_string())

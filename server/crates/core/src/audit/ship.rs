@@ -2,14 +2,18 @@
 //! delivered. Records are read after they are committed, so forwarding never blocks a request. A failing sink is
 //! retried with exponential backoff, and the UI shows the failure.
 
-use super::{syslog, webhook};
+use super::export::encode_ndjson;
+use super::syslog;
 use crate::audit::Audit;
-use crate::config::audit_sinks::{AuditSink, delivery_problem};
+use crate::config::audit_sinks::{AuditSink, WebhookUrl, delivery_problem};
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
-use quorate_domain::Problem;
-use quorate_domain::audit::{AuditFilter, AuditShipping};
+use crate::webhook;
+use quorate_domain::audit::{AuditEvent, AuditFilter, AuditShipping};
+use quorate_domain::{Problem, Timestamp};
 use quorate_store::AuditCursor;
+use reqwest::Client;
+use secrecy::SecretString;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,7 +68,7 @@ impl Audit {
             let result = match (sender, sink) {
                 (Err(problem), _) => Err(problem.clone()),
                 (Ok(SinkClient::Webhook(client)), AuditSink::Webhook { url, secret, .. }) => {
-                    webhook::send(client, url, secret, &rows, now).await
+                    post(client, url, secret, &rows, now).await
                 }
                 (Ok(_), AuditSink::Syslog { server, ca_pem: authorities }) => {
                     syslog::send(server, authorities.as_deref(), &rows).await
@@ -113,4 +117,21 @@ impl Audit {
 fn database_problem(error: &CoreError) -> Problem {
     tracing::warn!(error = chain(error), "cannot read the audit log for forwarding");
     delivery_problem("Cannot access the console's database")
+}
+
+/// Posts the records as NDJSON. `Ok` means that the receiver accepted them.
+async fn post(
+    client: &Client,
+    url: &WebhookUrl,
+    secret: &SecretString,
+    rows: &[AuditEvent],
+    now: Timestamp,
+) -> Result<(), Problem> {
+    let body = encode_ndjson(rows).map_err(|error| delivery_problem(format!("Cannot serialize the batch: {error}")))?;
+    let request = client
+        .post(url.url().clone())
+        .header("content-type", "application/x-ndjson")
+        .header(webhook::SIGNATURE_HEADER, webhook::signature(secret, now, &body))
+        .body(body);
+    webhook::deliver(request).await
 }

@@ -9,6 +9,7 @@ use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::ids::{DrillId, SnapshotId};
 use quorate_domain::{Problem, ProblemKind, SecretId};
 use quorate_etcd::Access;
+use quorate_operations::CallError;
 use quorate_remote::releases;
 use quorate_temp_etcd::{Binaries, ScratchDir, TempEtcd, TempEtcdError, clean_up_leftovers};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,11 +72,21 @@ impl From<String> for TempEtcdFailure {
     }
 }
 
+impl From<CallError> for TempEtcdFailure {
+    fn from(error: CallError) -> Self {
+        error.to_string().into()
+    }
+}
+
 impl From<TempEtcdError> for TempEtcdFailure {
     fn from(error: TempEtcdError) -> Self {
         let login_failed = matches!(error, TempEtcdError::Login { .. });
         Self { reason: error.to_string(), rejected_by_etcd: error.is_snapshot_rejected(), login_failed }
     }
+}
+
+pub(crate) fn temp_etcd_error(error: TempEtcdError) -> CallError {
+    CallError::Message(error.to_string())
 }
 
 /// The progress of starting a temporary etcd.
@@ -158,7 +169,7 @@ impl Backups {
 
     /// Returns the binaries of the release that wrote the snapshot, or of the newest available release if the version
     /// is unknown.
-    async fn binaries_for(&self, version: Option<Version>) -> Result<Binaries, String> {
+    async fn binaries_for(&self, version: Option<Version>) -> Result<Binaries, CallError> {
         let config = &self.config;
         let (base, cache, install_dir) =
             (&config.etcd_download_url, config.release_cache(), config.data_dir.join("etcd"));
@@ -167,7 +178,7 @@ impl Backups {
         }
         let arch = Arch::from_uname(std::env::consts::ARCH).unwrap_or(Arch::Amd64);
         let release = self.release_for(version, arch).await;
-        Binaries::fetch(release, base, &cache, &install_dir).await.map_err(|error| error.to_string())
+        Binaries::fetch(release, base, &cache, &install_dir).await.map_err(temp_etcd_error)
     }
 
     /// The best release in the download source for a snapshot of `version`. If the source has none, the best
@@ -188,8 +199,8 @@ impl Backups {
     }
 
     /// Returns the credentials of the snapshot's cluster, or empty credentials if none are known.
-    pub(crate) async fn snapshot_credentials(&self, snapshot: &Snapshot) -> Result<Access, String> {
-        match self.snapshot_credentials_id(snapshot).await.map_err(|error| chain(&error))? {
+    pub(crate) async fn snapshot_credentials(&self, snapshot: &Snapshot) -> Result<Access, CallError> {
+        match self.snapshot_credentials_id(snapshot).await? {
             Some(access) => self.clusters.load_credentials(&access).await,
             None => Ok(Access::default()),
         }

@@ -7,6 +7,7 @@ use crate::error::CoreError;
 use crate::permit::{Permit, act};
 use quorate_domain::{Problem, SecretId};
 use quorate_etcd::{Access, RawCredentials};
+use quorate_operations::CallError;
 use quorate_store::CLUSTER_ACCESS;
 
 impl Clusters {
@@ -32,10 +33,10 @@ impl Clusters {
     }
 
     /// Loads and decrypts stored credentials.
-    pub(crate) async fn load_credentials(&self, id: &SecretId) -> Result<Access, String> {
+    pub(crate) async fn load_credentials(&self, id: &SecretId) -> Result<Access, CallError> {
         let text = self.store.secret(id, CLUSTER_ACCESS).await.map_err(|error| crate::error::chain(&error))?;
         let text =
             text.ok_or("the cluster's credentials are no longer stored: enter them under Actions → Connection")?;
-        RawCredentials::from_text(&text)?.access().map_err(|invalid| invalid.message)
+        Ok(RawCredentials::from_text(&text)?.access().map_err(|invalid| invalid.message)?)
     }
 }

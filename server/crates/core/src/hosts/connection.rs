@@ -5,6 +5,7 @@ use crate::error::chain;
 use crate::hosts::Hosts;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{Elevation, HostSummary, Trust, jump};
+use quorate_operations::CallError;
 use quorate_remote::{Host, Target, authority, revoked};
 use quorate_store::HostCaRow;
 use std::sync::Arc;
@@ -26,21 +27,21 @@ pub(super) fn untrusted_reason(row: &HostSummary) -> Option<&'static str> {
 
 impl Hosts {
     /// Returns the SSH target for a host, if the host and all its jump hosts are trusted.
-    pub(crate) async fn target(&self, id: &HostId) -> Result<Target, String> {
-        let row = self.store.host(id).await.map_err(error_message)?;
+    pub(crate) async fn target(&self, id: &HostId) -> Result<Target, CallError> {
+        let row = self.store.host(id).await?;
         let row = row.ok_or_else(|| format!("the host {id} is no longer registered"))?;
         let pinned = self.pinned_keys(&row).await?;
         Ok(Target { pinned, ..self.unpinned_target(row).await? })
     }
 
     /// Returns the known_hosts entries that the host must match.
-    async fn pinned_keys(&self, row: &HostSummary) -> Result<Vec<String>, String> {
+    async fn pinned_keys(&self, row: &HostSummary) -> Result<Vec<String>, CallError> {
         if let Some(reason) = untrusted_reason(row) {
             return Err(reason.into());
         }
         match &row.trust {
             Trust::Trusted { ca: Some(ca), .. } => {
-                let ca = self.store.host_ca(ca).await.map_err(error_message)?;
+                let ca = self.store.host_ca(ca).await?;
                 let ca = ca.ok_or("the certificate authority that signed the host key is no longer trusted")?;
                 self.pinned_keys_for_ca(&row.id, &ca).await
             }
@@ -51,8 +52,8 @@ impl Hosts {
 
     /// Returns the known_hosts entries for a host that is trusted through `ca`: the CA, and the keys that pasted lines
     /// revoke.
-    pub(super) async fn pinned_keys_for_ca(&self, host: &HostId, ca: &HostCaRow) -> Result<Vec<String>, String> {
-        let pasted = self.store.pasted_keys(host).await.map_err(error_message)?;
+    pub(super) async fn pinned_keys_for_ca(&self, host: &HostId, ca: &HostCaRow) -> Result<Vec<String>, CallError> {
+        let pasted = self.store.pasted_keys(host).await?;
         let mut pinned = vec![authority(&ca.key.line)];
         pinned.extend(pasted.revoked.iter().map(|key| revoked(&key.public_key)));
         Ok(pinned)
@@ -60,13 +61,13 @@ impl Hosts {
 
     /// Returns a target without pinned keys, which is sufficient to scan an untrusted host. Its jump hosts must be
     /// trusted.
-    pub(crate) async fn unpinned_target(&self, row: HostSummary) -> Result<Target, String> {
+    pub(crate) async fn unpinned_target(&self, row: HostSummary) -> Result<Target, CallError> {
         let (mut hosts, mut next) = (Vec::new(), row.jump.clone());
         // The length limit also ends a cycle of jump hosts.
         while let Some(id) = next
             && hosts.len() <= jump::MAX_JUMP_HOSTS
         {
-            let Some(jump_host) = self.store.host(&id).await.map_err(error_message)? else { break };
+            let Some(jump_host) = self.store.host(&id).await? else { break };
             next = jump_host.jump.clone();
             hosts.push(jump_host);
         }
@@ -82,9 +83,9 @@ impl Hosts {
     }
 
     /// Returns a target without pinned keys or jump hosts.
-    async fn bare_target(&self, row: &HostSummary) -> Result<Target, String> {
+    async fn bare_target(&self, row: &HostSummary) -> Result<Target, CallError> {
         let sudo_password = match row.elevation {
-            Elevation::SudoPassword => self.store.host_password(&row.id).await.map_err(error_message)?,
+            Elevation::SudoPassword => self.store.host_password(&row.id).await?,
             _ => None,
         };
         Ok(Target {
@@ -102,13 +103,13 @@ impl Hosts {
     }
 
     /// Returns a connection to a trusted host. A changed host key triggers an inspection.
-    pub(crate) async fn connected(&self, id: &HostId) -> Result<Arc<Host>, String> {
+    pub(crate) async fn connected(&self, id: &HostId) -> Result<Arc<Host>, CallError> {
         let target = self.target(id).await?;
-        self.pool().map_err(error_message)?.host(&target).await.map_err(|error| {
+        Ok(self.pool()?.host(&target).await.map_err(|error| {
             if error.is_host_key_changed() {
                 self.inspect_in_background(id);
             }
             error_message(error)
-        })
+        })?)
     }
 }

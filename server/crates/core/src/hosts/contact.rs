@@ -203,8 +203,8 @@ struct InspectError {
 }
 
 impl InspectError {
-    fn new(reason: String) -> Self {
-        Self { reason, offered: None, jump_host_key_changed: false }
+    fn new(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), offered: None, jump_host_key_changed: false }
     }
 }
 

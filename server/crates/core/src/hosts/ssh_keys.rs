@@ -11,6 +11,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::ssh_key::{SshKey, check_socket};
 use quorate_domain::names::check_name;
 use quorate_domain::{Problem, SecretId, SshKeyId};
+use quorate_operations::CallError;
 use quorate_remote::{ConsoleKey, KeyImportError, Login, list_agent_keys};
 use quorate_store::{SshKeyKind, SshKeyRow};
 use secrecy::{ExposeSecret, SecretString};
@@ -108,7 +109,7 @@ impl Hosts {
     }
 
     /// Returns the SSH credentials for a host.
-    pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, String> {
+    pub(crate) async fn login_of(&self, host: &HostSummary) -> Result<Login, CallError> {
         let Some(id) = &host.key else { return Ok(Login::Console) };
         let to_message = |error| crate::error::chain(&error);
         let row = self.store.ssh_key(id).await.map_err(to_message)?;
@@ -121,7 +122,7 @@ impl Hosts {
             SshKeyKind::Imported(_) => {
                 let pem = self.store.private_ssh_key(id).await.map_err(to_message)?;
                 let pem = pem.ok_or("the host's SSH key no longer exists; choose another key")?;
-                ConsoleKey::from_pem(&pem).map(Login::Key).map_err(|error| error.to_string())
+                ConsoleKey::from_pem(&pem).map(Login::Key).map_err(CallError::from)
             }
         }
     }

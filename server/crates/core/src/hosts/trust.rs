@@ -12,6 +12,7 @@ use crate::permit::{Permit, act};
 use quorate_domain::audit::AuditOutcome;
 use quorate_domain::hosts::{Contact, HostKey, HostSummary, Trust};
 use quorate_domain::{HostId, Problem, ProblemKind, Timestamp};
+use quorate_operations::CallError;
 use quorate_remote::{KnownHosts, RemoteError, Target};
 use quorate_store::{PastedKeys, Tx};
 use std::fmt::Write;
@@ -101,8 +102,8 @@ impl Hosts {
                 }
             }
             Err(reason) => {
-                tx.set_host_contact(id, &Contact::Failed { at: now, reason: reason.clone() }).await?;
-                failure = Some(reason);
+                tx.set_host_contact(id, &Contact::Failed { at: now, reason: reason.to_string() }).await?;
+                failure = Some(reason.to_string());
             }
         }
         history::record_changes(&mut tx, &before, "", now).await?;
@@ -151,8 +152,8 @@ impl Hosts {
     }
 
     /// Fetches a host's keys and verifies its certificate, through its jump hosts.
-    async fn presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, String> {
-        let pool = self.pool().map_err(|error| error.to_string())?;
+    async fn presented_keys(&self, row: &HostSummary) -> Result<PresentedKeys, CallError> {
+        let pool = self.pool()?;
         let target = self.unpinned_target(row.clone()).await?;
         let keys = pool.scan_host_keys(&target, SCAN_DEADLINE).await;
         // A direct scan names the address, and a scan through a jump host names the host.
@@ -164,12 +165,12 @@ impl Hosts {
     /// Verifies a host's certificate by letting ssh try each CA that is trusted for its address.
     pub(super) async fn certificate_status(&self, row: &HostSummary) -> CertificateStatus {
         self.try_authorities(row).await.unwrap_or_else(|reason| {
-            tracing::info!(host = %row.id, why = reason, "cannot fetch the host certificate");
+            tracing::info!(host = %row.id, why = %reason, "cannot fetch the host certificate");
             CertificateStatus::Unknown
         })
     }
 
-    async fn try_authorities(&self, row: &HostSummary) -> Result<CertificateStatus, String> {
+    async fn try_authorities(&self, row: &HostSummary) -> Result<CertificateStatus, CallError> {
         let to_message = |error: &dyn std::error::Error| crate::error::chain(error);
         let cas = self.store.host_cas().await.map_err(|error| to_message(&error))?;
         if cas.is_empty() {
@@ -193,7 +194,7 @@ impl Hosts {
                 Ok(()) => return Ok(CertificateStatus::Valid(ca.id.clone(), ca.name.clone())),
                 Err(RemoteError::HostKeyChanged { .. }) => {}
                 Err(error @ RemoteError::Certificate { .. }) => rejection = Some(error.to_string()),
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(rejection.map_or(CertificateStatus::Missing, CertificateStatus::Invalid))

@@ -48,7 +48,7 @@ impl Keys {
         start: &AuditDraft,
     ) -> Result<Option<AuditDraft>, CoreError> {
         let Some(locations) = key_locations(&plan.kind, &plan.params) else { return Ok(None) };
-        let action = match OperationKind::parse(&plan.kind) {
+        let action = match plan.kind() {
             Some(OperationKind::DeleteKeys) => "key.delete_prefix",
             Some(OperationKind::CopyKeys) => "key.copy",
             _ => "key.import",

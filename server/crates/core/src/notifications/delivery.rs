@@ -4,9 +4,9 @@
 use super::message::{self, Message};
 use super::settings::{Secrets, parse_url};
 use super::{Notifications, email};
-use crate::audit::webhook;
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
+use crate::webhook;
 use quorate_domain::Problem;
 use quorate_domain::ids::ChannelId;
 use quorate_domain::monitoring::findings::Alert;

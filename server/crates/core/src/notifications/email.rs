@@ -1,9 +1,9 @@
 //! Delivery over SMTP.
 
 use super::message::{self, Message};
-use crate::audit::webhook::TIMEOUT;
 use crate::config::audit_sinks::delivery_problem;
 use crate::random;
+use crate::webhook::TIMEOUT;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;

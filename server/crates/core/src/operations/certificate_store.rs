@@ -4,6 +4,7 @@ use crate::error::chain;
 use crate::operations::Operations;
 use quorate_domain::ClusterId;
 use quorate_domain::pki::CaSlot;
+use quorate_operations::CallError;
 use quorate_operations::certificates::CertificateStore;
 use quorate_operations::effect::{Issuer, PkiWork};
 use quorate_pki::KeyPair;
@@ -16,15 +17,15 @@ impl CertificateStore for Operations {
         issuer: &Issuer,
         common_name: &str,
         names: &[String],
-    ) -> Result<KeyPair, String> {
-        self.pki.member_certificate(cluster, issuer, common_name, names).await.map_err(|error| chain(&error))
+    ) -> Result<KeyPair, CallError> {
+        self.pki.member_certificate(cluster, issuer, common_name, names).await.map_err(CallError::from)
     }
 
-    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, String> {
-        self.pki.trust(cluster, cas, also).await.map_err(|error| chain(&error))
+    async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CallError> {
+        self.pki.trust(cluster, cas, also).await.map_err(CallError::from)
     }
 
-    async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), String> {
+    async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError> {
         let applied = match work {
             PkiWork::CreateCa { slot } => self.pki.create_ca(cluster, *slot).await,
             PkiWork::DiscardCa { slot } => self.pki.discard_ca(cluster, *slot).await,
@@ -41,6 +42,6 @@ impl CertificateStore for Operations {
                 return Err("writing a certificate file needs a host".into());
             }
         };
-        applied.map_err(|error| chain(&error))
+        applied.map_err(CallError::from)
     }
 }

@@ -13,6 +13,7 @@ use quorate_domain::clusters::{
 };
 use quorate_domain::{ClusterId, HostId, Problem, ProblemKind, Scope, SecretId};
 use quorate_etcd::{Access, EtcdError, MemberClient, RawCredentials};
+use quorate_operations::CallError;
 use quorate_store::CLUSTER_ACCESS;
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
@@ -102,21 +103,21 @@ impl Operations {
         access: &Access,
         view: &ClusterView,
         member: &MemberView,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let (name, host, client_urls) = (member.name.clone(), member.host.clone(), member.client_urls.clone());
         let address = MemberAddress { name, host, client_urls };
         let endpoint = timeout(DEADLINE, self.clusters.endpoint(record, &address)).await;
         let endpoint = endpoint.map_err(|_| "the connection to the host timed out".to_owned())??;
-        let client = MemberClient::connect(&endpoint.with_access(access.clone())).map_err(|e| e.to_string())?;
-        let status = client.status(DEADLINE).await.map_err(|error| error.to_string())?;
+        let client = MemberClient::connect(&endpoint.with_access(access.clone()))?;
+        let status = client.status(DEADLINE).await?;
         let expected_id = view.cluster_id_hex.as_deref().and_then(|hex| u64::from_str_radix(hex, 16).ok());
         if expected_id.is_some_and(|expected_id| expected_id != status.cluster_id) {
-            return Err(format!("another cluster ({:x}) responds at its URL", status.cluster_id));
+            return Err(format!("another cluster ({:x}) responds at its URL", status.cluster_id).into());
         }
         // A user with limited permissions is accepted, as it is at adoption.
         let rejected = |error: &EtcdError| error.is_auth_error() && !error.is_denied();
         let read = client.canary_get(b"quorate/canary/connection", DEADLINE).await;
-        read.err().filter(rejected).map_or(Ok(()), |error| Err(error.to_string()))
+        read.err().filter(rejected).map_or(Ok(()), |error| Err(error.into()))
     }
 
     /// Sets the host of a member, given by name or ID, and discovers how etcd is started there. `None` unlinks the

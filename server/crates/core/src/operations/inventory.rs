@@ -1,9 +1,9 @@
-//! Connects the operation engine to the other areas: it supplies hosts, clusters and snapshots, and publishes the
-//! engine's events.
+//! Supplies the operation engine with hosts, clusters, snapshots and stored files.
 
 use crate::error::{CoreError, chain};
 use crate::keys::KEY_FILE_RETENTION_MILLIS;
 use crate::operations::Operations;
+use async_trait::async_trait;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::live::LiveMessage;
@@ -18,8 +18,11 @@ use quorate_domain::{
 };
 use quorate_etcd::{Access, content};
 use quorate_operations::certificates::CertificateStore;
+use quorate_operations::context::{
+    ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
+};
 use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
-use quorate_operations::{EngineEvents, Inventory};
+use quorate_operations::{CallError, EngineEvents};
 use quorate_remote::Target;
 use quorate_store::{SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
@@ -39,73 +42,58 @@ impl ConsoleInventory {
     }
 }
 
-fn error_message(error: impl std::error::Error) -> String {
-    chain(&error)
-}
-
-#[async_trait::async_trait]
-impl Inventory for ConsoleInventory {
-    async fn target(&self, host: &HostId) -> Result<Target, String> {
+#[async_trait]
+impl HostStore for ConsoleInventory {
+    async fn target(&self, host: &HostId) -> Result<Target, CallError> {
         self.0.hosts.target(host).await
-    }
-
-    fn patroni_namespaces(&self) -> &[String] {
-        &self.0.config.patroni_namespaces
     }
 
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
         self.0.store.host(host).await
     }
 
-    async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError> {
-        Ok(self.0.store.cluster_by_name(name).await?.is_some())
-    }
-
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
         self.0.store.hosts().await
-    }
-
-    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
-        self.0.store.clusters().await
     }
 
     async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError> {
         self.0.store.was_ever_claimed(host).await
     }
 
-    async fn credentials(&self, id: &SecretId) -> Result<Access, String> {
-        self.0.clusters.load_credentials(id).await
-    }
-
-    async fn pki(&self, cluster: &ClusterId) -> Result<ClusterPki, String> {
-        self.0.pki.stored(cluster).await.map_err(error_message)
-    }
-
-    fn certificate_store(&self) -> Option<&dyn CertificateStore> {
-        Some(&self.0)
-    }
-
-    async fn store_login(
-        &self,
-        cluster: &ClusterId,
-        id: &SecretId,
-        user: &str,
-        password: SecretString,
-    ) -> Result<(), String> {
-        let store = move |material: &mut quorate_etcd::RawCredentials| {
-            if material.user.trim() != user {
-                (material.user, material.password) = (user.to_owned(), password);
-            }
-            Ok(())
-        };
-        self.0.clusters.update_access(cluster, id, store).await.map_err(error_message)
-    }
-
     fn report_host_key_change(&self, host: &HostId) {
         self.0.hosts.inspect_in_background(host);
     }
 
-    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
+    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
+        let rows = self.0.store.ssh_keys().await?.into_iter();
+        Ok(rows.filter(|row| row.own_until.is_some()).map(|row| row.id).collect())
+    }
+
+    async fn run_ssh_key_work(
+        &self,
+        operation_id: &OperationId,
+        host: Option<&HostId>,
+        work: SshKeyWork,
+    ) -> Result<Vec<String>, CallError> {
+        self.0.hosts.run_rotation_step(operation_id, host, work).await.map_err(CallError::from)
+    }
+}
+
+#[async_trait]
+impl ClusterStore for ConsoleInventory {
+    async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
+        self.0.store.cluster(id).await
+    }
+
+    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
+        self.0.store.clusters().await
+    }
+
+    async fn cluster_name_exists(&self, name: &str) -> Result<bool, StoreError> {
+        Ok(self.0.store.cluster_by_name(name).await?.is_some())
+    }
+
+    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), CallError> {
         let record = new_cluster_record(id, new, self.now());
         // The cluster is already running, so missing backup storage must not fail the install.
         let daily = if new.daily_backup {
@@ -118,55 +106,47 @@ impl Inventory for ConsoleInventory {
         } else {
             None
         };
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        let inserted = tx.insert_cluster(&record).await.map_err(error_message)?;
+        let mut tx = self.0.store.begin().await?;
+        let inserted = tx.insert_cluster(&record).await?;
         // A retried step finds the cluster already registered and must not add a second schedule.
         if let Some((schedule, audit)) = daily.filter(|_| inserted) {
-            tx.insert_schedule(&schedule).await.map_err(error_message)?;
-            audit.write(&mut tx, record.created_at).await.map_err(error_message)?;
+            tx.insert_schedule(&schedule).await?;
+            audit.write(&mut tx, record.created_at).await?;
         }
-        tx.commit().await.map_err(error_message)?;
-        self.0.clusters.watch_cluster(record).map_err(error_message)
+        tx.commit().await?;
+        self.0.clusters.watch_cluster(record).map_err(CallError::from)
     }
 
-    async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), String> {
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        tx.unregister_cluster(id).await.map_err(error_message)?;
-        tx.commit().await.map_err(error_message)?;
-        self.0.live().map_err(error_message)?.remove(id);
+    async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), CallError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.unregister_cluster(id).await?;
+        tx.commit().await?;
+        self.0.live()?.remove(id);
         self.0.keys.evict_cluster(id);
         Ok(())
     }
 
-    async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
-        self.0.store.cluster(id).await
-    }
-
-    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
+    async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), CallError> {
         let ClusterUpdate { members, quota, token, scheme, access, version } = update;
-        let (store, live) = (&self.0.store, self.0.live().map_err(error_message)?);
+        let (store, live) = (&self.0.store, self.0.live()?);
         let current = async || {
-            store
-                .cluster(id)
-                .await
-                .map_err(error_message)?
-                .ok_or_else(|| format!("Cluster {id} is not in the inventory"))
+            store.cluster(id).await?.ok_or_else(|| CallError::from(format!("Cluster {id} is not in the inventory")))
         };
         let before = current().await?;
-        let mut tx = store.begin().await.map_err(error_message)?;
+        let mut tx = store.begin().await?;
         if let Some(members) = members.as_ref().filter(|members| **members != before.members) {
-            tx.set_cluster_members(id, members).await.map_err(error_message)?;
+            tx.set_cluster_members(id, members).await?;
         }
-        tx.update_cluster(id, *quota, token.as_deref()).await.map_err(error_message)?;
-        tx.set_cluster_tls(id, *scheme, access.as_ref()).await.map_err(error_message)?;
+        tx.update_cluster(id, *quota, token.as_deref()).await?;
+        tx.set_cluster_tls(id, *scheme, access.as_ref()).await?;
         if let Some(version) = version {
-            tx.set_cluster_version(id, *version).await.map_err(error_message)?;
+            tx.set_cluster_version(id, *version).await?;
         }
         if token.is_some() {
             // A new token means restored data, which the key index would notice only at its next reconnection.
             self.0.keys.evict_cluster(id);
         }
-        tx.commit().await.map_err(error_message)?;
+        tx.commit().await?;
         let record = current().await?;
         self.0.clusters.poll_units_soon(&record);
         live.set_record(record);
@@ -175,14 +155,6 @@ impl Inventory for ConsoleInventory {
             self.0.keys.evict_cluster(id);
         }
         Ok(())
-    }
-
-    async fn backup_storage_problem(&self) -> Option<String> {
-        match self.0.backups.healthy_vault().await {
-            Ok(row) if row.vault.problem.is_empty() => None,
-            Ok(row) => Some(format!("backup storage {} has an error: {}", row.vault.name, row.vault.problem)),
-            Err(_) => Some("no backup storage is available".into()),
-        }
     }
 
     async fn refresh_status(&self, id: &ClusterId) {
@@ -194,6 +166,108 @@ impl Inventory for ConsoleInventory {
         }
     }
 
+    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
+        self.0.store.revision_marks(cluster).await
+    }
+}
+
+#[async_trait]
+impl CredentialStore for ConsoleInventory {
+    async fn credentials(&self, id: &SecretId) -> Result<Access, CallError> {
+        self.0.clusters.load_credentials(id).await
+    }
+
+    async fn store_login(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        user: &str,
+        password: SecretString,
+    ) -> Result<(), CallError> {
+        let store = move |material: &mut quorate_etcd::RawCredentials| {
+            if material.user.trim() != user {
+                (material.user, material.password) = (user.to_owned(), password);
+            }
+            Ok(())
+        };
+        self.0.clusters.update_access(cluster, id, store).await.map_err(CallError::from)
+    }
+
+    async fn pki(&self, cluster: &ClusterId) -> Result<ClusterPki, CallError> {
+        self.0.pki.stored(cluster).await.map_err(CallError::from)
+    }
+
+    fn certificate_store(&self) -> Option<&dyn CertificateStore> {
+        Some(&self.0)
+    }
+}
+
+#[async_trait]
+impl SnapshotStore for ConsoleInventory {
+    async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
+        self.0.store.snapshot(id).await
+    }
+
+    async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
+        let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
+        let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
+        let mut snapshots = self.0.store.snapshots(&filter, MAX_SNAPSHOTS_SCANNED).await?;
+        // List uploaded snapshots last, because their age is unknown.
+        snapshots.sort_by_key(|snapshot| snapshot.taken_at().is_none());
+        snapshots.truncate(MAX_SNAPSHOTS_OFFERED);
+        Ok(snapshots)
+    }
+
+    async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), CallError> {
+        if let Some(folder) = to.parent() {
+            tokio::fs::create_dir_all(folder).await.map_err(|error| format!("{}: {error}", folder.display()))?;
+        }
+        self.0.backups.fetch_snapshot(id, to).await
+    }
+
+    async fn save_snapshot(
+        &self,
+        operation_id: &OperationId,
+        cluster: &ClusterId,
+        member: &str,
+    ) -> Result<Snapshot, CallError> {
+        Ok(self.0.backups.save_snapshot(operation_id, cluster, member).await?)
+    }
+
+    async fn scan_content(
+        &self,
+        cluster: &ClusterTarget,
+        member: &str,
+        revision: Option<JsonU64>,
+    ) -> Result<ContentSummary, CallError> {
+        let target = cluster.members.iter().find(|candidate| candidate.name == member);
+        let target = target.ok_or_else(|| format!("{member} is not a member of {}", cluster.name))?;
+        let engine = self.0.engine()?;
+        let client = engine.planner().client(cluster, target).await?;
+        let read = match content(&client, revision).await {
+            // After a compaction, only the current revision can be compared. etcdutl bumps from the last stored key, so
+            // a restored cluster can also start below `revision`.
+            Err(error) if error.is_compacted() || error.is_future_revision() => content(&client, None).await,
+            read => read,
+        };
+        Ok(read?.content)
+    }
+
+    async fn backup_storage_problem(&self) -> Option<String> {
+        match self.0.backups.healthy_vault().await {
+            Ok(row) if row.vault.problem.is_empty() => None,
+            Ok(row) => Some(format!("backup storage {} has an error: {}", row.vault.name, row.vault.problem)),
+            Err(_) => Some("no backup storage is available".into()),
+        }
+    }
+
+    fn vault_scratch_dir(&self) -> PathBuf {
+        self.0.backups.scratch_dir()
+    }
+}
+
+#[async_trait]
+impl HostTaskStore for ConsoleInventory {
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
         self.0.store.host_task(id).await
     }
@@ -207,7 +281,7 @@ impl Inventory for ConsoleInventory {
         operation_id: &OperationId,
         cluster: &ClusterId,
         part: &HostCleanup,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let HostCleanup { host, host_name, cluster_name, member, peer_url, data_dir, layout, cluster_token, token } =
             part.clone();
         let task = HostTask {
@@ -228,84 +302,30 @@ impl Inventory for ConsoleInventory {
             problem: String::new(),
             created_at: self.now(),
         };
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        tx.insert_host_task(&task).await.map_err(error_message)?;
-        tx.commit().await.map_err(error_message)?;
+        let mut tx = self.0.store.begin().await?;
+        tx.insert_host_task(&task).await?;
+        tx.commit().await?;
         self.0.tasks_changed(&task.host).await;
         Ok(())
     }
 
-    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), String> {
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        tx.close_host_task(&part.host, &part.data_dir, &part.token).await.map_err(error_message)?;
-        tx.commit().await.map_err(error_message)?;
+    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), CallError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.close_host_task(&part.host, &part.data_dir, &part.token).await?;
+        tx.commit().await?;
         self.0.tasks_changed(&part.host).await;
         Ok(())
     }
+}
 
-    async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
-        self.0.store.snapshot(id).await
+#[async_trait]
+impl KeyFileStore for ConsoleInventory {
+    async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, CallError> {
+        self.0.store.key_file(id, self.now()).await.map_err(CallError::from)
     }
 
-    async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String> {
-        if let Some(folder) = to.parent() {
-            tokio::fs::create_dir_all(folder).await.map_err(|error| format!("{}: {error}", folder.display()))?;
-        }
-        self.0.backups.fetch_snapshot(id, to).await
-    }
-
-    async fn save_snapshot(
-        &self,
-        operation_id: &OperationId,
-        cluster: &ClusterId,
-        member: &str,
-    ) -> Result<Snapshot, String> {
-        self.0.backups.save_snapshot(operation_id, cluster, member).await
-    }
-
-    async fn scan_content(
-        &self,
-        cluster: &ClusterTarget,
-        member: &str,
-        revision: Option<JsonU64>,
-    ) -> Result<ContentSummary, String> {
-        let target = cluster.members.iter().find(|candidate| candidate.name == member);
-        let target = target.ok_or_else(|| format!("{member} is not a member of {}", cluster.name))?;
-        let engine = self.0.engine().map_err(error_message)?;
-        let client = engine.planner().client(cluster, target).await?;
-        let read = match content(&client, revision).await {
-            // After a compaction, only the current revision can be compared. etcdutl bumps from the last stored key, so
-            // a restored cluster can also start below `revision`.
-            Err(error) if error.is_compacted() || error.is_future_revision() => content(&client, None).await,
-            read => read,
-        };
-        Ok(read.map_err(|error| error.to_string())?.content)
-    }
-
-    async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
-        self.0.store.revision_marks(cluster).await
-    }
-
-    async fn usable_snapshots(&self, cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
-        let (cluster, state) = (Some(cluster.clone()), Some(SnapshotState::Good));
-        let filter = SnapshotFilter { cluster, state, ..SnapshotFilter::default() };
-        let mut snapshots = self.0.store.snapshots(&filter, MAX_SNAPSHOTS_SCANNED).await?;
-        // List uploaded snapshots last, because their age is unknown.
-        snapshots.sort_by_key(|snapshot| snapshot.taken_at().is_none());
-        snapshots.truncate(MAX_SNAPSHOTS_OFFERED);
-        Ok(snapshots)
-    }
-
-    fn vault_scratch_dir(&self) -> PathBuf {
-        self.0.backups.scratch_dir()
-    }
-
-    async fn key_file(&self, id: &KeyFileId) -> Result<Option<StoredKeyFile>, String> {
-        self.0.store.key_file(id, self.now()).await.map_err(error_message)
-    }
-
-    async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, String> {
-        self.0.store.key_file_part(id, number).await.map_err(error_message)
+    async fn key_file_part(&self, id: &KeyFileId, number: u32) -> Result<SecretString, CallError> {
+        self.0.store.key_file_part(id, number).await.map_err(CallError::from)
     }
 
     async fn start_key_file(
@@ -314,7 +334,7 @@ impl Inventory for ConsoleInventory {
         cluster: &ClusterId,
         operation_id: &OperationId,
         reason: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let file = KeyFile {
             id: id.clone(),
             cluster: cluster.clone(),
@@ -327,44 +347,38 @@ impl Inventory for ConsoleInventory {
             until: self.now().plus_millis(KEY_FILE_RETENTION_MILLIS),
             parsed: None,
         };
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
+        let mut tx = self.0.store.begin().await?;
         // This file is needed for rollback. Check the space now, before any key is changed, so that the file is never
         // rejected halfway.
         self.0.keys.free_key_file_space(&mut tx, cluster, operation_id.as_str(), 0).await.map_err(|error| {
             let Problem { title, detail, .. } = error.into();
             format!("{title}. {detail}")
         })?;
-        tx.start_key_file(&file).await.map_err(error_message)?;
-        tx.commit().await.map_err(error_message)
+        tx.start_key_file(&file).await?;
+        tx.commit().await.map_err(CallError::from)
     }
 
-    async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), String> {
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        tx.insert_key_file_part(id, number, &text).await.map_err(error_message)?;
-        tx.commit().await.map_err(error_message)
+    async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), CallError> {
+        let mut tx = self.0.store.begin().await?;
+        tx.insert_key_file_part(id, number, &text).await?;
+        tx.commit().await.map_err(CallError::from)
     }
 
-    async fn finish_key_file(&self, id: &KeyFileId, parts: u32, size: (u64, u64), prefix: &Key) -> Result<(), String> {
-        let until = self.now().plus_millis(KEY_FILE_RETENTION_MILLIS);
-        let mut tx = self.0.store.begin().await.map_err(error_message)?;
-        tx.finish_key_file(id, parts, size, prefix, until).await.map_err(error_message)?;
-        tx.commit().await.map_err(error_message)
-    }
-
-    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
-        let rows = self.0.store.ssh_keys().await?.into_iter();
-        Ok(rows.filter(|row| row.own_until.is_some()).map(|row| row.id).collect())
-    }
-
-    async fn run_ssh_key_work(
+    async fn finish_key_file(
         &self,
-        operation_id: &OperationId,
-        host: Option<&HostId>,
-        work: SshKeyWork,
-    ) -> Result<Vec<String>, String> {
-        self.0.hosts.run_rotation_step(operation_id, host, work).await.map_err(error_message)
+        id: &KeyFileId,
+        parts: u32,
+        size: (u64, u64),
+        prefix: &Key,
+    ) -> Result<(), CallError> {
+        let until = self.now().plus_millis(KEY_FILE_RETENTION_MILLIS);
+        let mut tx = self.0.store.begin().await?;
+        tx.finish_key_file(id, parts, size, prefix, until).await?;
+        tx.commit().await.map_err(CallError::from)
     }
+}
 
+impl Environment for ConsoleInventory {
     fn now(&self) -> Timestamp {
         self.0.clock.now()
     }
@@ -384,6 +398,10 @@ impl Inventory for ConsoleInventory {
     fn reboot_wait(&self) -> std::time::Duration {
         self.0.config.reboot_wait
     }
+
+    fn patroni_namespaces(&self) -> &[String] {
+        &self.0.config.patroni_namespaces
+    }
 }
 
 fn new_cluster_record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -> ClusterRecord {
@@ -399,102 +417,6 @@ fn new_cluster_record(id: &ClusterId, new: &NewCluster, created_at: Timestamp) -
         created_at,
         adopted: new.adopted,
         access: new.access.clone(),
-    }
-}
-
-/// Publishes engine events to open tabs, in order.
-pub(crate) struct Broadcast {
-    service: Operations,
-    sender: mpsc::UnboundedSender<(OperationId, Option<LogEntry>, Vec<StepState>)>,
-}
-
-impl Broadcast {
-    /// Must be called inside a Tokio runtime. The task ends when the engine is dropped.
-    pub(crate) fn new(service: Operations) -> Self {
-        let (sender, mut receiver) = mpsc::unbounded_channel();
-        let publisher = service.clone();
-        tokio::spawn(async move {
-            while let Some((id, entry, steps)) = receiver.recv().await {
-                publisher.publish_progress(&id, entry, steps).await;
-            }
-        });
-        Self { service, sender }
-    }
-}
-
-impl EngineEvents for Broadcast {
-    fn progress_changed(&self, operation: &OperationId, entry: Option<&LogEntry>, progress: &Progress) {
-        // The receiver stops only when the process exits.
-        let _ = self.sender.send((operation.clone(), entry.cloned(), progress.steps.clone()));
-    }
-
-    fn output(&self, operation: &OperationId, lines: &[OutputLine]) {
-        self.service.publish(LiveMessage::Output { operation: operation.clone(), lines: lines.to_vec() });
-    }
-}
-
-impl Operations {
-    /// Publishes all unfinished operations at startup, including paused ones.
-    pub(crate) async fn publish_unfinished(&self) -> Result<(), CoreError> {
-        for row in self.store.unfinished_operations().await? {
-            let summary = self.operation_summary(&row.id).await?;
-            self.update_cluster_view(&summary);
-            let log = self.store.log(&row.id).await?;
-            let steps = Progress::replay(row.step_count as usize, &log).map(|p| p.steps).unwrap_or_default();
-            self.publish(LiveMessage::Operation { summary, steps, entry: None });
-        }
-        Ok(())
-    }
-
-    /// Publishes an operation's progress. The record is read from the database, so a tab never shows uncommitted state.
-    async fn publish_progress(&self, id: &OperationId, entry: Option<LogEntry>, steps: Vec<StepState>) {
-        match self.operation_summary(id).await {
-            Ok(summary) => {
-                self.update_cluster_view(&summary);
-                if !summary.state.is_unfinished() {
-                    if let Err(error) = self.backups.clear_scratch_of(id).await {
-                        tracing::warn!(operation = %id, %error, "cannot remove the temporary snapshot files of an operation");
-                    }
-                    self.poll_units_of(summary.cluster.as_ref()).await;
-                    self.hosts.refresh_facts_after(&summary).await;
-                }
-                if !summary.state.is_active() || entry.as_ref().is_none_or(|entry| entry.seq == 1) {
-                    self.publish_hosts_of(id).await;
-                }
-                self.publish(LiveMessage::Operation { summary, steps, entry });
-            }
-            Err(error) => tracing::warn!(operation = %id, error = chain(&error), "cannot publish an operation update"),
-        }
-    }
-
-    /// Publishes an update for each host of the operation, because host pages show the operation and its result.
-    async fn publish_hosts_of(&self, id: &OperationId) {
-        match self.store.hosts_of_operation(id).await {
-            Ok(hosts) => hosts.into_iter().for_each(|host| self.publish(LiveMessage::HostChanged { host })),
-            Err(error) => {
-                tracing::warn!(operation = %id, error = chain(&error), "cannot publish updates for the hosts of an operation")
-            }
-        }
-    }
-
-    /// Polls the cluster's systemd units when an operation ends, instead of waiting for the next periodic poll.
-    async fn poll_units_of(&self, cluster: Option<&ClusterId>) {
-        let Some(id) = cluster else { return };
-        match self.store.cluster(id).await {
-            Ok(Some(record)) => self.clusters.poll_units_soon(&record),
-            Ok(None) => {}
-            Err(error) => {
-                tracing::warn!(cluster = %id, error = chain(&error), "cannot refresh the state of systemd units")
-            }
-        }
-    }
-
-    /// Updates the unfinished operation in the cluster's live view.
-    fn update_cluster_view(&self, summary: &OperationSummary) {
-        if let (Some(cluster), Ok(live)) = (&summary.cluster, self.live()) {
-            let unfinished = summary.state.is_unfinished().then(|| summary.id.clone());
-            live.set_operation(cluster, unfinished);
-        }
     }
 }
 

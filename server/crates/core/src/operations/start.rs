@@ -94,7 +94,7 @@ impl Operations {
 
     /// Returns the paused operations on the same cluster that this plan supersedes. They end when it starts.
     async fn superseded_operations(&self, plan: &Plan) -> Result<Vec<OperationRow>, CoreError> {
-        if !OperationKind::parse(&plan.kind).is_some_and(|kind| kind.traits().supersedes_paused) {
+        if !plan.kind().is_some_and(|kind| kind.traits().supersedes_paused) {
             return Ok(Vec::new());
         }
         let mut paused = self.store.unfinished_operations().await?;
@@ -229,10 +229,10 @@ pub(crate) async fn run_detached(
 
 /// Whether a cluster's two-person rule covers the start of `plan`.
 fn is_covered_by_rule(plan: &Plan) -> bool {
-    let deletes = OperationKind::parse(&plan.kind).is_some_and(|kind| match kind.params(&plan.params) {
-        Ok(params) => params.destroys_keys(),
-        Err(_) => kind.traits().changes_keys,
-    });
+    let deletes = match plan.params() {
+        Some(params) => params.destroys_keys(),
+        None => plan.kind().is_some_and(|kind| kind.traits().changes_keys),
+    };
     approval::requires_approval(plan.class, plan.confirm.is_some(), deletes)
 }
 

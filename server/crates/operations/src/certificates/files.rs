@@ -1,6 +1,7 @@
 //! The TLS files that a member's configuration names. Private keys never leave the host.
 
 use crate::config::MemberConfig;
+use crate::error::CallError;
 use crate::steps::files::Ownership;
 use quorate_domain::pki::CertificateInfo;
 use quorate_remote::{Command, Host};
@@ -62,7 +63,7 @@ done"#;
 
 impl TlsFiles {
     /// Reads the certificates that `config` names, in one round trip.
-    pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, String> {
+    pub async fn read(host: &Host, config: &MemberConfig) -> Result<Self, CallError> {
         let settings = PAIRS.iter().map(|pair| pair.1).chain(TRUST.iter().map(|trust| trust.1));
         let mut paths: Vec<String> = settings.filter_map(|name| config.path(name)).collect();
         paths.sort();
@@ -71,14 +72,13 @@ impl TlsFiles {
             return Ok(Self::default());
         }
         let arguments: Vec<&str> = paths.iter().map(String::as_str).collect();
-        let output =
-            host.run(Command::script(READ_SCRIPT, &arguments).root()).await.map_err(|error| error.to_string())?;
+        let output = host.run(Command::script(READ_SCRIPT, &arguments).root()).await?;
         if !output.success() {
-            return Err(format!("cannot read the TLS files: {}", String::from_utf8_lossy(&output.stderr).trim()));
+            return Err(format!("cannot read the TLS files: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
         }
         let text = output.text();
         let contents = arguments.into_iter().zip(text.split('|').skip(1));
-        Self::from_contents(config, &contents.filter_map(|(path, text)| Some((path, parse(text)?))).collect())
+        Ok(Self::from_contents(config, &contents.filter_map(|(path, text)| Some((path, parse(text)?))).collect())?)
     }
 
     fn from_contents(config: &MemberConfig, contents: &BTreeMap<&str, (Ownership, &str)>) -> Result<Self, String> {

@@ -3,6 +3,7 @@
 use super::resolve::{Context, Unresolved, resolve};
 use super::write::absent_marker;
 use super::{ConfigFile, FileRole, MemberConfig};
+use crate::error::CallError;
 use crate::steps::current_and_legacy;
 use crate::steps::files::{Ownership, backup_path};
 use quorate_remote::{Command, Host, RemoteError};
@@ -59,13 +60,22 @@ pub(crate) enum ReadError {
     Files(String),
 }
 
+impl From<ReadError> for CallError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Host(error) => error.into(),
+            ReadError::Files(reason) => reason.into(),
+        }
+    }
+}
+
 impl MemberConfig {
     /// Reads the configuration of the etcd that `unit` starts.
     ///
     /// # Errors
     /// The host is unreachable, or a file is missing or cannot be interpreted.
-    pub async fn read(host: &Host, unit: &str) -> Result<Self, String> {
-        Self::try_read(host, unit).await.map_err(|error| error.to_string())
+    pub async fn read(host: &Host, unit: &str) -> Result<Self, CallError> {
+        Self::try_read(host, unit).await.map_err(CallError::from)
     }
 
     /// As [`Self::read`], for callers that treat an unreachable host differently.
@@ -106,7 +116,7 @@ impl MemberConfig {
 
     /// The configuration before the operation with `token` changed it. `None` if that operation changed none of the
     /// files.
-    pub async fn before_operation(&self, host: &Host, token: &str) -> Result<Option<Self>, String> {
+    pub async fn before_operation(&self, host: &Host, token: &str) -> Result<Option<Self>, CallError> {
         // Release 0.1.0 used another directory, and at first named a copy after the link instead of its target.
         let backup_paths = |file: &ConfigFile| {
             [&file.path, &file.loaded_as].map(|path| current_and_legacy(&backup_path(path, token))).concat()
@@ -116,7 +126,7 @@ impl MemberConfig {
         paths.sort();
         paths.dedup();
         let arguments: Vec<&str> = ["paths"].into_iter().chain(paths.iter().map(String::as_str)).collect();
-        let backups = parse(&run(host, &arguments).await.map_err(|error| error.to_string())?, FileRole::Yaml);
+        let backups = parse(&run(host, &arguments).await?, FileRole::Yaml);
         if backups.is_empty() {
             return Ok(None);
         }
@@ -127,7 +137,7 @@ impl MemberConfig {
             let text = backup_paths(file).iter().find_map(text_of).unwrap_or_else(|| file.text.clone());
             ConfigFile { text, ..file.clone() }
         };
-        self.with_files(existed.map(restore).collect()).map(Some)
+        Ok(self.with_files(existed.map(restore).collect()).map(Some)?)
     }
 }
 

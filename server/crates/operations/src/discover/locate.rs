@@ -3,6 +3,7 @@
 
 use super::{EtcdServer, command_output, installed_servers, processes};
 use crate::context::Planner;
+use crate::error::CallError;
 use crate::membership::{addresses_of, has_address, host_of};
 use crate::route;
 use futures::{StreamExt, stream};
@@ -25,7 +26,7 @@ const CONCURRENCY: usize = 32;
 pub(crate) struct MemberLocation {
     pub host: HostSummary,
     /// The member's etcd on that host; `None` if it was not found.
-    pub process: Result<Option<EtcdServer>, String>,
+    pub process: Result<Option<EtcdServer>, CallError>,
 }
 
 /// Inspects each host at most once.
@@ -34,7 +35,7 @@ pub(crate) struct Locator<'p> {
     hosts: &'p [HostSummary],
     /// The host that the user named. Loopback URLs can identify a member only there.
     chosen: Option<HostId>,
-    running: BTreeMap<HostId, Result<Vec<EtcdServer>, String>>,
+    running: BTreeMap<HostId, Result<Vec<EtcdServer>, CallError>>,
 }
 
 impl<'p> Locator<'p> {
@@ -43,7 +44,7 @@ impl<'p> Locator<'p> {
     }
 
     /// The etcd servers that run on `host`.
-    pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, String> {
+    pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, CallError> {
         self.inspect(vec![host.clone()], MATCHED_HOST_DEADLINE).await;
         self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
     }
@@ -107,14 +108,14 @@ impl<'p> Locator<'p> {
         host: &HostSummary,
         urls: &[String],
         addressed: bool,
-    ) -> Result<Option<EtcdServer>, String> {
+    ) -> Result<Option<EtcdServer>, CallError> {
         let ports: Vec<u16> = urls.iter().filter_map(|url| Some(split_url(url).ok()?.1)).collect();
         let running = self.running_on(host).await?;
         let by_port = || running.iter().find(|p| addressed && ports.iter().any(|port| p.ports.contains(port)));
         if let Some(process) = running.iter().find(|p| advertises(p, urls, true)).or_else(by_port) {
             return Ok(Some(process.clone()));
         }
-        let connection = self.planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+        let connection = self.planner.connect(&host.id, &host.name).await?;
         Ok(installed_servers(&connection).await?.into_iter().find(|process| advertises(process, urls, true)))
     }
 }
@@ -123,12 +124,12 @@ async fn inspect(
     planner: &Planner,
     host: HostSummary,
     deadline: Duration,
-) -> (HostId, Result<Vec<EtcdServer>, String>) {
+) -> (HostId, Result<Vec<EtcdServer>, CallError>) {
     let result = timeout(deadline, async {
         let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
         processes(&connection).await
     });
-    let result = result.await.unwrap_or_else(|_| Err(format!("{} did not respond in time", host.name)));
+    let result = result.await.unwrap_or_else(|_| Err(format!("{} did not respond in time", host.name).into()));
     (host.id, result)
 }
 
@@ -164,7 +165,7 @@ impl Planner {
     ///
     /// # Errors
     /// The host cannot be inspected, or has no such member.
-    pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), String> {
+    pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), CallError> {
         let addressed = has_address(host, &addresses_of(urls));
         let matched = Locator::new(self, &[], None).find_on_host(host, urls, addressed).await?;
         let process = matched.ok_or_else(|| {

@@ -42,7 +42,7 @@ impl Engine {
         select_work: impl Fn(&'a Lane) -> LaneWork<'a>,
     ) -> Result<(), StepError> {
         let writer = output::OutputWriter::start(self.0.store.clone(), self.0.events.clone(), row.id.clone());
-        let inventory = self.0.planner.inventory.clone();
+        let environment = self.0.planner.environment.clone();
         let sender = writer.sender();
         let sink: OutputSink = Arc::new(move |host, text, progress| {
             // The writer outlives the lanes, so only a late line can be dropped.
@@ -51,7 +51,7 @@ impl Engine {
                 host: host.to_owned(),
                 text,
                 progress,
-                at: inventory.now(),
+                at: environment.now(),
             });
         });
         let cancelled = self.cancel_check(&row.id);

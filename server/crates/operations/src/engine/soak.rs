@@ -47,7 +47,7 @@ impl Engine {
                 if self.is_superseded(row).await {
                     return true;
                 }
-                tracing::warn!(operation = %row.id, why = reason, "post-operation health check failed");
+                tracing::warn!(operation = %row.id, why = %reason, "post-operation health check failed");
                 return false;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -122,8 +122,7 @@ impl Fixture {
     async fn new(plan: Plan) -> Self {
         let (dir, store) = database::empty_store().await;
         let hosts = HostPool::new(&dir.path().join("run"), &ConsoleKey::generate("suite").expect("a key")).await;
-        let planner =
-            Planner { inventory: Arc::new(inventory::FakeInventory::default()), hosts: hosts.expect("a pool") };
+        let planner = Planner::new(Arc::new(inventory::FakeInventory::default()), hosts.expect("a pool"));
         let mut tx = store.begin().await.expect("begins");
         for (n, host) in plan.hosts.iter().enumerate() {
             tx.insert_host(&test_host(host, n)).await.expect("a host");

@@ -3,7 +3,7 @@
 
 use super::StepExecutor;
 use crate::effect::{AuthCall, ClusterTarget, LaneLocation};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use quorate_domain::SecretId;
 use quorate_domain::etcd::auth::{EtcdUser, ROOT};
 use quorate_etcd::{EtcdError, MemberClient};
@@ -15,15 +15,15 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 enum AttemptError {
-    Temporary(String),
-    Final(String),
+    Temporary(CallError),
+    Final(CallError),
 }
 
 impl From<EtcdError> for AttemptError {
     fn from(error: EtcdError) -> Self {
         match error {
-            EtcdError::Refused { .. } => Self::Final(error.to_string()),
-            _ => Self::Temporary(error.to_string()),
+            EtcdError::Refused { .. } => Self::Final(error.into()),
+            _ => Self::Temporary(error.into()),
         }
     }
 }
@@ -47,7 +47,7 @@ impl StepExecutor {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(AttemptError::Temporary(reason) | AttemptError::Final(reason)) => {
-                    return Err(OperationError::Verify(format!("{}: {reason}", cluster.name)));
+                    return Err(CallError::context(&cluster.name, reason).into());
                 }
             }
         }
@@ -59,7 +59,7 @@ impl StepExecutor {
                 return self.store_login(access, user, self.random_password()).await;
             }
             AuthCall::CopyLogin { from, to } => {
-                let source = self.planner.inventory.credentials(from).await.map_err(AttemptError::Final)?;
+                let source = self.planner.secrets.credentials(from).await.map_err(AttemptError::Final)?;
                 let Some((user, password)) = source.login() else { return Ok("the source cluster has no login") };
                 return self.store_login(to, user, password.clone()).await;
             }
@@ -96,13 +96,13 @@ impl StepExecutor {
     ) -> Result<&'static str, AttemptError> {
         let id =
             self.task.cluster.as_ref().ok_or_else(|| AttemptError::Final("the operation has no cluster ID".into()))?;
-        self.planner.inventory.store_login(id, access, user, password).await.map_err(AttemptError::Final)?;
+        self.planner.secrets.store_login(id, access, user, password).await.map_err(AttemptError::Final)?;
         Ok("stored the console's login")
     }
 
     fn random_password(&self) -> SecretString {
-        let inventory = &self.planner.inventory;
-        hex::encode([inventory.random(), inventory.random()].concat()).into()
+        let environment = &self.planner.environment;
+        hex::encode([environment.random(), environment.random()].concat()).into()
     }
 }
 

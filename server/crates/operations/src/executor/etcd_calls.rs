@@ -2,7 +2,7 @@
 
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use crate::observe::Observation;
 use quorate_etcd::{EtcdError, MemberClient};
 use std::collections::BTreeSet;
@@ -15,18 +15,18 @@ const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 impl StepExecutor {
     /// Checks that exactly the planned members are in the cluster and have started, and that all except `down` follow
     /// the same leader.
-    pub async fn members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), String> {
-        check_membership(cluster, down, &self.planner.observe(cluster).await?)
+    pub async fn members_agree(&self, cluster: &ClusterTarget, down: &[String]) -> Result<(), CallError> {
+        Ok(check_membership(cluster, down, &self.planner.observe(cluster).await?)?)
     }
 
     /// Checks whether `member` is the leader. Queries only that member, because the others may already be stopping.
-    pub(super) async fn check_leader(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<(), String> {
+    pub(super) async fn check_leader(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<(), CallError> {
         let client = self.planner.client(cluster, member).await?;
-        let reply = client.status(LEADER_CHECK_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let reply = client.status(LEADER_CHECK_TIMEOUT).await?;
         if reply.status.leader == Some(reply.member_id) {
             Ok(())
         } else {
-            Err(format!("{} is not the leader", member.name))
+            Err(format!("{} is not the leader", member.name).into())
         }
     }
 
@@ -38,8 +38,12 @@ impl StepExecutor {
     ) -> Result<(), OperationError> {
         let value = self.task.operation.as_str().as_bytes();
         let to_error = |verb: &str, member: &str, error: &EtcdError| {
-            let variant = if error.is_transient() { OperationError::MemberDown } else { OperationError::Verify };
-            variant(format!("{member}: {verb} the test key failed: {error}"))
+            let message = format!("{member}: {verb} the test key failed: {error}");
+            if error.is_transient() {
+                OperationError::MemberDown(message.into())
+            } else {
+                OperationError::Verify(message)
+            }
         };
         let first = self.member_client(cluster, 0).await?;
         let name = &cluster.members[0].name;
@@ -67,7 +71,7 @@ impl StepExecutor {
     ) -> Result<MemberClient, OperationError> {
         let member = &cluster.members[index];
         let client = self.planner.client(cluster, member).await;
-        client.map_err(|reason| OperationError::MemberDown(format!("{}: {reason}", member.name)))
+        client.map_err(|reason| OperationError::MemberDown(CallError::context(&member.name, reason)))
     }
 }
 

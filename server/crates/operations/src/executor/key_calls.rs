@@ -11,7 +11,7 @@ mod tally;
 
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall, LaneLocation};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use batch::{BatchAction, PutOptions};
 use file::{KeyFileReader, KeyFileWriter};
 use quorate_domain::KeyFileId;
@@ -26,26 +26,6 @@ use tally::Tally;
 
 /// The timeout for one page or batch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-enum BulkError {
-    Failed(String),
-    Cancelled,
-}
-
-impl From<String> for BulkError {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
-    }
-}
-
-impl From<BulkError> for OperationError {
-    fn from(error: BulkError) -> Self {
-        match error {
-            BulkError::Failed(reason) => Self::Verify(reason),
-            BulkError::Cancelled => Self::Cancelled,
-        }
-    }
-}
 
 /// The state of one bulk key call.
 struct BulkRun<'a> {
@@ -84,13 +64,12 @@ impl StepExecutor {
             KeysCall::UndoPut { file } => run.undo_put(file).await,
             KeysCall::Delete { .. } => run.delete().await,
         }
-        .map_err(OperationError::from)
     }
 }
 
 impl BulkRun<'_> {
-    fn file_id(&self, file: &KeyFileRef) -> Result<KeyFileId, String> {
-        file.id(&self.executor.task.operation)
+    fn file_id(&self, file: &KeyFileRef) -> Result<KeyFileId, CallError> {
+        Ok(file.id(&self.executor.task.operation)?)
     }
 
     async fn export(
@@ -100,7 +79,7 @@ impl BulkRun<'_> {
         revision: u64,
         into: &KeyFileRef,
         purpose: &str,
-    ) -> Result<(), BulkError> {
+    ) -> Result<(), OperationError> {
         let Some(mut file) = self.create_file(into, purpose).await? else { return Ok(()) };
         let mut reader =
             RangeReader::new(vec![(prefix.0.clone(), prefix.prefix_end().map(|end| end.0))], Some(revision), false);
@@ -123,7 +102,7 @@ impl BulkRun<'_> {
         Ok(self.finish_file(file).await?)
     }
 
-    async fn back_up(&mut self, source: &KeyFileRef, purpose: &str) -> Result<(), BulkError> {
+    async fn back_up(&mut self, source: &KeyFileRef, purpose: &str) -> Result<(), OperationError> {
         let Some(mut file) = self.create_file(&KeyFileRef::Backup, purpose).await? else { return Ok(()) };
         let mut records = self.open_file(source).await?;
         while let Some(batch) = records.next_batch().await? {
@@ -140,7 +119,7 @@ impl BulkRun<'_> {
         Ok(self.finish_file(file).await?)
     }
 
-    async fn put(&mut self, source: &KeyFileRef, options: PutOptions) -> Result<(), BulkError> {
+    async fn put(&mut self, source: &KeyFileRef, options: PutOptions) -> Result<(), OperationError> {
         let mut records = self.open_file(source).await?;
         let skipped_label = if options.restore_leases { "skipped (key exists or lease expired)" } else { "skipped" };
         let options = BatchAction::Put(options);
@@ -153,7 +132,7 @@ impl BulkRun<'_> {
         Ok(())
     }
 
-    async fn undo_put(&mut self, source: &KeyFileRef) -> Result<(), BulkError> {
+    async fn undo_put(&mut self, source: &KeyFileRef) -> Result<(), OperationError> {
         let mut records = self.open_file(source).await?;
         // Nothing was written unless the backup is complete.
         let Some(mut backup) = self.open_if_stored(&KeyFileRef::Backup).await? else { return Ok(()) };
@@ -170,7 +149,7 @@ impl BulkRun<'_> {
         Ok(())
     }
 
-    async fn delete(&mut self) -> Result<(), BulkError> {
+    async fn delete(&mut self) -> Result<(), OperationError> {
         let mut records = self.open_file(&KeyFileRef::Backup).await?;
         while let Some(batch) = records.next_batch().await? {
             self.check_cancelled().await?;
@@ -210,12 +189,12 @@ impl BulkRun<'_> {
         Ok(())
     }
 
-    async fn open_if_stored(&mut self, file: &KeyFileRef) -> Result<Option<KeyFileReader>, String> {
+    async fn open_if_stored(&mut self, file: &KeyFileRef) -> Result<Option<KeyFileReader>, CallError> {
         let id = self.file_id(file)?;
-        KeyFileReader::open(&self.executor.planner.inventory, &id).await
+        KeyFileReader::open(&self.executor.planner.key_files, &id).await
     }
 
-    async fn open_file(&mut self, file: &KeyFileRef) -> Result<KeyFileReader, String> {
+    async fn open_file(&mut self, file: &KeyFileRef) -> Result<KeyFileReader, CallError> {
         let cursor = self.open_if_stored(file).await?;
         let cursor = cursor.ok_or_else(|| {
             format!("cannot read {}: the file is no longer available. Create a new plan", file.label())
@@ -225,19 +204,19 @@ impl BulkRun<'_> {
     }
 
     /// Creates a file. Returns `None` if an earlier attempt completed it.
-    async fn create_file(&mut self, file: &KeyFileRef, purpose: &str) -> Result<Option<KeyFileWriter>, String> {
+    async fn create_file(&mut self, file: &KeyFileRef, purpose: &str) -> Result<Option<KeyFileWriter>, CallError> {
         let (id, task) = (self.file_id(file)?, &self.executor.task);
-        let inventory = &self.executor.planner.inventory;
-        if inventory.key_file(&id).await?.is_some() {
+        let store = &self.executor.planner.key_files;
+        if store.key_file(&id).await?.is_some() {
             self.executor.print(self.location, format!("already saved as {id}"));
             return Ok(None);
         }
         let cluster = task.cluster.as_ref().ok_or("the operation has no cluster ID")?;
-        inventory.start_key_file(&id, cluster, &task.operation, &format!("{purpose} {}", task.operation)).await?;
-        KeyFileWriter::new(inventory, id).map(Some)
+        store.start_key_file(&id, cluster, &task.operation, &format!("{purpose} {}", task.operation)).await?;
+        KeyFileWriter::new(store, id).map(Some)
     }
 
-    async fn finish_file(&mut self, file: KeyFileWriter) -> Result<(), String> {
+    async fn finish_file(&mut self, file: KeyFileWriter) -> Result<(), CallError> {
         let (id, keys) = file.finish().await?;
         let count = if keys == 1 { "1 key".to_owned() } else { format!("{} keys", format_thousands(keys)) };
         self.executor.print(self.location, format!("saved {count} as {id}"));

@@ -5,7 +5,7 @@
 
 use super::{REPORT_INTERVAL, StepExecutor};
 use crate::effect::{ClusterTarget, LaneLocation, MemberCall, MemberRef, MemberTarget};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use crate::observe::{Observation, advertised_target};
 use quorate_domain::MemberId;
 use quorate_domain::clusters::MemberRole;
@@ -34,8 +34,8 @@ impl StepExecutor {
                 Err(reason) => reason,
                 Ok(observation) => {
                     let all_healthy = observation.roster.members.iter().all(|member| member.healthy);
-                    let to_error = if all_healthy { OperationError::Verify } else { OperationError::MemberDown };
-                    let Some(change) = call.change(&observation).map_err(to_error)? else {
+                    let to_error = if all_healthy { OperationError::Call } else { OperationError::MemberDown };
+                    let Some(change) = call.change(&observation).map_err(|reason| to_error(reason.into()))? else {
                         let outcome = if sent { "done" } else { "already done" };
                         self.print(location, format!("{outcome}: {}", call.etcdctl_args()));
                         return Ok(());
@@ -43,7 +43,7 @@ impl StepExecutor {
                     let verdict = observation.roster.evaluate(&change);
                     let message = verdict.summary();
                     if let Some(reason) = verdict.refused.filter(|_| !call.outage_accepted(&observation)) {
-                        return Err(to_error(reason));
+                        return Err(to_error(reason.into()));
                     }
                     if !sent {
                         self.print(location, format!("$ etcdctl {}", call.etcdctl_args()));
@@ -52,7 +52,7 @@ impl StepExecutor {
                     sent = true;
                     match self.send_member_request(cluster, &observation, call, &change).await {
                         Ok(()) => continue,
-                        Err(error) if error.is_transient() => error.to_string(),
+                        Err(error) if error.is_transient() => error.into(),
                         Err(error) => return Err(OperationError::Verify(explain(call, &error))),
                     }
                 }
@@ -60,7 +60,7 @@ impl StepExecutor {
             if started.elapsed() >= timeout {
                 return Err(OperationError::Timeout {
                     seconds: timeout.as_secs().try_into().unwrap_or(u32::MAX),
-                    last_reason,
+                    last_reason: last_reason.into(),
                 });
             }
             if reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
@@ -108,7 +108,7 @@ impl StepExecutor {
             chosen.and_then(|m| observation.list.members.iter().find(|l| l.id == m.id)).ok_or(EtcdError::NoLeader)?;
         let target = observation.targets.get(&listed.id).cloned().unwrap_or_else(|| target_of(cluster, listed));
         let client = self.planner.client(cluster, &target).await;
-        client.map_err(|reason| EtcdError::BadUrl { url: target.client_url, reason })
+        client.map_err(|reason| EtcdError::BadUrl { url: target.client_url, reason: reason.into() })
     }
 
     /// Checks that `member` has nearly caught up with the leader's log. The error reports the lag.
@@ -117,7 +117,7 @@ impl StepExecutor {
         cluster: &ClusterTarget,
         member: &MemberRef,
         entries: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let observation = self.planner.observe(cluster).await?;
         let listed = observation.find(member).ok_or_else(|| format!("{} is not in the cluster", member.name))?;
         if !listed.is_learner {
@@ -125,21 +125,26 @@ impl StepExecutor {
         }
         let Some((behind, total)) = observation.lag(listed.id) else {
             let reason = observation.errors.get(&listed.id).map_or("no known leader", String::as_str);
-            return Err(format!("{}: {reason}", member.name));
+            return Err(format!("{}: {reason}", member.name).into());
         };
         // etcd rejects a promotion below 90%.
         if behind <= entries && behind <= total / 10 {
             return Ok(());
         }
         let percent = (total - behind) * 100 / total.max(1);
-        Err(format!("{} has replicated {percent}% of the leader's {total} raft entries ({behind} behind)", member.name))
+        Err(format!("{} has replicated {percent}% of the leader's {total} raft entries ({behind} behind)", member.name)
+            .into())
     }
 
     /// Whether the others keep quorum while `member` is down.
-    pub(super) async fn can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), String> {
+    pub(super) async fn can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
         let observation = self.planner.observe(cluster).await?;
         let Some(listed) = observation.find(member) else { return Ok(()) };
-        observation.roster.evaluate(&MembershipChange::Restart(listed.id)).refused.map_or(Ok(()), Err)
+        observation
+            .roster
+            .evaluate(&MembershipChange::Restart(listed.id))
+            .refused
+            .map_or(Ok(()), |reason| Err(reason.into()))
     }
 }
 

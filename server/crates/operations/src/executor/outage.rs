@@ -27,7 +27,7 @@ impl StepExecutor {
         let since = *outage.since.get_or_insert_with(Instant::now);
         outage.attempts += 1;
         if outage.attempts >= MIN_ATTEMPTS {
-            if since.elapsed() >= self.planner.inventory.reboot_wait() {
+            if since.elapsed() >= self.planner.environment.reboot_wait() {
                 return Err(error);
             }
             if (self.task.cancelled)().await {
@@ -69,9 +69,9 @@ impl StepExecutor {
         let Err(reason) = self.evaluate(location, condition).await? else { return Ok(()) };
         let message = format!("{}: {otherwise}", location.name());
         if matches!(condition, Condition::CanStop { .. } | Condition::MembersAgree { .. }) {
-            return Err(OperationError::MemberDown(format!("{message} ({reason})")));
+            return Err(OperationError::MemberDown(format!("{message} ({reason})").into()));
         }
-        self.print(location, reason);
+        self.print(location, reason.to_string());
         Err(OperationError::Verify(message))
     }
 }

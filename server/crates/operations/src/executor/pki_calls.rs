@@ -29,14 +29,14 @@ if command -v restorecon >/dev/null 2>&1; then restorecon -- "$1" "$2"; fi
 
 impl StepExecutor {
     pub(super) async fn pki_work(&self, location: &LaneLocation, work: &PkiWork) -> Result<(), OperationError> {
-        let (Some(store), Some(cluster)) = (self.planner.inventory.certificate_store(), &self.task.cluster) else {
+        let (Some(store), Some(cluster)) = (self.planner.secrets.certificate_store(), &self.task.cluster) else {
             return Err(OperationError::Verify("the operation has no cluster with certificates".into()));
         };
         self.print(location, work.summary());
         match work {
             PkiWork::WriteCertificate { issuer, common_name, names, certificate, key, owner, group } => {
                 let pair = store.member_certificate(cluster, issuer, common_name, names).await;
-                let command = write_pair(&pair.map_err(OperationError::Verify)?, [key, certificate, owner, group]);
+                let command = write_pair(&pair?, [key, certificate, owner, group]);
                 let (name, host) = self.connect_host(location).await?;
                 let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
                 if output.success() {
@@ -49,12 +49,12 @@ impl StepExecutor {
                 )))
             }
             PkiWork::WriteTrust { cas, extra_pem: also, path, owner, group } => {
-                let pem = store.trust(cluster, cas, also).await.map_err(OperationError::Verify)?;
+                let pem = store.trust(cluster, cas, also).await?;
                 let (name, host) = self.connect_host(location).await?;
                 let file = PutFile { path, owner, group, mode: 0o644, content: pem.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })
             }
-            _ => store.apply(cluster, work).await.map_err(OperationError::Verify),
+            _ => store.apply(cluster, work).await.map_err(OperationError::Call),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation, SnapshotRef, SnapshotWork};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use crate::steps::restore::transfer_seconds;
 use quorate_domain::backups::snapshots::ContentSummary;
 use quorate_domain::json_u64::JsonU64;
@@ -36,7 +36,7 @@ impl StepExecutor {
                     .cluster
                     .as_ref()
                     .ok_or_else(|| OperationError::Verify("the operation has no cluster ID".into()))?;
-                let saved = self.planner.inventory.save_snapshot(&self.task.operation, id, member).await;
+                let saved = self.planner.snapshots.save_snapshot(&self.task.operation, id, member).await;
                 let saved = saved.map_err(|reason| OperationError::Verify(format!("{member}: {reason}")))?;
                 self.print(
                     location,
@@ -57,7 +57,7 @@ impl StepExecutor {
             }
             SnapshotWork::CopyFromHost { from, from_name, source, path, deadline_seconds } => {
                 let from = LaneLocation::Host { id: from.clone(), name: from_name.clone() };
-                let local = self.planner.inventory.vault_scratch_dir().join(format!(
+                let local = self.planner.snapshots.vault_scratch_dir().join(format!(
                     "{}-{}.part",
                     self.task.operation,
                     location.name()
@@ -98,7 +98,7 @@ impl StepExecutor {
         let local_error =
             |error| OperationError::Verify(format!("Cannot store the file on the console for the transfer: {error}"));
         let size = from.run_ok(Command::new(["stat", "-c", "%s", "--", source]).root()).await.map_err(source_error)?;
-        let scratch = self.planner.inventory.vault_scratch_dir();
+        let scratch = self.planner.snapshots.vault_scratch_dir();
         let unreadable = |_| OperationError::Verify(format!("{from_name}: stat printed no size for {source}"));
         ensure_free_space(&scratch, size.text().trim().parse().map_err(unreadable)?).map_err(local_error)?;
         let mut file = std::io::BufWriter::new(std::fs::File::create(local).map_err(local_error)?);
@@ -128,14 +128,14 @@ impl StepExecutor {
     }
 
     fn fetched_path(&self, snapshot: &SnapshotRef) -> PathBuf {
-        self.planner.inventory.vault_scratch_dir().join(format!("{}-{}.db", self.task.operation, snapshot.id))
+        self.planner.snapshots.vault_scratch_dir().join(format!("{}-{}.db", self.task.operation, snapshot.id))
     }
 
     async fn fetch(&self, snapshot: &SnapshotRef) -> Result<PathBuf, OperationError> {
         let path = self.fetched_path(snapshot);
         let _guard = FETCH_LOCK.lock().await;
-        let fetched = self.planner.inventory.fetch_snapshot(&snapshot.id, &path).await;
-        fetched.map_err(OperationError::Verify)?;
+        let fetched = self.planner.snapshots.fetch_snapshot(&snapshot.id, &path).await;
+        fetched?;
         Ok(path)
     }
 
@@ -146,10 +146,10 @@ impl StepExecutor {
         member: &str,
         expected: &ContentSummary,
         revision: Option<JsonU64>,
-    ) -> Result<(), String> {
-        let actual = self.planner.inventory.scan_content(cluster, member, revision).await;
-        let actual = actual.map_err(|reason| format!("{member}: {reason}"))?;
-        describe_difference(&actual, expected).map_or(Ok(()), |reason| Err(format!("{member} {reason}")))
+    ) -> Result<(), CallError> {
+        let actual = self.planner.snapshots.scan_content(cluster, member, revision).await;
+        let actual = actual.map_err(|error| CallError::context(member, error))?;
+        describe_difference(&actual, expected).map_or(Ok(()), |reason| Err(format!("{member} {reason}").into()))
     }
 }
 

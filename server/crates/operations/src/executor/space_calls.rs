@@ -2,7 +2,7 @@
 
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use crate::membership::alarms;
 use crate::space;
 use crate::steps::restore::processing_seconds;
@@ -36,8 +36,8 @@ impl StepExecutor {
                 let report = self.planner.compare_hashes(cluster).await.map_err(OperationError::MemberDown)?;
                 if !report.agrees_except(except) {
                     let incomplete = report.verdict == ConsistencyVerdict::Incomplete;
-                    let error = if incomplete { OperationError::MemberDown } else { OperationError::Verify };
-                    return Err(error(format!("{}. No alarm was disarmed", report.summary())));
+                    let error = if incomplete { OperationError::MemberDown } else { OperationError::Call };
+                    return Err(error(format!("{}. No alarm was disarmed", report.summary()).into()));
                 }
                 self.print(location, report.summary());
                 Ok(())
@@ -52,7 +52,7 @@ impl StepExecutor {
         member: &MemberTarget,
     ) -> Result<(MemberClient, MemberStatus), OperationError> {
         let client = self.planner.client(cluster, member).await;
-        let client = client.map_err(|reason| OperationError::MemberDown(format!("{}: {reason}", member.name)))?;
+        let client = client.map_err(|reason| OperationError::MemberDown(CallError::context(&member.name, reason)))?;
         let status = client.status(DEADLINE).await.map_err(etcd_error(member, "read the status"))?.status;
         Ok((client, status))
     }
@@ -92,7 +92,7 @@ impl StepExecutor {
         if let Some((id, data_dir)) = member.host.as_ref().zip(data_dir) {
             let host = self.planner.connect(id, name).await?;
             let free = space::free_bytes(&host, data_dir).await;
-            let free = free.map_err(|reason| OperationError::MemberDown(format!("{name}: {reason}")))?;
+            let free = free.map_err(|reason| OperationError::MemberDown(CallError::context(name, reason)))?;
             let needed = space::space_for_copy(before.db_size_in_use.0);
             if free < needed {
                 return Err(OperationError::Verify(format!(
@@ -181,7 +181,7 @@ fn deadline_for(status: &MemberStatus) -> Duration {
 fn etcd_error(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> OperationError + use<> {
     let prefix = format!("{}: cannot {action}", member.name);
     move |error| match error.is_transient() {
-        true => OperationError::MemberDown(format!("{prefix}: {error}")),
+        true => OperationError::MemberDown(CallError::context(&prefix, error)),
         false => OperationError::Verify(format!("{prefix}: {error}")),
     }
 }

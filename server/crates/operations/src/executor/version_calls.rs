@@ -2,7 +2,7 @@
 
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation, VersionState, downgrade_command, minor_version};
-use crate::error::OperationError;
+use crate::error::{CallError, OperationError};
 use futures::future::join_all;
 use quorate_domain::etcd::version::Version;
 use quorate_etcd::{EtcdError, MemberClient, Versions};
@@ -43,7 +43,8 @@ impl StepExecutor {
             VersionState::Gates { member, gates } => {
                 let client = self.client_by_name(cluster, member).await.map_err(OperationError::MemberDown)?;
                 let reported = client.feature_gates(DEADLINE).await;
-                let reported = reported.map_err(|error| OperationError::MemberDown(format!("{member}: {error}")))?;
+                let reported =
+                    reported.map_err(|error| OperationError::MemberDown(CallError::context(member, error)))?;
                 let wrong = gates.iter().find(|(name, enabled)| reported.get(name) != Some(enabled));
                 wrong.map_or(Ok(()), |(name, enabled)| Err(format!("{member} does not report {name}={enabled}")))
             }
@@ -88,22 +89,22 @@ impl StepExecutor {
         Ok(())
     }
 
-    async fn versions(&self, cluster: &ClusterTarget, member: &str) -> Result<Versions, String> {
+    async fn versions(&self, cluster: &ClusterTarget, member: &str) -> Result<Versions, CallError> {
         let client = self.client_by_name(cluster, member).await?;
-        client.versions(DEADLINE).await.map_err(|error| format!("{member}: {error}"))
+        client.versions(DEADLINE).await.map_err(|error| CallError::context(member, error))
     }
 
-    async fn client_by_name(&self, cluster: &ClusterTarget, name: &str) -> Result<MemberClient, String> {
+    async fn client_by_name(&self, cluster: &ClusterTarget, name: &str) -> Result<MemberClient, CallError> {
         let member = cluster.members.iter().find(|member| member.name == name);
         let member = member.ok_or_else(|| format!("{name} is not a member of {}", cluster.name))?;
-        self.planner.client(cluster, member).await.map_err(|reason| format!("{name}: {reason}"))
+        self.planner.client(cluster, member).await.map_err(|error| CallError::context(name, error))
     }
 }
 
 /// Converts the error of a request that is safe to repeat.
 fn retryable_error(error: EtcdError) -> OperationError {
     if error.is_transient() {
-        OperationError::MemberDown(error.to_string())
+        OperationError::MemberDown(error.into())
     } else {
         OperationError::Verify(error.to_string())
     }

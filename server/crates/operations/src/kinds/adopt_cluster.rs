@@ -33,7 +33,7 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
     if !errors.is_empty() {
         return Err(PlanError::Invalid(errors));
     }
-    if planner.inventory.cluster_name_exists(&params.name).await? {
+    if planner.clusters.cluster_name_exists(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
@@ -56,26 +56,18 @@ fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Pl
     let location = LaneLocation::Cluster { name: params.name.clone() };
     let hosts = inspection.members.iter().filter_map(|m| m.host.as_ref());
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!(
-            "Adopt {}: {}, etcd {version}",
-            params.name,
-            pluralize(inspection.members.len() as u64, "member")
-        ),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        cluster: None,
         cluster_name: params.name.clone(),
         hosts: hosts.clone().map(|host| host.id.clone()).collect::<BTreeSet<_>>().into_iter().collect(),
         steps: vec![Step::new("register", REGISTER_TITLE, vec![Lane::new(location, register)])],
         checks,
         warnings: warnings(inspection, scheme),
-        notes: Vec::new(),
-        point_of_no_return: None,
         expected_seconds: 1,
-        class: KIND.traits().class,
-        confirm: None,
         logins: hosts.map(login).collect(),
+        ..Plan::new(
+            KIND,
+            format!("Adopt {}: {}, etcd {version}", params.name, pluralize(inspection.members.len() as u64, "member")),
+            serde_json::to_value(params)?,
+        )
     })
 }
 

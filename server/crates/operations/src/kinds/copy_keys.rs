@@ -5,7 +5,7 @@ use super::import_keys::{add_forecast, forecast_at, put_steps};
 use crate::bulk::{self, ImportForecast, PrefixScan, RecordOrigin};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::load_record;
 use crate::plan::Plan;
 use quorate_domain::clusters::ClusterRecord;
@@ -18,13 +18,13 @@ const KIND: OperationKind = OperationKind::CopyKeys;
 
 struct CopyPreview {
     source: PrefixScan,
-    forecast: Result<ImportForecast, String>,
+    forecast: Result<ImportForecast, CallError>,
 }
 
 pub(super) async fn plan(planner: &Planner, mut params: CopyKeysParams) -> Result<Plan, PlanError> {
     validate(&params)?;
     let to = load_record(planner, &params.cluster).await?;
-    let from = planner.inventory.cluster(&params.from).await?;
+    let from = planner.clusters.cluster(&params.from).await?;
     let from = from.ok_or_else(|| PlanError::field("from", format!("Cluster {} not found", params.from)))?;
     let source = ClusterTarget::from(&from);
     let revision = params.revision.map(|revision| revision.0);
@@ -58,7 +58,7 @@ fn build_plan(
     to: &ClusterRecord,
     from: &ClusterRecord,
     mut params: CopyKeysParams,
-    preview: Result<CopyPreview, String>,
+    preview: Result<CopyPreview, CallError>,
 ) -> Result<Plan, PlanError> {
     let (source, forecast) = match preview {
         Ok(CopyPreview { source, forecast }) => (source, forecast),
@@ -73,7 +73,7 @@ fn build_plan(
         purpose: "taken by copy_keys".into(),
     };
     let (target, mode) = (ClusterTarget::from(to), params.mode);
-    let params_json = serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?;
+    let params_json = serde_json::to_value(&params)?;
     // The title omits the source, because users of this cluster may have no access to it.
     let title = format!("{}: copy keys", to.name);
     let mut plan = bulk::plan(KIND, to, title, params_json);

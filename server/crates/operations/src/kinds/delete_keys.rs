@@ -3,7 +3,7 @@
 use crate::bulk::{self, PrefixScan};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::load_record;
 use crate::plan::Plan;
 use quorate_domain::clusters::ClusterRecord;
@@ -26,7 +26,7 @@ pub(super) async fn plan(planner: &Planner, params: DeleteKeysParams) -> Result<
 fn build_plan(
     record: &ClusterRecord,
     mut params: DeleteKeysParams,
-    scan: Result<PrefixScan, String>,
+    scan: Result<PrefixScan, CallError>,
 ) -> Result<Plan, PlanError> {
     let (checks, keys) = match &scan {
         Ok(scan) => {
@@ -37,7 +37,7 @@ fn build_plan(
     };
     let (target, prefix) = (ClusterTarget::from(record), params.prefix.clone());
     let revision = params.revision.unwrap_or_default();
-    let params = serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?;
+    let params = serde_json::to_value(&params)?;
     // The title omits the prefix, because it goes to the audit log, where key names may have to be redacted.
     let mut plan = bulk::plan(KIND, record, format!("{}: delete keys", record.name), params);
     let backup = KeysCall::Export {
@@ -83,7 +83,7 @@ pub(crate) mod tests {
     use quorate_domain::keys::Key;
     use quorate_domain::operations::plan::Verdict;
 
-    fn plan_with(prefix: &str, scan: Result<PrefixScan, String>) -> Plan {
+    fn plan_with(prefix: &str, scan: Result<PrefixScan, CallError>) -> Plan {
         let record = sample::context(3, &[]).record;
         let params = DeleteKeysParams { cluster: record.id.clone(), prefix: Key::raw(prefix), revision: None };
         super::build_plan(&record, params, scan).expect("a plan")

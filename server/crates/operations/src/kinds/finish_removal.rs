@@ -3,13 +3,13 @@
 //! Only the removed member's installation is changed. An etcd that may belong to another cluster, or has rejoined this
 //! one, is left for the user to decide.
 
-use super::restore_in_place::settings;
 use crate::config::{ConfigFile, MemberConfig};
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, HostCleanup, LaneLocation};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
+use crate::restoring::settings;
 use crate::service;
 use crate::steps::ReversibleActions;
 use crate::steps::retire::Retirement;
@@ -53,8 +53,8 @@ enum MembershipStatus {
 
 pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Result<Plan, PlanError> {
     let task_not_found = || PlanError::field("task", format!("Task {} no longer exists", params.task));
-    let task = planner.inventory.host_task(&params.task).await?.ok_or_else(task_not_found)?;
-    let host = planner.inventory.host(&task.host).await?.ok_or_else(task_not_found)?;
+    let task = planner.host_tasks.host_task(&params.task).await?.ok_or_else(task_not_found)?;
+    let host = planner.hosts.host(&task.host).await?.ok_or_else(task_not_found)?;
     let cleanup = HostCleanup::from(&task);
     let (resolved_task, membership) =
         tokio::join!(with_discovered_layout(planner, &host, task.clone()), membership_status(planner, &task));
@@ -69,7 +69,7 @@ pub(super) async fn plan(planner: &Planner, params: FinishRemovalParams) -> Resu
     if let Ok(state) = &mut state
         && task.fences_member
     {
-        state.earlier_tokens = planner.inventory.earlier_cluster_tokens(&task).await?;
+        state.earlier_tokens = planner.host_tasks.earlier_cluster_tokens(&task).await?;
     }
     let membership = membership?;
     build_plan(&params, &task, cleanup, &host, &state, &membership)
@@ -80,7 +80,7 @@ fn build_plan(
     task: &HostTask,
     cleanup: HostCleanup,
     host: &HostSummary,
-    state: &Result<LeftoverState, String>,
+    state: &Result<LeftoverState, CallError>,
     membership: &MembershipStatus,
 ) -> Result<Plan, PlanError> {
     let location = LaneLocation::for_host(host);
@@ -97,13 +97,7 @@ fn build_plan(
     let retirement = Lane { diagnose: vec![service().log_tail()], ..Lane::new(location.clone(), retirement) };
     let host_suffix = if task.member == host.name { String::new() } else { format!(" on {}", host.name) };
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("{}: finish the removal of {}{host_suffix}", task.cluster_name, task.member),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
         // Claim only the host, so that operations on the cluster do not wait for a former member.
-        cluster: None,
-        cluster_name: String::new(),
         hosts: vec![host.id.clone()],
         steps: vec![
             Step::new("lay_to_rest", "Stop and disable etcd, and move its data aside", vec![retirement]),
@@ -115,22 +109,23 @@ fn build_plan(
             membership.check(task),
             identity_check(task, host, state),
         ],
-        warnings: Vec::new(),
         notes: vec![
             "The data is moved aside on the host, not deleted. Binaries and configuration are kept.".into(),
             format!("A user confirmed the removal of {} from {}.", task.member, task.cluster_name),
         ],
         // A removed member must never be started again, so there is no rollback.
         point_of_no_return: Some(0),
-        expected_seconds: 5,
-        class: KIND.traits().class,
-        confirm: None,
         logins: vec![login(host)],
+        ..Plan::new(
+            KIND,
+            format!("{}: finish the removal of {}{host_suffix}", task.cluster_name, task.member),
+            serde_json::to_value(params)?,
+        )
     })
 }
 
 /// The task with its member's layout, which is discovered now if the host was registered after the adoption.
-async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: HostTask) -> Result<HostTask, String> {
+async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: HostTask) -> Result<HostTask, CallError> {
     if task.layout.check_controllable().is_ok() && !task.data_dir.is_empty() {
         return Ok(task);
     }
@@ -139,11 +134,11 @@ async fn with_discovered_layout(planner: &Planner, host: &HostSummary, task: Hos
     Ok(HostTask { layout, data_dir, ..task })
 }
 
-async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<LeftoverState, String> {
-    let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
-    let status = service::of(&task.layout).status(&connection).await.map_err(|error| error.to_string())?;
+async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) -> Result<LeftoverState, CallError> {
+    let connection = planner.connect(&host.id, &host.name).await?;
+    let status = service::of(&task.layout).status(&connection).await?;
     let test_data = Command::new(["test", "-e", &format!("{}/member", task.data_dir)]).root().deadline(DEADLINE);
-    let has_data = connection.run(test_data).await.map_err(|error| error.to_string())?.status == 0;
+    let has_data = connection.run(test_data).await?.status == 0;
     let config = match status.presence {
         SurvivorState::Absent => None,
         _ => Some(MemberConfig::read(&connection, &task.layout.unit).await?),
@@ -153,13 +148,13 @@ async fn inspect_host(planner: &Planner, host: &HostSummary, task: &HostTask) ->
 
 /// Checks whether the member has rejoined the cluster outside the console.
 async fn membership_status(planner: &Planner, task: &HostTask) -> Result<MembershipStatus, PlanError> {
-    let Some(record) = planner.inventory.cluster(&task.cluster).await? else { return Ok(MembershipStatus::Unmanaged) };
+    let Some(record) = planner.clusters.cluster(&task.cluster).await? else { return Ok(MembershipStatus::Unmanaged) };
     Ok(match planner.observe(&ClusterTarget::from(&record)).await {
         Ok(observation) if observation.list.members.iter().any(|m| m.peer_urls.contains(&task.peer_url)) => {
             MembershipStatus::Rejoined
         }
         Ok(_) => MembershipStatus::NotMember,
-        Err(reason) => MembershipStatus::Unknown(reason),
+        Err(reason) => MembershipStatus::Unknown(reason.to_string()),
     })
 }
 
@@ -188,10 +183,10 @@ impl MembershipStatus {
     }
 }
 
-fn contact_check(host: &HostSummary, state: &Result<LeftoverState, String>) -> Check {
+fn contact_check(host: &HostSummary, state: &Result<LeftoverState, CallError>) -> Check {
     let (verdict, message) = match state {
-        Ok(_) => (Verdict::Pass, "reachable"),
-        Err(reason) => (Verdict::Fail, reason.as_str()),
+        Ok(_) => (Verdict::Pass, "reachable".to_owned()),
+        Err(reason) => (Verdict::Fail, reason.to_string()),
     };
     Check::new("contact", &host.name, verdict, message, "The console retries until the host is back online")
 }
@@ -212,7 +207,7 @@ fn free_host_check(host: &HostSummary) -> Check {
 }
 
 /// Checks that the etcd installation on the host is the removed member's.
-fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverState, String>) -> Check {
+fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverState, CallError>) -> Check {
     let advice = "Check the host manually. Stop etcd if it is the removed member, then discard this task";
     let check = |verdict, message: String| Check::new("whose_etcd", &host.name, verdict, message, advice);
     let Ok(state) = state else { return check(Verdict::Fail, "cannot inspect the host".into()) };

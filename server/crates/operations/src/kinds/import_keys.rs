@@ -3,7 +3,7 @@
 use crate::bulk::{self, ImportForecast, RecordOrigin};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, KeyFileRef, KeysCall};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::load_record;
 use crate::plan::{Plan, Step};
 use quorate_domain::clusters::ClusterRecord;
@@ -16,7 +16,7 @@ const KIND: OperationKind = OperationKind::ImportKeys;
 
 pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Result<Plan, PlanError> {
     let record = load_record(planner, &params.cluster).await?;
-    let stored = planner.inventory.key_file(&params.file).await.map_err(|message| PlanError::field("file", message))?;
+    let stored = planner.key_files.key_file(&params.file).await.map_err(|message| PlanError::field("file", message))?;
     let Some(stored) = stored.filter(|stored| stored.file.cluster == params.cluster) else {
         let message = format!("File {} not found for this cluster", params.file);
         return Err(PlanError::field("file", message));
@@ -36,11 +36,11 @@ pub(super) async fn plan(planner: &Planner, mut params: ImportKeysParams) -> Res
 fn build_plan(
     record: &ClusterRecord,
     params: &ImportKeysParams,
-    forecast: Result<ImportForecast, String>,
+    forecast: Result<ImportForecast, CallError>,
 ) -> Result<Plan, PlanError> {
     let target = ClusterTarget::from(record);
     let file = KeyFileRef::Stored(params.file.clone());
-    let params_json = serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?;
+    let params_json = serde_json::to_value(params)?;
     let mut plan = bulk::plan(KIND, record, format!("{}: import keys", record.name), params_json);
     plan.steps = put_steps(KIND, &target, file, params.mode, params.revision);
     add_forecast(&mut plan, forecast);
@@ -54,7 +54,7 @@ pub(super) async fn forecast_at(
     origin: &RecordOrigin,
     mode: ImportMode,
     revision: &mut Option<JsonU64>,
-) -> Result<ImportForecast, String> {
+) -> Result<ImportForecast, CallError> {
     let pinned = match *revision {
         Some(revision) => revision,
         None => JsonU64(planner.revision(target).await?),
@@ -80,7 +80,7 @@ pub(super) fn put_steps(
 }
 
 /// Adds the forecast's checks, warnings and notes to the plan.
-pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, String>) {
+pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, CallError>) {
     match forecast {
         Ok(forecast) => {
             plan.checks.extend(forecast.checks());
@@ -100,7 +100,7 @@ pub(crate) mod tests {
     use quorate_domain::KeyFileId;
     use quorate_domain::keys::Key;
 
-    fn plan_for(forecast: Result<ImportForecast, String>) -> Plan {
+    fn plan_for(forecast: Result<ImportForecast, CallError>) -> Plan {
         let record = sample::context(3, &[]).record;
         let (cluster, file) = (record.id.clone(), KeyFileId::from_random([3; 10]));
         let params = ImportKeysParams {

@@ -32,22 +32,15 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     checks.extend(backup_check(planner, &params).await);
     let target = target(&params);
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: title(&params),
-        cluster: None,
         cluster_name: params.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
         steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
         checks,
         warnings: warnings(&params, &release),
         notes: notes(&params).collect(),
-        point_of_no_return: None,
         expected_seconds: if params.source == BinarySource::Installed { 8 } else { 15 },
-        class: KIND.traits().class,
-        confirm: None,
         logins: hosts.iter().map(login).collect(),
-        params: serde_json::to_value(&params).map_err(|e| PlanError::Malformed(e.to_string()))?,
+        ..Plan::new(KIND, title(&params), serde_json::to_value(&params)?)
     })
 }
 
@@ -69,7 +62,7 @@ pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<
     let blueprints = vec![Blueprint::standard(&params.data_dir); hosts.len()];
     let survey = provision::survey_hosts(planner, &params, &hosts, blueprints).await;
     let params = complete_params(planner, params, &hosts, &survey)?;
-    if planner.inventory.cluster_name_exists(&params.name).await? {
+    if planner.clusters.cluster_name_exists(&params.name).await? {
         let message = format!("A cluster named {} already exists. Choose another name", params.name);
         return Err(PlanError::field("name", message));
     }
@@ -82,7 +75,7 @@ pub(super) async fn backup_check(planner: &Planner, params: &InstallParams) -> O
     if !params.daily_backup {
         return None;
     }
-    let problem = planner.inventory.backup_storage_problem().await?;
+    let problem = planner.snapshots.backup_storage_problem().await?;
     let advice = "Add or repair backup storage on the Backups page. Otherwise, the cluster gets no daily snapshots";
     Some(Check::new("daily_backup", "", Verdict::Warn, problem, advice))
 }
@@ -104,11 +97,11 @@ fn complete_params(
 ) -> Result<InstallParams, PlanError> {
     provision::fill_member_defaults(&mut params.members, hosts, survey);
     if params.download_url.is_empty() {
-        params.download_url = planner.inventory.download_url();
+        params.download_url = planner.environment.download_url();
     }
     params.download_url = params.download_url.trim_end_matches('/').to_owned();
     if params.token.is_empty() {
-        params.token = format!("{}-{}", params.name, hex::encode(&planner.inventory.random()[..4]));
+        params.token = format!("{}-{}", params.name, hex::encode(&planner.environment.random()[..4]));
     }
     if params.snapshot_count.is_none() {
         params.snapshot_count = u32::try_from(params.version.default_snapshot_count()).ok();
@@ -237,22 +230,14 @@ pub(crate) mod tests {
         let release = ResolvedRelease::of_archive(&params, Arch::Amd64, "ab12");
         let target = target(&params);
         Plan {
-            kind: KIND.name().into(),
-            kind_version: KIND.traits().version,
-            title: title(&params),
-            cluster: None,
             cluster_name: params.name.clone(),
             hosts: hosts.iter().map(|h| h.id.clone()).collect(),
             steps: steps::build(&params, &Provision::new(&params, &hosts, &survey, &release), &target),
             checks: survey.checks(&params, &hosts),
             warnings: warnings(&params, &release),
-            notes: Vec::new(),
-            point_of_no_return: None,
             expected_seconds: 15,
-            class: KIND.traits().class,
-            confirm: None,
             logins: hosts.iter().map(login).collect(),
-            params: serde_json::to_value(&params).expect("json"),
+            ..Plan::new(KIND, title(&params), serde_json::to_value(&params).expect("json"))
         }
     }
 

@@ -7,16 +7,15 @@
 //!
 //! The restore steps are shared with `restore_in_place`.
 
-use super::restore_in_place::inspect::{HostInspection, MemberHost};
-use super::restore_in_place::settings::open_and_closed_configs;
-use super::restore_in_place::{MemberRestore, RestorePlanBuilder, unusable_config};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, HostCleanup, MemberTarget, SnapshotRef};
 use crate::error::PlanError;
 use crate::membership;
 use crate::plan::Plan;
 use crate::provision::login;
-use crate::restoring::{self, InheritedAlarms, smallest_quota};
+use crate::restoring::inspect::{HostInspection, MemberHost};
+use crate::restoring::settings::open_and_closed_configs;
+use crate::restoring::{self, InheritedAlarms, MemberRestore, RestorePlanBuilder, smallest_quota, unusable_config};
 use crate::service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS};
 use crate::steps::binaries::Release;
 use crate::steps::rescue::RecoveryEtcd;
@@ -62,7 +61,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
         && let (Some(arch), Some(version)) =
             (report.archs.get(host), report.inspection(host).and_then(|inspection| inspection.etcd_version))
     {
-        inputs.release = inspect::newest_patch(&planner.inventory.download_url(), version, *arch).await;
+        inputs.release = inspect::newest_patch(&planner.environment.download_url(), version, *arch).await;
     }
     let source_revision = match &inputs.snapshot {
         Some(snapshot) => snapshot.revision,
@@ -148,7 +147,7 @@ fn disposition<'a>(report: &'a SurvivorReport, member: &ClusterMemberRecord) -> 
         return MemberDisposition::Excluded(member_host, format!("cannot read its data: {reason}"));
     }
     match &member_host.inspection {
-        Err(reason) => MemberDisposition::Excluded(member_host, reason.clone()),
+        Err(reason) => MemberDisposition::Excluded(member_host, reason.to_string()),
         Ok(inspection) if inspection.owner.is_empty() => {
             MemberDisposition::Excluded(member_host, format!("{} not found", member.data_dir))
         }
@@ -267,14 +266,9 @@ fn build_plan(
         members_before: &record.members,
         members_after: included,
     };
-    let (steps, point_of_no_return) = builder.build().map_err(PlanError::Malformed)?;
+    let (steps, point_of_no_return) =
+        builder.build().map_err(|reason| PlanError::field("params", format!("Invalid parameters: {reason}")))?;
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("Recover {} from {}", record.name, checks::describe_source(source, report, inputs)),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        cluster: Some(record.id.clone()),
-        cluster_name: record.name.clone(),
         hosts,
         steps,
         checks,
@@ -282,9 +276,14 @@ fn build_plan(
         notes: checks::notes(params, &builder),
         point_of_no_return: Some(point_of_no_return),
         expected_seconds: 60,
-        class: KIND.traits().class,
         confirm: Some(record.name.clone()),
         logins,
+        ..Plan::new(
+            KIND,
+            format!("Recover {} from {}", record.name, checks::describe_source(source, report, inputs)),
+            serde_json::to_value(params)?,
+        )
+        .for_cluster(record)
     })
 }
 

@@ -1,12 +1,12 @@
 //! Removes a member: transfers leadership, removes it from etcd, stops it, moves its data aside and updates the other
 //! members' configuration. The member is stopped only after etcd has accepted the removal.
 
-use super::restore_in_place::settings::wal_dir;
 use crate::context::Planner;
 use crate::effect::{Action, ClusterUpdate, Effect, HostCleanup, MemberCall};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::{Lane, Plan, Step};
+use crate::restoring::settings::wal_dir;
 use crate::shell::command_line;
 use crate::steps::ReversibleActions;
 use crate::steps::retire::Retirement;
@@ -198,10 +198,10 @@ fn host_check(member: &ClusterMember) -> Option<Check> {
             (Err(reason), _) if member.host.is_some() => {
                 let later =
                     "When its host is back online, the console stops and disables etcd and moves the data aside";
-                (reason.clone(), format!("{still_removed}. {later}"))
+                (reason.to_string(), format!("{still_removed}. {later}"))
             }
             (Err(reason), _) => (
-                reason.clone(),
+                reason.to_string(),
                 format!(
                     "{still_removed}. When its host is back online, run this command on it: {}",
                     command_line(&member.service().retire_command().argv)

@@ -2,13 +2,13 @@
 //!
 //! A member is removed and added again on the same host. With its old ID and an empty WAL it would forget its votes.
 
-use super::restore_in_place::settings::{data_dir, wal_dir};
 use crate::config::{MemberConfig, SettingChange};
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, Effect, MemberCall, MemberRef, SpaceCall};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember, PlanningContext, alarms};
 use crate::plan::{Lane, Plan, Step};
+use crate::restoring::settings::{data_dir, wal_dir};
 use crate::space::{self, FreeDiskSpace};
 use crate::steps::ReversibleActions;
 use crate::steps::retire::Retirement;

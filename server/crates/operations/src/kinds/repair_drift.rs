@@ -149,7 +149,8 @@ pub(crate) mod tests {
         let mut settings = context.members[2].config.as_ref().expect("read").settings().clone();
         settings.remove("quota-backend-bytes");
         let changes: Vec<_> = settings.iter().map(|(name, value)| (name.as_str(), Some(value.clone()))).collect();
-        context.members[2].config = MemberConfig::from_environment("ETCDCTL_USER=root:hunter2\n").with(&changes);
+        context.members[2].config =
+            Ok(MemberConfig::from_environment("ETCDCTL_USER=root:hunter2\n").with(&changes).expect("valid changes"));
         let inspection = DriftInspection::new(context, services);
         let report = inspection.member(2);
         assert_eq!(report.drift.iter().map(|d| d.subject.as_str()).collect::<Vec<_>>(), ["quota-backend-bytes"]);

@@ -9,22 +9,19 @@ use crate::error::PlanError;
 use crate::membership;
 use crate::plan::Plan;
 use crate::provision::login;
-use crate::restoring::{self, InheritedAlarms, smallest_quota};
+use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
+use crate::restoring::{
+    self, InheritedAlarms, MemberRestore, RestorePlanBuilder, members_check, settings, smallest_quota,
+    unregistered_host_check, unusable_config,
+};
 use crate::service::STOP_SECONDS;
 use crate::steps::restore::RestoreSpec;
-use inspect::{HostInspection, LiveStatus, MemberHost};
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::plural::all_members_stop;
-
-pub(super) mod inspect;
-pub(super) mod settings;
-mod steps;
-
-pub(super) use steps::{MemberRestore, RestorePlanBuilder, content_guard, ports};
 
 const KIND: OperationKind = OperationKind::RestoreInPlace;
 
@@ -102,12 +99,6 @@ fn build_plan(
     };
     let (steps, point_of_no_return) = builder.build(&snapshot_ref, has_checksum);
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("Restore {} from {}", record.name, snapshot.name),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        cluster: Some(record.id.clone()),
-        cluster_name: record.name.clone(),
         hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
         checks,
@@ -115,9 +106,10 @@ fn build_plan(
         notes: restoring::bump_note(params.bump).into_iter().collect(),
         point_of_no_return: Some(point_of_no_return),
         expected_seconds: 30,
-        class: KIND.traits().class,
         confirm: Some(record.name.clone()),
         logins: member_hosts.iter().map(|member_host| login(&member_host.host)).collect(),
+        ..Plan::new(KIND, format!("Restore {} from {}", record.name, snapshot.name), serde_json::to_value(params)?)
+            .for_cluster(record)
     })
 }
 
@@ -140,50 +132,6 @@ fn restore_spec<'a>(
     }
 }
 
-pub(super) fn unusable_config(member: &str, reason: String) -> Check {
-    let advice = "Repair the member's configuration first. The member page shows the drift";
-    Check::new("etcd_conf", member, Verdict::Fail, reason, advice)
-}
-
-pub(super) fn unregistered_host_check(name: &str) -> Check {
-    let (message, advice) = ("host not registered", "Add the member's host. A restore must include all members");
-    Check::new("contact", name, Verdict::Fail, message, advice)
-}
-
-/// Checks that the member list matches the inventory, because the restored cluster has exactly the inventory's members.
-pub(super) fn members_check(record: &ClusterRecord, live: &LiveStatus) -> Check {
-    let names: Vec<&str> = record.members.iter().map(|m| m.name.as_str()).collect();
-    let (verdict, message, advice) = match &live.observation {
-        Err(_) if live.revision.is_none() => (
-            Verdict::Warn,
-            format!("no member is reachable; the inventory lists {}", names.join(", ")),
-            "Make sure that this member list is complete and that no other member of this cluster is running",
-        ),
-        Err(reason) => (
-            Verdict::Warn,
-            format!("{reason}; the inventory lists {}", names.join(", ")),
-            "Make sure that this member list is complete and that no other member of this cluster is running",
-        ),
-        Ok(observation) => {
-            let expected = |urls: &[String]| record.members.iter().any(|m| urls.contains(&m.peer_url));
-            let unexpected = observation.list.members.iter().filter(|m| !expected(&m.peer_urls)).count();
-            let missing = record
-                .members
-                .iter()
-                .filter(|m| !observation.list.members.iter().any(|l| l.peer_urls.contains(&m.peer_url)));
-            match unexpected + missing.count() {
-                0 => (Verdict::Pass, format!("member list confirmed by a quorum: {}", names.join(", ")), ""),
-                _ => (
-                    Verdict::Fail,
-                    format!("the cluster's member list differs from the inventory ({})", names.join(", ")),
-                    "Update the inventory first: open the cluster page and adopt the current members",
-                ),
-            }
-        }
-    };
-    Check::new("expected_members", "", verdict, message, advice)
-}
-
 fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump) -> Vec<Check> {
     let name = &member_host.host.name;
     let check = |key: &str, verdict, message: String, advice: &str| Check::new(key, name, verdict, message, advice);
@@ -192,7 +140,7 @@ fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump
         Err(reason) => {
             let advice =
                 "A restore must include all members. Fix this problem, or use quorum recovery without this member";
-            return vec![check("contact", Verdict::Fail, reason.clone(), advice)];
+            return vec![check("contact", Verdict::Fail, reason.to_string(), advice)];
         }
     };
     let state = if inspection.running { "reachable; etcd is running" } else { "reachable; etcd is not running" };

@@ -2,14 +2,13 @@
 //! the first start and every member is verified against the snapshot before registration.
 
 use super::install_cluster;
-use super::restore_in_place::content_guard;
 use crate::certificates;
 use crate::context::Planner;
 use crate::effect::{AuthCall, ClusterTarget, Condition, Effect, LaneLocation, SnapshotWork};
 use crate::error::PlanError;
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::{Provision, ProvisionHost, ResolvedRelease, Survey, SurveyedHost, login, same_machine_checks};
-use crate::restoring::{self, InheritedAlarms};
+use crate::restoring::{self, InheritedAlarms, content_guard};
 use crate::steps::restore::RestoreSpec;
 use crate::steps::{ReversibleActions, accounts, binaries};
 use futures::future::join_all;
@@ -30,7 +29,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RestoreNewParams) -> Res
         install_cluster::inspect(planner, params.install).await.map_err(|error| prefix_fields("install", error))?;
     restoring::fill_in_bump(planner, &mut params.bump, snapshot.revision, snapshot.cluster.as_ref(), None).await?;
     params.install = inspection.params.clone();
-    let clusters = planner.inventory.all_clusters().await?;
+    let clusters = planner.clusters.all_clusters().await?;
     let login = source_login(planner, &snapshot, &clusters).await;
     let mut plan =
         build_plan(&params, &inspection.hosts, &inspection.survey, &inspection.release, &snapshot, &clusters, login)?;
@@ -50,7 +49,7 @@ async fn source_login<'c>(
 ) -> Option<&'c SecretId> {
     let source = clusters.iter().find(|cluster| Some(&cluster.id) == snapshot.cluster.as_ref())?;
     let id = source.access.as_ref()?;
-    planner.inventory.credentials(id).await.ok()?.login().is_some().then_some(id)
+    planner.secrets.credentials(id).await.ok()?.login().is_some().then_some(id)
 }
 
 /// `None` for an unreachable host, which another check reports.
@@ -106,22 +105,19 @@ fn build_plan(
     let mut warnings = install_cluster::warnings(install, release);
     warnings.extend(restoring::bump_warning(params.bump));
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("Restore {} into the new cluster {}", snapshot.name, install.name),
-        cluster: None,
         cluster_name: install.name.clone(),
         hosts: hosts.iter().map(|h| h.id.clone()).collect(),
         steps: steps(params, &Provision::new(install, hosts, survey, release), &target, snapshot, source_login),
         checks,
         warnings,
         notes: install_cluster::notes(install).chain(restoring::bump_note(params.bump)).collect(),
-        point_of_no_return: None,
         expected_seconds: 30,
-        class: KIND.traits().class,
-        confirm: None,
         logins: hosts.iter().map(login).collect(),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
+        ..Plan::new(
+            KIND,
+            format!("Restore {} into the new cluster {}", snapshot.name, install.name),
+            serde_json::to_value(params)?,
+        )
     })
 }
 

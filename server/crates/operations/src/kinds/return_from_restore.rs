@@ -1,8 +1,6 @@
 //! Reverts an in-place restore after the cluster was opened to clients. The data that the restore moved aside is moved
 //! back, and the current data is moved aside in turn.
 
-use super::restore_in_place::inspect::{self, HostInspection, LiveStatus, MemberHost};
-use super::restore_in_place::{members_check, ports, unregistered_host_check};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{Action, ClusterTarget, ClusterUpdate, Effect, LaneLocation, SnapshotWork};
@@ -10,6 +8,8 @@ use crate::error::PlanError;
 use crate::membership;
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
+use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
+use crate::restoring::{members_check, ports, unregistered_host_check};
 use crate::service::{self, Service};
 use crate::steps::restore::{self, RestoreSpec};
 use crate::steps::{ReversibleActions, current_and_legacy, restored_revision_path};
@@ -102,22 +102,16 @@ fn build_plan(
     // Clients can write once the members start, and a rollback would silently lose those writes.
     let start_index = steps.iter().position(|step| step.key == "start").and_then(|index| u32::try_from(index).ok());
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("Revert the restore of {}", record.name),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        cluster: Some(record.id.clone()),
-        cluster_name: record.name.clone(),
         hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
         checks,
         warnings: warnings(record, live, revision),
-        notes: Vec::new(),
         point_of_no_return: start_index,
         expected_seconds: 20,
-        class: KIND.traits().class,
         confirm: Some(record.name.clone()),
         logins: member_hosts.iter().map(|member_host| login(&member_host.host)).collect(),
+        ..Plan::new(KIND, format!("Revert the restore of {}", record.name), serde_json::to_value(params)?)
+            .for_cluster(record)
     })
 }
 

@@ -37,7 +37,7 @@ struct LoginProbe {
 }
 
 pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Result<Plan, PlanError> {
-    let previous_keys = planner.inventory.previous_ssh_keys().await?;
+    let previous_keys = planner.hosts.previous_ssh_keys().await?;
     if params.finish && previous_keys.is_empty() {
         return Err(PlanError::field(
             "finish",
@@ -45,7 +45,7 @@ pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Resul
         ));
     }
     let (console_key_hosts, other_hosts): (Vec<_>, Vec<_>) =
-        planner.inventory.all_hosts().await?.into_iter().partition(|host| uses_console_key(host, &previous_keys));
+        planner.hosts.all_hosts().await?.into_iter().partition(|host| uses_console_key(host, &previous_keys));
     let due = console_key_hosts.into_iter().filter(|host| !params.finish || host.key.is_some());
     let probes = stream::iter(due).map(|host| async {
         let error = test_login(planner, &host).await.err().map(|error| error.to_string());
@@ -85,23 +85,14 @@ fn build_plan(
         checks.insert(0, Check::new("keys_before", "", Verdict::Fail, message, advice));
     }
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("{verb} the console's SSH key{host_count}"),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        cluster: None,
-        cluster_name: String::new(),
-        hosts: Vec::new(),
         // A deleted key cannot be restored.
         point_of_no_return: u32::try_from(steps.len()).ok().map(|steps| steps.saturating_sub(1)),
         steps,
         checks,
         warnings: warnings(params.finish),
         notes: notes(others),
-        expected_seconds: 5,
-        class: KIND.traits().class,
-        confirm: None,
         logins: reachable.into_iter().map(login).collect(),
+        ..Plan::new(KIND, format!("{verb} the console's SSH key{host_count}"), serde_json::to_value(params)?)
     })
 }
 

@@ -6,7 +6,7 @@ mod clients;
 use crate::certificates::credentials_id;
 use crate::context::Planner;
 use crate::effect::{Action, AuthCall, ClusterTarget, ClusterUpdate, Effect, LaneLocation};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::{self, PlanningContext};
 use crate::observe::Observation;
 use crate::plan::{Lane, Plan, Step};
@@ -43,7 +43,7 @@ impl Planner {
         &self,
         cluster: &ClusterTarget,
         observation: &Observation,
-    ) -> Result<MemberClient, String> {
+    ) -> Result<MemberClient, CallError> {
         let leader = observation
             .roster
             .leader
@@ -53,23 +53,23 @@ impl Planner {
     }
 }
 
-async fn read_facts(planner: &Planner, context: &PlanningContext, enabling: bool) -> Result<Facts, String> {
+async fn read_facts(planner: &Planner, context: &PlanningContext, enabling: bool) -> Result<Facts, CallError> {
     let target = context.target();
-    let client = planner.leader_client(&target, context.observation.as_ref().map_err(String::clone)?).await?;
-    let auth = client.auth_state().await.map_err(|error| error.to_string())?;
+    let client = planner.leader_client(&target, context.observation.as_ref().map_err(Clone::clone)?).await?;
+    let auth = client.auth_state().await?;
     if !enabling {
         return Ok(Facts { auth, ..Facts::default() });
     }
-    let clients = Clients::read(&client, planner.inventory.patroni_namespaces()).await;
+    let clients = Clients::read(&client, planner.environment.patroni_namespaces()).await;
     let plain = target.members.iter().any(|member| !member.client_url.starts_with("https:"));
     let withholds_password = plain && client.endpoint().access.has_tls();
     let login = client.login_user().map(str::to_owned);
-    Ok(Facts { auth, clients: clients.map_err(|error| error.to_string())?, login, withholds_password })
+    Ok(Facts { auth, clients: clients?, login, withholds_password })
 }
 
 fn build_plan(
     context: &PlanningContext,
-    facts: Result<Facts, String>,
+    facts: Result<Facts, CallError>,
     params: &AuthenticationParams,
 ) -> Result<Plan, PlanError> {
     let verb = if params.enabled { "enable" } else { "disable" };
@@ -186,7 +186,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    fn plan_for(enabled: bool, facts: Result<Facts, String>) -> Plan {
+    fn plan_for(enabled: bool, facts: Result<Facts, CallError>) -> Plan {
         let context = sample::context(3, &[]);
         let params = AuthenticationParams { cluster: context.record.id.clone(), enabled, token: "t-1".into() };
         build_plan(&context, facts, &params).expect("a plan")

@@ -11,7 +11,7 @@ use crate::certificates::{Side, TlsFiles, TrustFile};
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::{self, ClusterMember, PlanningContext};
 use crate::plan::Plan;
 use crate::provision::login;
@@ -75,7 +75,7 @@ impl TlsSurvey {
     /// Reads the hosts over SSH. If etcd does not respond, the members are taken from the inventory.
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, id).await?;
-        let pki = planner.inventory.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
+        let pki = planner.secrets.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
         let mut unreadable = Vec::new();
         let mut records =
             if context.observation.is_ok() { context.records_without(&[]) } else { context.record.members.clone() };
@@ -89,10 +89,10 @@ impl TlsSurvey {
         for (record, node) in records.into_iter().zip(results) {
             match node {
                 Ok(node) => nodes.push(node),
-                Err(reason) => unreadable.push((record.name, reason)),
+                Err(reason) => unreadable.push((record.name, reason.to_string())),
             }
         }
-        Ok(Self { context, nodes, unreadable, pki, now: planner.inventory.now() })
+        Ok(Self { context, nodes, unreadable, pki, now: planner.environment.now() })
     }
 
     /// The confirmed member, unless the cluster could not be observed.
@@ -156,8 +156,12 @@ impl TlsSurvey {
     }
 }
 
-async fn read_node(planner: &Planner, context: &PlanningContext, record: &ClusterMemberRecord) -> Result<Node, String> {
-    let host = planner.host_of(record).await.map_err(|error| error.to_string())?;
+async fn read_node(
+    planner: &Planner,
+    context: &PlanningContext,
+    record: &ClusterMemberRecord,
+) -> Result<Node, CallError> {
+    let host = planner.host_of(record).await?;
     let host = host.ok_or("its host is not registered")?;
     record.layout.check_controllable()?;
     let (connection, config) = match context.members.iter().find(|member| member.name() == record.name) {
@@ -166,7 +170,7 @@ async fn read_node(planner: &Planner, context: &PlanningContext, record: &Cluste
             (member.connection.clone().ok_or("its host is unreachable")?, member.config.clone()?)
         }
         None => {
-            let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+            let connection = planner.connect(&host.id, &host.name).await?;
             let config = MemberConfig::read(&connection, &record.layout.unit).await?;
             (connection, config)
         }

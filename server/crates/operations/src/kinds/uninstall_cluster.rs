@@ -4,14 +4,14 @@
 //! The user must confirm the outage. No data is deleted, and a rollback is possible until the TLS keys are deleted. No
 //! step needs quorum. An etcd that reports that it now belongs to another cluster is left running.
 
-use super::restore_in_place::settings::wal_dir;
 use crate::certificates::MANAGED_KEY;
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, Effect, LaneLocation, MemberTarget, NewCluster, Run};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::plan::{Lane, Plan, Step};
 use crate::provision::login;
+use crate::restoring::settings::wal_dir;
 use crate::shell::command_line;
 use crate::steps::ReversibleActions;
 use crate::steps::retire::Retirement;
@@ -37,7 +37,7 @@ const KIND: OperationKind = OperationKind::UninstallCluster;
 struct UninstallHost {
     member: ClusterMemberRecord,
     host: HostSummary,
-    host_access: Result<(), String>,
+    host_access: Result<(), CallError>,
     /// `None` if the configuration cannot be read, which does not prevent an uninstall.
     config: Option<MemberConfig>,
     /// The member list according to the etcd on this host. `None` if it does not respond.
@@ -56,9 +56,9 @@ pub(super) async fn plan(planner: &Planner, mut params: UninstallParams) -> Resu
     }
     let target = ClusterTarget::from(&record);
     let member_hosts = join_all(member_hosts.into_iter().map(async |(member, host)| {
-        let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string());
+        let connection = planner.connect(&host.id, &host.name).await.map_err(CallError::from);
         let (host_access, config) =
-            match connection.and_then(|connection| member.check_can_retire().map(|()| connection)) {
+            match connection.and_then(|connection| Ok(member.check_can_retire().map(|()| connection)?)) {
                 Ok(connection) => (Ok(()), MemberConfig::read(&connection, &member.layout.unit).await.ok()),
                 Err(reason) => (Err(reason), None),
             };
@@ -95,12 +95,6 @@ fn build_plan(
     steps.extend((!keys.is_empty()).then(|| Step::new("delete_keys", "Delete the members' private TLS keys", keys)));
     steps.push(Step::new("forget", "Remove the cluster from the console", vec![Lane::new(cluster, unregister)]));
     Ok(Plan {
-        kind: KIND.name().into(),
-        kind_version: KIND.traits().version,
-        title: format!("Uninstall {}", record.name),
-        params: serde_json::to_value(params).map_err(|e| PlanError::Malformed(e.to_string()))?,
-        cluster: Some(record.id.clone()),
-        cluster_name: record.name.clone(),
         hosts: member_hosts.iter().map(|member_host| member_host.host.id.clone()).collect(),
         steps,
         checks: host_checks.chain(unregistered.iter().map(unregistered_host_check)).collect(),
@@ -112,10 +106,9 @@ fn build_plan(
         ],
         notes,
         point_of_no_return,
-        expected_seconds: 5,
-        class: KIND.traits().class,
         confirm: Some(record.name.clone()),
         logins: member_hosts.iter().map(|member_host| login(&member_host.host)).collect(),
+        ..Plan::new(KIND, format!("Uninstall {}", record.name), serde_json::to_value(params)?).for_cluster(record)
     })
 }
 
@@ -203,8 +196,8 @@ fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hos
         Err(_) => "This member is not stopped. Stop its etcd manually".to_owned(),
     };
     let (verdict, message) = match &member_host.host_access {
-        Ok(()) => (Verdict::Pass, "reachable"),
-        Err(reason) => (Verdict::Warn, reason.as_str()),
+        Ok(()) => (Verdict::Pass, "reachable".to_owned()),
+        Err(reason) => (Verdict::Warn, reason.to_string()),
     };
     Check::new("contact", &member_host.host.name, verdict, message, advice)
 }
@@ -246,7 +239,7 @@ pub(crate) mod tests {
             .map(|((n, member), list)| UninstallHost {
                 member: member.clone(),
                 host: host(n),
-                host_access: host_access(n),
+                host_access: host_access(n).map_err(CallError::from),
                 config: None,
                 member_list: list,
             })

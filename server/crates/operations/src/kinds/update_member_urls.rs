@@ -185,7 +185,7 @@ impl<'p> UrlChange<'p> {
     fn steps(&self, context: &PlanningContext) -> Result<Vec<Step>, String> {
         self.member.host_access.clone()?;
         let location = self.member.location().ok_or("host not registered")?;
-        let config = self.member.config.as_ref().map_err(String::clone)?;
+        let config = self.member.config.as_ref().map_err(Clone::clone)?;
         let file = membership::settings_actions(self.member, &self.settings(context, config)?, &self.params.token)?;
         let mut steps = if self.changes_peer_url() { self.update_peer_steps(context) } else { Vec::new() };
         steps.extend(file.map(|(location, file)| self.write_step(context, location, file)));

@@ -23,7 +23,7 @@ use releases::Releases;
 /// Plans `upgrade_cluster` or `downgrade_cluster`.
 pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: UpgradeParams) -> Result<Plan, PlanError> {
     if params.download_url.is_empty() {
-        params.download_url = planner.inventory.download_url();
+        params.download_url = planner.environment.download_url();
     } else {
         check_download_url(&params.download_url).map_err(|reason| PlanError::field("download_url", reason))?;
     }
@@ -46,7 +46,7 @@ pub(super) async fn plan(planner: &Planner, kind: OperationKind, mut params: Upg
     let (patroni, v2, storage) = tokio::join!(
         upgrade_clients::patroni_checks(planner, &context, path, overridden),
         upgrade_clients::v2_data(planner, &context, path, overridden),
-        planner.inventory.backup_storage_problem(),
+        planner.snapshots.backup_storage_problem(),
     );
     let mut plan = build_plan(kind, &context, &nodes, (from, &releases), &v2, &params)?;
     plan.checks.extend(patroni);

@@ -4,7 +4,7 @@
 use crate::config::{MemberConfig, ReadError};
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, LaneLocation, MemberRef, MemberTarget};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::{alarms, host_of};
 use crate::observe::Observation;
 use crate::plan::Plan;
@@ -33,7 +33,7 @@ pub(crate) struct PlanningContext {
     pub members: Vec<ClusterMember>,
     pub roster: Roster,
     /// The error says why there is no confirmed member list.
-    pub observation: Result<Observation, String>,
+    pub observation: Result<Observation, CallError>,
     /// Names of inventory members that are no longer in the cluster.
     pub(super) removed_externally: Vec<String>,
 }
@@ -45,10 +45,10 @@ pub(crate) struct ClusterMember {
     pub record: Option<ClusterMemberRecord>,
     pub host: Option<HostSummary>,
     /// Whether the console can manage the member on its host, or why not.
-    pub host_access: Result<(), String>,
+    pub host_access: Result<(), CallError>,
     pub connection: Option<Arc<Host>>,
     /// The error says why the configuration could not be read.
-    pub config: Result<MemberConfig, String>,
+    pub config: Result<MemberConfig, CallError>,
 }
 
 impl ClusterMember {
@@ -223,7 +223,7 @@ impl PlanningContext {
             Ok(observation) => observation,
             Err(reason) => {
                 let advice = "etcd rejects changes without quorum. Bring members back online first";
-                return vec![check("members_confirmed", Verdict::Fail, reason.clone(), advice)];
+                return vec![check("members_confirmed", Verdict::Fail, reason.to_string(), advice)];
             }
         };
         let tolerance = self.roster.tolerance();
@@ -277,22 +277,9 @@ impl PlanningContext {
     /// A plan about this cluster with no steps yet.
     pub fn plan(&self, kind: OperationKind, title: String, params: Value) -> Plan {
         Plan {
-            kind: kind.name().into(),
-            kind_version: kind.traits().version,
-            title,
-            params,
-            cluster: Some(self.record.id.clone()),
-            cluster_name: self.record.name.clone(),
-            hosts: Vec::new(),
-            steps: Vec::new(),
             checks: self.checks(),
-            warnings: Vec::new(),
-            notes: Vec::new(),
-            point_of_no_return: None,
-            expected_seconds: 5,
-            class: kind.traits().class,
-            confirm: None,
             logins: self.logins(),
+            ..Plan::new(kind, title, params).for_cluster(&self.record)
         }
     }
 
@@ -323,7 +310,7 @@ pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipCh
 
 /// Loads a cluster's inventory record, or returns a validation error for the field `cluster`.
 pub(crate) async fn load_record(planner: &Planner, id: &ClusterId) -> Result<ClusterRecord, PlanError> {
-    let record = planner.inventory.cluster(id).await?;
+    let record = planner.clusters.cluster(id).await?;
     record.ok_or_else(|| PlanError::field("cluster", format!("Cluster {id} not found")))
 }
 
@@ -353,19 +340,19 @@ async fn inspect_member(
     let layout = record.as_ref().map_or_else(Layout::default, |record| record.layout.clone());
     let inspection = async {
         let host = host.as_ref().ok_or("host not registered")?;
-        let connection = planner.connect(&host.id, &host.name).await.map_err(|error| error.to_string())?;
+        let connection = planner.connect(&host.id, &host.name).await?;
         let config = match layout.check_controllable() {
             Ok(()) => match MemberConfig::try_read(&connection, &layout.unit).await {
                 Ok(config) => Ok(config),
-                Err(ReadError::Files(reason)) => Err(reason),
-                Err(ReadError::Host(error)) => return Err(error.to_string()),
+                Err(ReadError::Files(reason)) => Err(reason.into()),
+                Err(ReadError::Host(error)) => return Err(error.into()),
             },
-            Err(reason) => Err(reason),
+            Err(reason) => Err(reason.into()),
         };
-        Ok::<_, String>((connection, config))
+        Ok::<_, CallError>((connection, config))
     };
     let (host_access, connection, config) = match inspection.await {
-        Ok((connection, config)) => (layout.check_controllable(), Some(connection), config),
+        Ok((connection, config)) => (layout.check_controllable().map_err(CallError::from), Some(connection), config),
         Err(reason) => (Err(reason.clone()), None, Err(reason)),
     };
     ClusterMember { listed, state, record, host, host_access, connection, config }

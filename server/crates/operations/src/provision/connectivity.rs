@@ -95,7 +95,7 @@ pub(crate) async fn check_client_port(
 /// sshd applies a corrected configuration only to new connections, and the next review must see it.
 async fn disconnect_if_refused(planner: &Planner, connection_mode: ConnectionMode, host: &Host, check: &Check) {
     if connection_mode == ConnectionMode::Ssh && check.verdict != Verdict::Pass {
-        planner.hosts.remove(host.id()).await;
+        planner.pool.remove(host.id()).await;
     }
 }
 

@@ -4,14 +4,15 @@
 //! server's SHA256SUMS, and the plan warns about that.
 
 use super::survey::Survey;
+use crate::error::CallError;
 use crate::steps::binaries::Release;
 use futures::future::join_all;
 use quorate_domain::etcd::version::Arch;
 use quorate_domain::hosts::packages::PackageManager;
 use quorate_domain::operations::install::{BinarySource, InstallParams};
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_remote::releases::DigestTrust;
-use quorate_remote::{Command, Host, proxy, releases};
+use quorate_remote::releases::{self, DigestTrust};
+use quorate_remote::{Command, Host, proxy};
 use std::time::Duration;
 
 #[derive(Default)]
@@ -85,7 +86,7 @@ pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipien
                 ));
                 resolved.releases.push(release(params, arch, &sha256));
             }
-            Err(reason) => resolved.checks.push(release_check(Verdict::Fail, reason)),
+            Err(reason) => resolved.checks.push(release_check(Verdict::Fail, reason.to_string())),
         }
     }
     // Without a digest, the failed check above already reports the cause.
@@ -134,20 +135,20 @@ async fn digest(
     probes: &[Probe],
     arch: Arch,
     archive: &str,
-) -> Result<(String, DigestTrust), String> {
+) -> Result<(String, DigestTrust), CallError> {
     let (base, version) = (params.download_url.as_str(), params.version);
     if let Some(known) = releases::expected_digest(base, version, arch) {
         return Ok((known.to_owned(), DigestTrust::Shipped));
     }
     if params.source == BinarySource::Push {
-        return releases::fetch_digest(base, version, arch).await.map_err(|e| e.to_string());
+        return releases::fetch_digest(base, version, arch).await.map_err(CallError::from);
     }
     let probe = probes.iter().find(|probe| probe.sums.is_ok()).or(probes.first());
-    let text = probe.ok_or("cannot download SHA256SUMS: no host is reachable")?.sums.as_ref().map_err(String::clone)?;
+    let text = probe.ok_or("cannot download SHA256SUMS: no host is reachable")?.sums.as_ref().map_err(Clone::clone)?;
     let entry = releases::parse_sums(text).into_iter().find(|(name, _)| name == archive);
-    entry
+    Ok(entry
         .map(|(_, sha256)| (sha256, DigestTrust::Mirror))
-        .ok_or_else(|| format!("SHA256SUMS from {base} does not list {archive}"))
+        .ok_or_else(|| format!("SHA256SUMS from {base} does not list {archive}"))?)
 }
 
 fn release(params: &InstallParams, arch: Arch, sha256: &str) -> Release {
@@ -159,7 +160,7 @@ struct Probe {
     host: String,
     /// False if the host already has this version.
     needs_archive: bool,
-    sums: Result<String, String>,
+    sums: Result<String, CallError>,
 }
 
 impl Probe {
@@ -180,7 +181,7 @@ async fn probe_hosts(params: &InstallParams, hosts: &[Recipient<'_>]) -> Vec<Pro
     join_all(probes).await
 }
 
-async fn download_sums(host: &Host, url: &str) -> Result<String, String> {
+async fn download_sums(host: &Host, url: &str) -> Result<String, CallError> {
     let curl = Command::new([
         "curl",
         "--fail",
@@ -196,10 +197,10 @@ async fn download_sums(host: &Host, url: &str) -> Result<String, String> {
         url,
     ])
     .deadline(Duration::from_secs(25));
-    let output = host.run(curl).await.map_err(|e| e.to_string())?;
+    let output = host.run(curl).await?;
     match output.status {
         0 => Ok(output.text().into_owned()),
-        22 => Err(format!("{url} is not available (the server returned an HTTP error)")),
-        _ => Err(format!("{url}: {}", proxy::redact(output.error_text().trim()))),
+        22 => Err(format!("{url} is not available (the server returned an HTTP error)").into()),
+        _ => Err(format!("{url}: {}", proxy::redact(output.error_text().trim())).into()),
     }
 }

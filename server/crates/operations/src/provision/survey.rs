@@ -3,6 +3,7 @@
 
 use super::{Blueprint, connectivity};
 use crate::context::Planner;
+use crate::error::CallError;
 use crate::steps::files::Ownership;
 use crate::steps::{current_and_legacy, undo_dir};
 use futures::future::join_all;
@@ -25,7 +26,7 @@ pub(crate) struct Survey {
 pub(crate) struct SurveyedHost {
     pub connection: Option<Arc<Host>>,
     /// The error says why the host could not be inspected.
-    pub facts: Result<HostFacts, String>,
+    pub facts: Result<HostFacts, CallError>,
     /// The layout for which the host was inspected.
     pub blueprint: Blueprint,
     /// The ownership of those of its directories and files that exist.
@@ -93,16 +94,16 @@ pub(crate) async fn gather(
     params: &InstallParams,
     host: &HostSummary,
     footprint: &Footprint,
-) -> Result<(Arc<Host>, HostFacts), String> {
-    let target = planner.inventory.target(&host.id).await?;
-    let connection = planner.hosts.host(&target).await.map_err(|e| e.to_string())?;
+) -> Result<(Arc<Host>, HostFacts), CallError> {
+    let target = planner.hosts.target(&host.id).await?;
+    let connection = planner.pool.host(&target).await?;
     let ports = [params.client_port, params.peer_port];
-    let gathered = facts::gather_for(&connection, footprint, &ports, planner.inventory.now()).await;
-    let mut facts = gathered.map_err(|e| e.to_string())?;
+    let gathered = facts::gather_for(&connection, footprint, &ports, planner.environment.now()).await;
+    let mut facts = gathered?;
     // Measured when the host was checked; measuring again could change the verdict between review and start.
     facts.disk = host.facts.as_ref().and_then(|f| f.disk.clone());
     if params.source == BinarySource::Package {
-        facts.packages = packages::inspect(&connection).await.map_err(|e| e.to_string())?;
+        facts.packages = packages::inspect(&connection).await?;
     }
     Ok((connection, facts))
 }
@@ -114,7 +115,7 @@ async fn try_survey_host(
     params: &InstallParams,
     host: &HostSummary,
     blueprint: &Blueprint,
-) -> Result<HostDetails, String> {
+) -> Result<HostDetails, CallError> {
     let (connection, facts) = gather(planner, params, host, &blueprint.footprint).await?;
     let drop_in_dir = conf::DROP_IN_PATH.rsplit_once('/').map_or("/", |(dir, _)| dir);
     let mut paths = vec![drop_in_dir.to_owned(), DEFAULT_DATA_DIR.to_owned()];
@@ -129,9 +130,9 @@ async fn try_survey_host(
 }
 
 /// The ownership of the `paths` that exist.
-pub(crate) async fn ownership(host: &Host, paths: Vec<String>) -> Result<BTreeMap<String, Ownership>, String> {
+pub(crate) async fn ownership(host: &Host, paths: Vec<String>) -> Result<BTreeMap<String, Ownership>, CallError> {
     let stat = Command::new(["stat", "--dereference", "--format", "%n|%U|%G|%a|%u|%g", "--"]).args(paths);
-    let output = host.run(stat.root().deadline(Duration::from_secs(10))).await.map_err(|e| e.to_string())?;
+    let output = host.run(stat.root().deadline(Duration::from_secs(10))).await?;
     Ok(parse_stat(&output.text()))
 }
 
@@ -186,7 +187,7 @@ impl Survey {
                     name: "contact".into(),
                     subject: host.name.clone(),
                     verdict: Verdict::Fail,
-                    message: reason.clone(),
+                    message: reason.to_string(),
                     advice: "Fix the connection on the host's page, then review the plan again".into(),
                 }),
             }

@@ -2,6 +2,7 @@
 //! is read only up to its last record, so its preallocated 64 MB are not transferred.
 
 use super::wal;
+use crate::error::CallError;
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{LogPosition, SurvivingData, WalState};
@@ -132,10 +133,10 @@ impl ReadAt for RemoteFile<'_> {
 
 /// Inspects a member's data directory. An unreadable WAL is reported as damaged, because the database may still be
 /// intact. An error means that the data is unknown, not that there is none.
-pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<DataDirState, String> {
+pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>) -> Result<DataDirState, CallError> {
     let wal_dir = wal_dir_of(data_dir, wal_dir);
     let list = Command::script(LIST_SCRIPT, &[data_dir, &wal_dir]).root().deadline(DEADLINE);
-    let listing = DataDirListing::parse(&host.run(list).await.map_err(|error| error.to_string())?.text())?;
+    let listing = DataDirListing::parse(&host.run(list).await?.text())?;
     if let Some(mount_point) = &listing.unmounted {
         return Ok(DataDirState::Unmounted { mount_point: mount_point.clone() });
     }
@@ -183,9 +184,9 @@ pub struct StoredMember {
 ///
 /// # Errors
 /// The database could not be read.
-pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMember>, String> {
+pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMember>, CallError> {
     let stored = bolt::members(&RemoteFile { host, path: &format!("{data_dir}/member/snap/db") }).await?;
-    stored.iter().map(|json| serde_json::from_slice(json).map_err(|error| error.to_string())).collect()
+    stored.iter().map(|json| serde_json::from_slice(json).map_err(CallError::console)).collect()
 }
 
 /// Returns the summary of a WAL that could not be read.
@@ -240,7 +241,7 @@ fn is_segment(name: &str) -> bool {
     numbers.is_some_and(|(sequence, index)| hex(sequence) && hex(index))
 }
 
-pub(super) async fn read_segment(file: &impl ReadAt) -> Result<wal::WalSummary, String> {
+pub(super) async fn read_segment(file: &impl ReadAt) -> Result<wal::WalSummary, CallError> {
     let mut segment = wal::SegmentParser::default();
     let mut offset = 0;
     while offset < MAX_SEGMENT_BYTES {

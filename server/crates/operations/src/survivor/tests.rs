@@ -1,6 +1,7 @@
 //! Tests that read data directories written by real etcd 3.4 and 3.5 members.
 
 use super::{read, wal};
+use crate::error::CallError;
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{SurvivingData, WalState};
@@ -16,10 +17,10 @@ struct LocalFile(PathBuf);
 #[async_trait]
 impl ReadAt for LocalFile {
     async fn read_at(&self, offset: u64, len: usize) -> Result<Vec<u8>, String> {
-        let mut file = fs::File::open(&self.0).map_err(|error| error.to_string())?;
-        file.seek(SeekFrom::Start(offset)).map_err(|error| error.to_string())?;
+        let mut file = fs::File::open(&self.0).expect("the file is readable");
+        file.seek(SeekFrom::Start(offset)).expect("the file is readable");
         let mut buffer = Vec::new();
-        file.take(len as u64).read_to_end(&mut buffer).map_err(|error| error.to_string())?;
+        file.take(len as u64).read_to_end(&mut buffer).expect("the file is readable");
         Ok(buffer)
     }
 }

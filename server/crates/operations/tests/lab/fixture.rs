@@ -10,8 +10,9 @@ use quorate_domain::hosts::{Elevation, HostSummary};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::{LogEntry, OperationAction, OperationState, OutputLine, Progress, StepState};
 use quorate_domain::{ClusterId, HostId, OperationId, SnapshotId, VaultId};
+use quorate_operations::context::{Environment, SnapshotStore};
 use quorate_operations::effect::ClusterTarget;
-use quorate_operations::{Engine, EngineEvents, Inventory, Planner};
+use quorate_operations::{Engine, EngineEvents, Planner};
 use quorate_remote::{ConsoleKey, HostPool, Login, Target};
 use quorate_store::{MasterKey, Store};
 use quorate_testkit::lab::{Lab, LabHost, logins};
@@ -126,7 +127,7 @@ impl LabFixture {
         let run_dir = self.dir.path().join(format!("r{}", self.launch_count));
         let started = runtime.spawn(async move {
             let hosts = HostPool::new(&run_dir, &key).await.expect("a pool");
-            let planner = Planner { inventory: inventory.clone(), hosts };
+            let planner = Planner::new(inventory.clone(), hosts);
             *locked(&inventory.planner) = Some(planner.clone());
             let engine = Engine::new(store, planner, Arc::new(IgnoreEvents), None);
             engine.recover().await.expect("recovers");

@@ -11,8 +11,11 @@ use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
 use quorate_etcd::{Access, MemberClient, Range, RangeEnd};
+use quorate_operations::context::{
+    ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
+};
 use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
-use quorate_operations::{Inventory, Planner};
+use quorate_operations::{CallError, Planner};
 use quorate_remote::Target;
 use quorate_store::{StoreError, StoredKeyFile};
 use secrecy::SecretString;
@@ -45,34 +48,46 @@ pub fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 #[async_trait]
-impl Inventory for FakeInventory {
-    async fn target(&self, host: &HostId) -> Result<Target, String> {
+impl HostStore for FakeInventory {
+    async fn target(&self, host: &HostId) -> Result<Target, CallError> {
         let entry = self.hosts.iter().find(|(summary, _)| summary.id == *host);
         entry.map(|(_, target)| target.clone()).ok_or_else(|| "unknown".into())
     }
     async fn host(&self, host: &HostId) -> Result<Option<HostSummary>, StoreError> {
         Ok(self.hosts.iter().find(|(summary, _)| summary.id == *host).map(|(summary, _)| summary.clone()))
     }
-    async fn cluster_name_exists(&self, _name: &str) -> Result<bool, StoreError> {
-        Ok(false)
-    }
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError> {
         Ok(self.hosts.iter().map(|(summary, _)| summary.clone()).collect())
-    }
-    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
-        Ok(locked(&self.cluster).iter().cloned().collect())
     }
     async fn has_modified_host(&self, _host: &HostId) -> Result<bool, StoreError> {
         Ok(true)
     }
-    async fn credentials(&self, _id: &SecretId) -> Result<Access, String> {
-        Err("no secrets here".into())
-    }
-    async fn store_login(&self, _: &ClusterId, _: &SecretId, _: &str, _: SecretString) -> Result<(), String> {
-        Err("no secrets here".into())
-    }
     fn report_host_key_change(&self, _host: &HostId) {}
-    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), String> {
+    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
+        Ok(Vec::new())
+    }
+    async fn run_ssh_key_work(
+        &self,
+        _operation: &OperationId,
+        _host: Option<&HostId>,
+        _work: SshKeyWork,
+    ) -> Result<Vec<String>, CallError> {
+        Err("this console has one key".into())
+    }
+}
+
+#[async_trait]
+impl ClusterStore for FakeInventory {
+    async fn cluster(&self, _id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
+        Ok(locked(&self.cluster).clone())
+    }
+    async fn all_clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
+        Ok(locked(&self.cluster).iter().cloned().collect())
+    }
+    async fn cluster_name_exists(&self, _name: &str) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+    async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), CallError> {
         let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
         let (id, created_at) = (id.clone(), self.now());
         let record =
@@ -80,14 +95,11 @@ impl Inventory for FakeInventory {
         *locked(&self.cluster) = Some(record);
         Ok(())
     }
-    async fn unregister_cluster(&self, _id: &ClusterId) -> Result<(), String> {
+    async fn unregister_cluster(&self, _id: &ClusterId) -> Result<(), CallError> {
         *locked(&self.cluster) = None;
         Ok(())
     }
-    async fn cluster(&self, _id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError> {
-        Ok(locked(&self.cluster).clone())
-    }
-    async fn update_cluster(&self, _id: &ClusterId, update: &ClusterUpdate) -> Result<(), String> {
+    async fn update_cluster(&self, _id: &ClusterId, update: &ClusterUpdate) -> Result<(), CallError> {
         let ClusterUpdate { members, quota, token, .. } = update.clone();
         let mut cluster = locked(&self.cluster);
         let record = cluster.as_mut().ok_or("no cluster")?;
@@ -96,23 +108,43 @@ impl Inventory for FakeInventory {
         record.token = token.unwrap_or_else(|| record.token.clone());
         Ok(())
     }
+    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
+        Ok(Vec::new())
+    }
+}
+
+#[async_trait]
+impl CredentialStore for FakeInventory {
+    async fn credentials(&self, _id: &SecretId) -> Result<Access, CallError> {
+        Err("no secrets here".into())
+    }
+    async fn store_login(&self, _: &ClusterId, _: &SecretId, _: &str, _: SecretString) -> Result<(), CallError> {
+        Err("no secrets here".into())
+    }
+}
+
+#[async_trait]
+impl SnapshotStore for FakeInventory {
     async fn snapshot(&self, _id: &SnapshotId) -> Result<Option<Snapshot>, StoreError> {
         Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot))
     }
-    async fn fetch_snapshot(&self, _id: &SnapshotId, to: &Path) -> Result<(), String> {
+    async fn usable_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
+        Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).into_iter().collect())
+    }
+    async fn fetch_snapshot(&self, _id: &SnapshotId, to: &Path) -> Result<(), CallError> {
         // As in the console: every host asks for the same file, and another host may be reading it already.
         if to.exists() {
             return Ok(());
         }
         let (_, from) = locked(&self.snapshot).clone().ok_or("no snapshot")?;
-        tokio::fs::copy(from, to).await.map(drop).map_err(|error| error.to_string())
+        tokio::fs::copy(from, to).await.map(drop).map_err(CallError::from)
     }
     async fn save_snapshot(
         &self,
         _operation: &OperationId,
         _cluster: &ClusterId,
         _member: &str,
-    ) -> Result<Snapshot, String> {
+    ) -> Result<Snapshot, CallError> {
         locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).ok_or_else(|| "no snapshot".into())
     }
     async fn scan_content(
@@ -120,22 +152,20 @@ impl Inventory for FakeInventory {
         cluster: &ClusterTarget,
         member: &str,
         revision: Option<JsonU64>,
-    ) -> Result<ContentSummary, String> {
+    ) -> Result<ContentSummary, CallError> {
         let mut gate = self.blocked.subscribe();
-        gate.wait_for(|blocked| !blocked).await.map_err(|error| error.to_string())?;
+        gate.wait_for(|blocked| !blocked).await.expect("the sender exists");
         let planner = locked(&self.planner).clone().ok_or("no planner")?;
         let target = cluster.members.iter().find(|m| m.name == member).ok_or("no member")?;
         content(&planner.client(cluster, target).await?, revision).await
     }
-    async fn revision_marks(&self, _cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn usable_snapshots(&self, _cluster: &ClusterId) -> Result<Vec<Snapshot>, StoreError> {
-        Ok(locked(&self.snapshot).clone().map(|(snapshot, _)| snapshot).into_iter().collect())
-    }
     fn vault_scratch_dir(&self) -> PathBuf {
         self.dir.clone()
     }
+}
+
+#[async_trait]
+impl HostTaskStore for FakeInventory {
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError> {
         Ok(locked(&self.tasks).iter().find(|task| task.id == *id).cloned())
     }
@@ -147,7 +177,7 @@ impl Inventory for FakeInventory {
         operation: &OperationId,
         cluster: &ClusterId,
         part: &HostCleanup,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let part = part.clone();
         let task = HostTask {
             id: HostTaskId::from_random(self.random()),
@@ -173,14 +203,18 @@ impl Inventory for FakeInventory {
         }
         Ok(())
     }
-    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), String> {
+    async fn close_host_task(&self, part: &HostCleanup) -> Result<(), CallError> {
         locked(&self.tasks).retain(|task| task.host != part.host || task.token != part.token);
         Ok(())
     }
-    async fn key_file(&self, _id: &KeyFileId) -> Result<Option<StoredKeyFile>, String> {
+}
+
+#[async_trait]
+impl KeyFileStore for FakeInventory {
+    async fn key_file(&self, _id: &KeyFileId) -> Result<Option<StoredKeyFile>, CallError> {
         Ok(None)
     }
-    async fn key_file_part(&self, _id: &KeyFileId, _number: u32) -> Result<SecretString, String> {
+    async fn key_file_part(&self, _id: &KeyFileId, _number: u32) -> Result<SecretString, CallError> {
         Err("no files here".into())
     }
     async fn start_key_file(
@@ -189,10 +223,10 @@ impl Inventory for FakeInventory {
         _cluster: &ClusterId,
         _operation: &OperationId,
         _reason: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         Ok(())
     }
-    async fn add_key_file_part(&self, _id: &KeyFileId, _number: u32, _text: SecretString) -> Result<(), String> {
+    async fn add_key_file_part(&self, _id: &KeyFileId, _number: u32, _text: SecretString) -> Result<(), CallError> {
         Ok(())
     }
     async fn finish_key_file(
@@ -201,20 +235,12 @@ impl Inventory for FakeInventory {
         _parts: u32,
         _size: (u64, u64),
         _prefix: &Key,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         Ok(())
     }
-    async fn previous_ssh_keys(&self) -> Result<Vec<SshKeyId>, StoreError> {
-        Ok(Vec::new())
-    }
-    async fn run_ssh_key_work(
-        &self,
-        _operation: &OperationId,
-        _host: Option<&HostId>,
-        _work: SshKeyWork,
-    ) -> Result<Vec<String>, String> {
-        Err("this console has one key".into())
-    }
+}
+
+impl Environment for FakeInventory {
     fn now(&self) -> Timestamp {
         Timestamp(1_795_000_000_000)
     }
@@ -230,10 +256,10 @@ impl Inventory for FakeInventory {
 }
 
 /// The content digest of a member, at `revision` if given. The tests have few keys, so one page is enough.
-async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentSummary, String> {
+async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<ContentSummary, CallError> {
     let revision = revision.map_or(0, |revision| i64::try_from(revision.0).expect("a revision"));
     let all = Range { end: RangeEnd::Last, revision, ..Range::default() };
-    let reply = client.range(&all, REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let reply = client.range(&all, REQUEST_TIMEOUT).await?;
     let mut hash = Sha256::new();
     for pair in &reply.pairs {
         for bytes in [&pair.key, &pair.value] {

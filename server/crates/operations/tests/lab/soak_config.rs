@@ -143,8 +143,8 @@ async fn config_model_matches_the_process_and_rollback_restores_every_byte() {
                 let before = MemberConfig::read(&host, UNIT).await.expect(case);
                 assert_eq!(*before.settings(), restart_and_read_settings(&host).await, "{case}");
                 assert_eq!(
-                    (before.binary.as_str(), before.before_operation(&host, "tok").await),
-                    ("/usr/bin/etcd", Ok(None))
+                    (before.binary.as_str(), before.before_operation(&host, "tok").await.expect(case)),
+                    ("/usr/bin/etcd", None)
                 );
 
                 let after = before.with(&changes).expect(case);

@@ -3,7 +3,7 @@
 
 use super::RestoredContent;
 use crate::backups::Backups;
-use crate::backups::temporary_etcd::TempEtcdFailure;
+use crate::backups::temporary_etcd::{TempEtcdFailure, temp_etcd_error};
 use crate::error::{CoreError, chain};
 use crate::jobs::Jobs;
 use crate::permit::{Act, Permit};
@@ -12,6 +12,7 @@ use quorate_domain::backups::snapshots::{Drill, Snapshot};
 use quorate_domain::etcd::version::Arch;
 use quorate_domain::{ClusterId, DrillId, HostId, Problem, ProblemKind, Scope};
 use quorate_etcd::content;
+use quorate_operations::CallError;
 use quorate_remote::releases;
 use quorate_temp_etcd::{HostScratchDir, HostTempEtcd, ReleaseArchive, ScratchDir};
 use std::collections::BTreeMap;
@@ -89,18 +90,18 @@ impl Backups {
         host: &HostId,
         drill: &DrillId,
         bytes: u64,
-    ) -> Result<DrillHost, String> {
-        let row = self.store.host(host).await.map_err(|error| chain(&error))?;
+    ) -> Result<DrillHost, CallError> {
+        let row = self.store.host(host).await?;
         let row = row.ok_or("The selected host is no longer registered")?;
         if row.operation.is_some() {
-            return Err(format!("An operation is in progress on {}: wait for it to finish", row.name));
+            return Err(format!("An operation is in progress on {}: wait for it to finish", row.name).into());
         }
         let connection = self.hosts.connected(host).await;
         let connection = connection.map_err(|reason| {
-            format!("{} is unreachable: {}", row.name, quorate_remote::strip_host_prefix(&row.name, reason))
+            format!("{} is unreachable: {}", row.name, quorate_remote::strip_host_prefix(&row.name, reason.to_string()))
         })?;
         let scratch_dir = HostScratchDir::new(connection, drill.as_str());
-        let arch = scratch_dir.inspect(bytes).await.map_err(|error| error.to_string())?;
+        let arch = scratch_dir.inspect(bytes).await.map_err(temp_etcd_error)?;
         Ok(DrillHost { scratch_dir, arch })
     }
 
@@ -127,7 +128,7 @@ impl Backups {
         };
         let target = match cancel.run_until_cancelled(target).await {
             None => return HostDrillOutcome::not_started(None),
-            Some(Err(problem)) => return HostDrillOutcome::not_started(Some(problem)),
+            Some(Err(problem)) => return HostDrillOutcome::not_started(Some(problem.to_string())),
             Some(Ok(target)) => target,
         };
         // Not cancellable: cleanup could run before the directory exists, and would then miss it.
@@ -181,12 +182,12 @@ impl Backups {
     }
 
     /// Downloads the etcd release that wrote the snapshot, or the newest available release if the version is unknown.
-    async fn host_binaries_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, String> {
+    async fn host_binaries_for(&self, snapshot: &Snapshot, arch: Arch) -> Result<ReleaseArchive, CallError> {
         let (base, cache) = (&self.config.etcd_download_url, self.config.release_cache());
         let version = self.release_for(snapshot.version, arch).await;
         match releases::fetch_release(base, version, arch, &cache, &mut |_| {}).await {
             Ok(release) => Ok(ReleaseArchive { version, release }),
-            Err(error) => Err(format!("cannot download etcd {version} to the console: {error}")),
+            Err(error) => Err(format!("cannot download etcd {version} to the console: {error}").into()),
         }
     }
 
@@ -203,11 +204,11 @@ impl Backups {
     /// Removes the files of finished drills from a host, if it is reachable.
     async fn clean_up_drill_host(&self, host: &HostId) {
         if let Err(reason) = self.try_clean_up_drill_host(host).await {
-            tracing::debug!(%host, why = reason, "cannot remove the files of earlier restore drills from a host; will retry");
+            tracing::debug!(%host, why = %reason, "cannot remove the files of earlier restore drills from a host; will retry");
         }
     }
 
-    async fn try_clean_up_drill_host(&self, host: &HostId) -> Result<(), String> {
+    async fn try_clean_up_drill_host(&self, host: &HostId) -> Result<(), CallError> {
         let to_message = |error: CoreError| chain(&error);
         let leftovers = self.leftover_drills_by_host().await.map_err(to_message)?.remove(host).unwrap_or_default();
         if leftovers.is_empty() {
@@ -215,7 +216,7 @@ impl Backups {
         }
         let connection = self.hosts.connected(host).await?;
         for id in leftovers {
-            HostScratchDir::new(connection.clone(), id.as_str()).clean_up().await.map_err(|error| error.to_string())?;
+            HostScratchDir::new(connection.clone(), id.as_str()).clean_up().await.map_err(temp_etcd_error)?;
             self.mark_drill_cleaned_up(&id).await.map_err(to_message)?;
             tracing::info!(%host, drill = %id, "removed the files of a restore drill from a host");
         }

@@ -5,6 +5,7 @@ use crate::backups::Backups;
 use futures::future::join_all;
 use quorate_domain::backups::snapshots::MemberFiles;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
+use quorate_operations::CallError;
 use quorate_operations::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -19,7 +20,7 @@ impl Backups {
             let read = timeout(DEADLINE, self.files_of(member)).await;
             let (files, problem) = match read.unwrap_or_else(|_| Err("the connection to the host timed out".into())) {
                 Ok(files) => (files, String::new()),
-                Err(problem) => (Vec::new(), problem),
+                Err(problem) => (Vec::new(), problem.to_string()),
             };
             MemberFiles { member: member.name.clone(), files, problem }
         }))
@@ -27,7 +28,7 @@ impl Backups {
     }
 
     /// Returns the path and text of each file, without the variables that can contain passwords.
-    async fn files_of(&self, member: &ClusterMemberRecord) -> Result<Vec<(String, String)>, String> {
+    async fn files_of(&self, member: &ClusterMemberRecord) -> Result<Vec<(String, String)>, CallError> {
         let id = member.host.as_ref().ok_or("no host is registered for this member")?;
         member.layout.check_controllable()?;
         let host = self.hosts.connected(id).await?;

@@ -13,6 +13,7 @@ use futures::stream::BoxStream;
 use quorate_backup_storage::{Vault as Storage, VaultError, names};
 use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotBundle};
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
+use quorate_operations::CallError;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -110,7 +111,7 @@ impl Backups {
 
     /// Fetches a good snapshot to a local file, decrypts it and verifies its checksum. An existing file is reused, so
     /// the caller must use a distinct path for each snapshot, and must remove the file.
-    pub(crate) async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), String> {
+    pub(crate) async fn fetch_snapshot(&self, id: &SnapshotId, to: &Path) -> Result<(), CallError> {
         // The file is renamed to this path only when it is complete. A restore calls this once per host, and fetching
         // it again each time would multiply the time and disk space.
         if tokio::fs::try_exists(to).await.unwrap_or_default() {
@@ -121,7 +122,7 @@ impl Backups {
         let (snapshot, storage) = self.open_good_snapshot(id).await.map_err(to_message)?;
         match storage.fetch(&snapshot.name, &snapshot.sha256, to).await {
             Ok(_) => Ok(()),
-            Err(error) => Err(to_message(self.handle_read_error(&snapshot, &storage, error).await)),
+            Err(error) => Err(to_message(self.handle_read_error(&snapshot, &storage, error).await).into()),
         }
     }
 

@@ -9,6 +9,7 @@ use quorate_domain::clusters::{ClusterRecord, MemberView};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
 use quorate_etcd::{MemberClient, SnapshotChunk, SnapshotStream};
+use quorate_operations::CallError;
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -71,19 +72,23 @@ impl Backups {
 
     /// Opens a snapshot stream on a dedicated connection, so that the transfer does not delay other requests to the
     /// member.
-    async fn open_member_stream(&self, record: &ClusterRecord, member: &MemberView) -> Result<SnapshotSource, String> {
+    async fn open_member_stream(
+        &self,
+        record: &ClusterRecord,
+        member: &MemberView,
+    ) -> Result<SnapshotSource, CallError> {
         let (name, host) = (member.name.clone(), member.host.clone());
         let address = MemberAddress { name, host, client_urls: member.client_urls.clone() };
         let resolved = tokio::time::timeout(START_TIMEOUT, self.clusters.endpoint(record, &address)).await;
         let endpoint = resolved.map_err(|_| "the connection timed out".to_owned())??;
-        let client = MemberClient::connect(&endpoint).map_err(|error| error.to_string())?;
-        let status = client.status(START_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let client = MemberClient::connect(&endpoint)?;
+        let status = client.status(START_TIMEOUT).await?;
         if status.is_learner {
             return Err("it is a learner".into());
         }
         let has_v2_keys = client.has_v2_keys().await;
-        let mut stream = client.snapshot(START_TIMEOUT).await.map_err(|error| error.to_string())?;
-        let first = stream.next(CHUNK_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let mut stream = client.snapshot(START_TIMEOUT).await?;
+        let first = stream.next(CHUNK_TIMEOUT).await?;
         let first = first.ok_or("it sent no data")?;
         Ok(SnapshotSource {
             stream,

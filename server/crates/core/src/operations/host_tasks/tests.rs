@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::testing::test_console;
-use quorate_domain::operations::LogKind;
 use quorate_domain::operations::plan::OperationClass;
+use quorate_domain::operations::{LogKind, OperationKind};
 use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_operations::plan::{Lane, Step};
 use quorate_testkit::until::until;
@@ -77,22 +77,9 @@ async fn console_retries_a_paused_fence_but_not_a_running_one() {
     let store = &console.store;
     console.start().await.expect("up");
     let plan = Plan {
-        kind: "finish_removal".into(),
-        kind_version: 1,
-        title: "finish it".into(),
-        params: serde_json::json!({}),
-        cluster: None,
-        cluster_name: String::new(),
-        hosts: Vec::new(),
         steps: vec![Step::new("nothing", "Nothing", Vec::<Lane>::new())],
-        checks: Vec::new(),
-        warnings: Vec::new(),
-        notes: Vec::new(),
         point_of_no_return: Some(0),
-        expected_seconds: 1,
-        class: OperationClass::Dangerous,
-        confirm: None,
-        logins: Vec::new(),
+        ..Plan::new(OperationKind::FinishRemoval, "Finish the removal".into(), serde_json::json!({}))
     };
     let engine = console.operations.engine().expect("up");
     let row = engine.new_operation(&plan, CONSOLE_ACTOR, task().cluster).expect("a row");

@@ -1,6 +1,7 @@
 //! Reads and writes key files with at most one part in memory. A new file is invisible until it is finished.
 
-use crate::context::Inventory;
+use crate::context::KeyFileStore;
+use crate::error::CallError;
 use quorate_domain::KeyFileId;
 use quorate_domain::keys::Key;
 use quorate_keys::bulk::{self, PartWriter};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 /// Reads a key file sequentially.
 pub(super) struct KeyFileReader {
-    inventory: Arc<dyn Inventory>,
+    store: Arc<dyn KeyFileStore>,
     id: KeyFileId,
     parts: u32,
     next_part: u32,
@@ -22,10 +23,10 @@ pub(super) struct KeyFileReader {
 
 impl KeyFileReader {
     /// Returns `None` if the file is not stored.
-    pub(super) async fn open(inventory: &Arc<dyn Inventory>, id: &KeyFileId) -> Result<Option<Self>, String> {
-        let Some(stored) = inventory.key_file(id).await? else { return Ok(None) };
+    pub(super) async fn open(store: &Arc<dyn KeyFileStore>, id: &KeyFileId) -> Result<Option<Self>, CallError> {
+        let Some(stored) = store.key_file(id).await? else { return Ok(None) };
         Ok(Some(Self {
-            inventory: inventory.clone(),
+            store: store.clone(),
             id: id.clone(),
             parts: stored.parts,
             next_part: 0,
@@ -40,7 +41,7 @@ impl KeyFileReader {
     }
 
     /// The next records, as many as fit into one transaction.
-    pub(super) async fn next_batch(&mut self) -> Result<Option<Vec<KeyRecord>>, String> {
+    pub(super) async fn next_batch(&mut self) -> Result<Option<Vec<KeyRecord>>, CallError> {
         while self.batches.is_empty() {
             match self.read_part().await? {
                 Some(records) => self.batches = bulk::batches(records).into(),
@@ -51,7 +52,7 @@ impl KeyFileReader {
     }
 
     /// Returns the next record if it has this key.
-    pub(super) async fn next_if_key(&mut self, key: &Key) -> Result<Option<KeyRecord>, String> {
+    pub(super) async fn next_if_key(&mut self, key: &Key) -> Result<Option<KeyRecord>, CallError> {
         while self.records.is_empty() {
             match self.read_part().await? {
                 Some(records) => self.records = records.into(),
@@ -61,30 +62,32 @@ impl KeyFileReader {
         Ok(self.records.pop_front_if(|record| record.key == *key))
     }
 
-    async fn read_part(&mut self) -> Result<Option<Vec<KeyRecord>>, String> {
+    async fn read_part(&mut self) -> Result<Option<Vec<KeyRecord>>, CallError> {
         if self.next_part >= self.parts {
             return Ok(None);
         }
-        let part = self.inventory.key_file_part(&self.id, self.next_part).await?;
+        let part = self.store.key_file_part(&self.id, self.next_part).await?;
         self.next_part += 1;
-        bulk::parse_part(part.expose_secret()).map(Some).map_err(|error| format!("cannot read {}: {error}", self.id))
+        bulk::parse_part(part.expose_secret())
+            .map(Some)
+            .map_err(|error| CallError::context(format!("cannot read {}", self.id), error))
     }
 }
 
 pub(super) struct KeyFileWriter {
-    inventory: Arc<dyn Inventory>,
+    store: Arc<dyn KeyFileStore>,
     id: KeyFileId,
     writer: PartWriter,
     parts: u32,
 }
 
 impl KeyFileWriter {
-    pub(super) fn new(inventory: &Arc<dyn Inventory>, id: KeyFileId) -> Result<Self, String> {
+    pub(super) fn new(store: &Arc<dyn KeyFileStore>, id: KeyFileId) -> Result<Self, CallError> {
         let writer = PartWriter::new().map_err(|error| error.to_string())?;
-        Ok(Self { inventory: inventory.clone(), id, writer, parts: 0 })
+        Ok(Self { store: store.clone(), id, writer, parts: 0 })
     }
 
-    pub(super) async fn append(&mut self, record: KeyRecord) -> Result<(), String> {
+    pub(super) async fn append(&mut self, record: KeyRecord) -> Result<(), CallError> {
         match self.writer.write_record(&record).map_err(|error| error.to_string())? {
             Some(part) => self.store_part(part).await,
             None => Ok(()),
@@ -92,17 +95,17 @@ impl KeyFileWriter {
     }
 
     /// Completes the file and returns its ID and key count.
-    pub(super) async fn finish(mut self) -> Result<(KeyFileId, u64), String> {
+    pub(super) async fn finish(mut self) -> Result<(KeyFileId, u64), CallError> {
         if let Some(part) = self.writer.take_last_part() {
             self.store_part(part).await?;
         }
         let (bytes, keys) = (self.writer.bytes(), self.writer.keys());
-        self.inventory.finish_key_file(&self.id, self.parts, (bytes, keys), &self.writer.prefix()).await?;
+        self.store.finish_key_file(&self.id, self.parts, (bytes, keys), &self.writer.prefix()).await?;
         Ok((self.id, keys))
     }
 
-    async fn store_part(&mut self, part: String) -> Result<(), String> {
-        self.inventory.add_key_file_part(&self.id, self.parts, SecretString::from(part)).await?;
+    async fn store_part(&mut self, part: String) -> Result<(), CallError> {
+        self.store.add_key_file_part(&self.id, self.parts, SecretString::from(part)).await?;
         self.parts += 1;
         Ok(())
     }

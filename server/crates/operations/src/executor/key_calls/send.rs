@@ -3,6 +3,7 @@
 
 use super::batch::BatchAction;
 use super::{BulkRun, REQUEST_TIMEOUT};
+use crate::error::CallError;
 use quorate_etcd::{EtcdError, GuardedTxn, MemberClient, Pair, RangeReply, TxnOutcome};
 use quorate_keys::files::KeyRecord;
 use quorate_keys::{RangeReader, bulk};
@@ -16,7 +17,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl BulkRun<'_> {
     /// Plans and commits a batch. Starts again after a conflict or a lost response.
-    pub(super) async fn apply_batch(&mut self, batch: &[KeyRecord], action: &BatchAction<'_>) -> Result<(), String> {
+    pub(super) async fn apply_batch(&mut self, batch: &[KeyRecord], action: &BatchAction<'_>) -> Result<(), CallError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -41,7 +42,11 @@ impl BulkRun<'_> {
     }
 
     /// Sends a transaction. Returns `None` if the outcome is unknown and the keys must be checked again.
-    pub(super) async fn try_change(&mut self, change: &GuardedTxn, attempt: u32) -> Result<Option<TxnOutcome>, String> {
+    pub(super) async fn try_change(
+        &mut self,
+        change: &GuardedTxn,
+        attempt: u32,
+    ) -> Result<Option<TxnOutcome>, CallError> {
         let client = self.connect().await?;
         match client.guarded_txn(change, REQUEST_TIMEOUT).await {
             Ok(changed) if !changed.succeeded && attempt >= MAX_ATTEMPTS => {
@@ -58,7 +63,7 @@ impl BulkRun<'_> {
         &mut self,
         reader: &mut RangeReader,
         only_unchanged: bool,
-    ) -> Result<RangeReply, String> {
+    ) -> Result<RangeReply, CallError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -73,7 +78,7 @@ impl BulkRun<'_> {
     }
 
     /// Reads the current values of a batch's keys.
-    pub(super) async fn read_existing(&mut self, batch: &[KeyRecord]) -> Result<BTreeMap<Vec<u8>, Pair>, String> {
+    pub(super) async fn read_existing(&mut self, batch: &[KeyRecord]) -> Result<BTreeMap<Vec<u8>, Pair>, CallError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -85,10 +90,10 @@ impl BulkRun<'_> {
     }
 
     /// Waits before the next attempt, or fails if a retry cannot help.
-    async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), String> {
+    async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), CallError> {
         if attempt >= MAX_ATTEMPTS || !(error.is_transient() || error.may_have_happened() || error.is_lease_not_found())
         {
-            return Err(explain(error));
+            return Err(explain(error).into());
         }
         // Only this member may be partitioned, so try another one.
         if error.is_unresponsive() || matches!(error, EtcdError::NoLeader | EtcdError::NoMajority { .. }) {
@@ -100,7 +105,7 @@ impl BulkRun<'_> {
     }
 
     /// Returns the cached client, or connects to a responding member.
-    async fn connect(&mut self) -> Result<MemberClient, String> {
+    async fn connect(&mut self) -> Result<MemberClient, CallError> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
         }

@@ -1,6 +1,7 @@
 //! Reports the progress of a bulk key step. The output contains only counts, never keys or values.
 
-use super::{BulkError, BulkRun};
+use super::BulkRun;
+use crate::error::OperationError;
 use crate::executor::REPORT_INTERVAL;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::{StepProgress, format_thousands};
@@ -35,14 +36,14 @@ impl BulkRun<'_> {
     }
 
     /// Called before each batch. After a cancellation, completed batches stay applied until a rollback.
-    pub(super) async fn check_cancelled(&self) -> Result<(), BulkError> {
+    pub(super) async fn check_cancelled(&self) -> Result<(), OperationError> {
         if !(self.executor.task.cancelled)().await {
             return Ok(());
         }
         let (processed, total) = self.processed_and_total();
         let message = format!("cancelled after {} of {} keys", format_thousands(processed), format_thousands(total));
         self.executor.print(self.location, message);
-        Err(BulkError::Cancelled)
+        Err(OperationError::Cancelled)
     }
 
     pub(super) fn print_summary(&self, done_label: &str, unchanged_label: &str, skipped_label: &str) {

@@ -4,7 +4,7 @@ use super::inspect::{DEADLINE, status_error};
 use crate::context::Planner;
 use crate::discover::Locator;
 use crate::effect::{ClusterTarget, MemberTarget};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use futures::future::join_all;
 use quorate_domain::HostId;
 use quorate_domain::clusters::{ConnectionMode, Scheme, client_url, is_local_url};
@@ -43,14 +43,18 @@ pub(super) async fn first_member(
 }
 
 /// The client URL of the etcd on a host.
-async fn endpoint_on(locator: &mut Locator<'_>, host: &HostSummary) -> Result<String, String> {
+async fn endpoint_on(locator: &mut Locator<'_>, host: &HostSummary) -> Result<String, CallError> {
     let running = locator.running_on(host).await?;
     let urls: Vec<String> = running.iter().filter_map(|p| client_url(&p.client_urls, &p.peer_urls, None)).collect();
     match urls.as_slice() {
-        [] => Err(format!("No etcd process is listening on {}. Choose another host or enter an endpoint", host.name)),
+        [] => {
+            Err(format!("No etcd process is listening on {}. Choose another host or enter an endpoint", host.name)
+                .into())
+        }
         [url] => Ok(url.clone()),
         _ => {
-            Err(format!("{} runs several etcd processes. Enter one of these endpoints: {}", host.name, urls.join(", ")))
+            Err(format!("{} runs several etcd processes. Enter one of these endpoints: {}", host.name, urls.join(", "))
+                .into())
         }
     }
 }
@@ -59,9 +63,9 @@ async fn connect(
     planner: &Planner,
     locator: &mut Locator<'_>,
     params: &AdoptParams,
-) -> Result<(MemberClient, StatusReply), String> {
+) -> Result<(MemberClient, StatusReply), CallError> {
     let tls = match &params.access {
-        Some(id) => planner.inventory.credentials(id).await?.has_tls(),
+        Some(id) => planner.secrets.credentials(id).await?.has_tls(),
         None => false,
     };
     let urls = client_urls(&params.endpoint, if tls { Scheme::Https } else { Scheme::Http })?;
@@ -88,33 +92,35 @@ async fn connect(
     target.reach = ConnectionMode::Ssh;
     let has_host = target.members.iter().any(|member| member.host.is_some());
     first_responding(planner, &target).await.map_err(|error| match direct_error {
-        Some(direct) if has_host && direct != error => format!("{direct}. Through the SSH tunnel: {error}"),
+        Some(direct) if has_host && direct.to_string() != error.to_string() => {
+            CallError::context(format!("{direct}. Through the SSH tunnel"), error)
+        }
         Some(direct) => direct,
         None => error,
     })
 }
 
 /// Prefers the earliest endpoint in the list, not the fastest, so that plans are reproducible.
-async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), String> {
+async fn first_responding(planner: &Planner, target: &ClusterTarget) -> Result<(MemberClient, StatusReply), CallError> {
     let attempts = join_all(target.members.iter().map(|seed| try_connect(planner, target, seed))).await;
     let mut errors = Vec::new();
     for (seed, attempt) in target.members.iter().zip(attempts) {
         match attempt {
             Ok(connected) => return Ok(connected),
-            Err(error) if target.members.len() == 1 => errors.push(error),
+            Err(error) if target.members.len() == 1 => return Err(error),
             Err(error) => errors.push(format!("{}: {error}", seed.client_url)),
         }
     }
-    Err(errors.join("; "))
+    Err(errors.join("; ").into())
 }
 
 async fn try_connect(
     planner: &Planner,
     target: &ClusterTarget,
     seed: &MemberTarget,
-) -> Result<(MemberClient, StatusReply), String> {
+) -> Result<(MemberClient, StatusReply), CallError> {
     let client = planner.client(target, seed).await?;
-    let status = client.status(DEADLINE).await.map_err(|error| error.to_string())?;
+    let status = client.status(DEADLINE).await?;
     Ok((client, status))
 }
 

@@ -5,7 +5,7 @@ use super::connect;
 use crate::context::Planner;
 use crate::discover::{self, EtcdServer, Locator, MemberLocation};
 use crate::effect::{ClusterTarget, MemberTarget};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::observe::advertised_target;
 use futures::future::join_all;
 use quorate_domain::clusters::{ClusterRecord, ConnectionMode, Layout, client_url};
@@ -23,7 +23,7 @@ pub(super) struct ClusterInspection {
     pub status: StatusReply,
     pub members: Vec<InspectedMember>,
     /// Whether a majority confirmed the member list, or why not.
-    pub confirmed: Result<(), String>,
+    pub confirmed: Result<(), CallError>,
     /// The cluster's name in the inventory, if it is already managed.
     pub managed_as: Option<String>,
     /// Why the etcd user lacks the permissions that operations need.
@@ -43,7 +43,7 @@ pub(super) struct InspectedMember {
     /// The name of another cluster that has a member on the same host.
     pub other_cluster: Option<String>,
     /// The member's etcd process, or `None` if its host has none.
-    pub process: Result<Option<EtcdServer>, String>,
+    pub process: Result<Option<EtcdServer>, CallError>,
     /// Other tools that appear to manage this member.
     pub other_tools: Vec<&'static str>,
 }
@@ -82,8 +82,8 @@ pub(super) async fn inspect_cluster(
     planner: &Planner,
     params: &mut AdoptParams,
 ) -> Result<ClusterInspection, PlanError> {
-    let hosts = planner.inventory.all_hosts().await?;
-    let clusters = planner.inventory.all_clusters().await?;
+    let hosts = planner.hosts.all_hosts().await?;
+    let clusters = planner.clusters.all_clusters().await?;
     // Never send one cluster's credentials to another endpoint.
     if params.access.is_some()
         && let Some(holder) = clusters.iter().find(|c| c.access == params.access)
@@ -157,7 +157,7 @@ async fn member_list(client: &MemberClient) -> Result<MemberList, EtcdError> {
 pub(super) async fn status_error(planner: &Planner, target: &ClusterTarget, member: &MemberTarget) -> Option<String> {
     match planner.client(target, member).await {
         Ok(client) => client.status(DEADLINE).await.err().map(|error| error.to_string()),
-        Err(reason) => Some(reason),
+        Err(reason) => Some(reason.to_string()),
     }
 }
 
@@ -173,7 +173,7 @@ async fn inspect_host(
     if let Ok(process) = &process
         && let Ok(connection) = planner.connect(&host.id, &host.name).await
     {
-        let modified_by_console = planner.inventory.has_modified_host(&host.id).await?;
+        let modified_by_console = planner.hosts.has_modified_host(&host.id).await?;
         member.other_tools =
             discover::other_managers(&connection, process.as_ref(), modified_by_console).await.unwrap_or_default();
     }

@@ -1,6 +1,7 @@
 //! Tests which etcd installations are stopped and which are left to the user.
 
 use super::*;
+use crate::error::CallError;
 use crate::kinds::install_cluster::tests::host;
 use quorate_domain::{ClusterId, HostTaskId, OperationId};
 
@@ -17,12 +18,12 @@ fn task() -> HostTask {
     }
 }
 
-fn leftover(conf: Option<&str>, has_data: bool) -> Result<LeftoverState, String> {
+fn leftover(conf: Option<&str>, has_data: bool) -> Result<LeftoverState, CallError> {
     let (config, earlier_tokens) = (conf.map(MemberConfig::from_yaml), Vec::new());
     Ok(LeftoverState { config, has_data, serving: false, held: false, earlier_tokens })
 }
 
-fn plan_for(state: &Result<LeftoverState, String>, membership: &MembershipStatus) -> Plan {
+fn plan_for(state: &Result<LeftoverState, CallError>, membership: &MembershipStatus) -> Plan {
     let params = FinishRemovalParams { task: task().id };
     plan_for_task(&params, &task(), state, membership)
 }
@@ -30,7 +31,7 @@ fn plan_for(state: &Result<LeftoverState, String>, membership: &MembershipStatus
 fn plan_for_task(
     params: &FinishRemovalParams,
     task: &HostTask,
-    state: &Result<LeftoverState, String>,
+    state: &Result<LeftoverState, CallError>,
     membership: &MembershipStatus,
 ) -> Plan {
     super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")

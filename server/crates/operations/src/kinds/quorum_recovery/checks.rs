@@ -2,9 +2,9 @@
 
 use super::steps::{DataSource, RecoveryPlanBuilder};
 use super::{MemberDisposition, SourceInputs, SurvivorReport, source_host};
-use crate::kinds::restore_in_place::MemberRestore;
-use crate::kinds::restore_in_place::inspect::{HostInspection, MemberHost};
 use crate::restoring;
+use crate::restoring::MemberRestore;
+use crate::restoring::inspect::{HostInspection, MemberHost};
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};

@@ -4,13 +4,14 @@
 use super::voters;
 use crate::context::Planner;
 use crate::effect::ClusterTarget;
-use crate::error::PlanError;
-use crate::kinds::restore_in_place::inspect::{MemberHost, inspect_hosts_except};
+use crate::error::{CallError, PlanError};
 use crate::membership::{self, host_of};
 use crate::quorum_probe::DECLARED_OFF_TIMEOUT;
+use crate::restoring::inspect::{MemberHost, inspect_hosts_except};
+use crate::restoring::{self};
+use crate::service;
 use crate::steps::binaries::Release;
 use crate::survivor::{self, DataDirState};
-use crate::{restoring, service};
 use futures::future::join_all;
 use quorate_domain::backups::snapshots::{
     MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary,
@@ -116,7 +117,7 @@ pub(super) async fn inspect_survivors(
         Some(((*host).clone(), error))
     }));
     let (probe, contacts) = tokio::join!(planner.probe_quorum(&target, &off_names), contacts);
-    let unreachable: BTreeMap<HostId, String> = contacts.into_iter().flatten().collect();
+    let unreachable: BTreeMap<HostId, CallError> = contacts.into_iter().flatten().collect();
     let (mut member_hosts, _) = inspect_hosts_except(planner, record, token, &unreachable).await?;
     member_hosts.extend(late_hosts);
     let results = join_all(record.members.iter().map(|member| {
@@ -141,17 +142,17 @@ pub(super) async fn inspect_survivors(
         held,
         has_quorum: probe.majority.is_some(),
         membership,
-        snapshots: planner.inventory.usable_snapshots(&record.id).await?,
-        marks: planner.inventory.revision_marks(&record.id).await?,
-        now: planner.inventory.now(),
+        snapshots: planner.snapshots.usable_snapshots(&record.id).await?,
+        marks: planner.clusters.revision_marks(&record.id).await?,
+        now: planner.environment.now(),
     })
 }
 
 /// Runs one command, so that a dead host costs one timeout. A pooled connection can outlive its host.
-async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), String> {
+async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), CallError> {
     let run = async {
-        let connection = planner.connect(host, name).await.map_err(|error| error.to_string())?;
-        connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(|error| error.to_string())
+        let connection = planner.connect(host, name).await?;
+        connection.run(Command::new(["true"]).deadline(DEADLINE)).await.map(drop).map_err(CallError::from)
     };
     if !declared_off {
         return run.await;
@@ -164,10 +165,10 @@ async fn hosts_registered_later(planner: &Planner, record: &ClusterRecord) -> Re
     if record.members.iter().all(|member| member.host.is_some()) {
         return Ok(Vec::new());
     }
-    let hosts = planner.inventory.all_hosts().await?;
+    let hosts = planner.hosts.all_hosts().await?;
     let member_host = |member: &ClusterMemberRecord| {
         let host = host_of(&hosts, &[member.peer_url.clone(), member.client_url.clone()])?.clone();
-        let inspection = Err("the etcd startup method was not detected when the cluster was adopted".to_owned());
+        let inspection = Err("the etcd startup method was not detected when the cluster was adopted".into());
         Some(MemberHost { member: member.clone(), host, inspection })
     };
     Ok(record.members.iter().filter(|member| member.host.is_none()).filter_map(member_host).collect())
@@ -177,7 +178,7 @@ async fn inspect_survivor(
     planner: &Planner,
     member: &ClusterMemberRecord,
     member_host: Option<&MemberHost>,
-    unreachable: &BTreeMap<HostId, String>,
+    unreachable: &BTreeMap<HostId, CallError>,
 ) -> (Survivor, Option<UnitStatus>) {
     let mut survivor = Survivor {
         member: member.name.clone(),
@@ -199,7 +200,7 @@ async fn inspect_survivor(
     };
     match result {
         Err(reason) => {
-            survivor.problem = strip_host_prefix(&member_host.host.name, reason);
+            survivor.problem = strip_host_prefix(&member_host.host.name, reason.into());
             (survivor, None)
         }
         Ok((status, data)) => {
@@ -215,7 +216,7 @@ async fn inspect_survivor(
                     survivor.problem = format!("{at} is not mounted");
                     survivor.unmounted = at;
                 }
-                Err(reason) => survivor.problem = reason,
+                Err(reason) => survivor.problem = reason.into(),
             }
             (survivor, Some(status))
         }
@@ -234,12 +235,10 @@ async fn read_status_and_data(
     planner: &Planner,
     member: &ClusterMemberRecord,
     member_host: &MemberHost,
-) -> Result<(UnitStatus, Result<DataDirState, String>), String> {
-    let host =
-        planner.connect(&member_host.host.id, &member_host.host.name).await.map_err(|error| error.to_string())?;
+) -> Result<(UnitStatus, Result<DataDirState, CallError>), CallError> {
+    let host = planner.connect(&member_host.host.id, &member_host.host.name).await?;
     let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).deadline(DEADLINE));
-    let (status, machine) =
-        tokio::try_join!(service.status(&host), host.run(uname)).map_err(|error| error.to_string())?;
+    let (status, machine) = tokio::try_join!(service.status(&host), host.run(uname))?;
     let status =
         UnitStatus { presence: status.presence, arch: Arch::from_uname(machine.text().trim()), held: status.held };
     if member.data_dir.is_empty() {

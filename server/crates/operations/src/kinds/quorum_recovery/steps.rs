@@ -10,9 +10,9 @@ use crate::effect::{
     Action, ClusterTarget, ClusterUpdate, Condition, Effect, HostCleanup, LaneLocation, MemberTarget, SnapshotRef,
     SnapshotWork,
 };
-use crate::kinds::restore_in_place::{MemberRestore, RestorePlanBuilder, ports};
 use crate::membership;
 use crate::plan::{Lane, Step};
+use crate::restoring::{MemberRestore, RestorePlanBuilder, ports};
 use crate::service::{self, PriorState, Service};
 use crate::steps::ReversibleActions;
 use crate::steps::rescue::{self, DATABASE, RecoveryEtcd, RequiredData, cold_copy, copy_path};

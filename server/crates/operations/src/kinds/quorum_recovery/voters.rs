@@ -1,7 +1,7 @@
 //! Compares etcd's own member list with the console's inventory, for a cluster without quorum.
 
 use crate::context::Planner;
-use crate::kinds::restore_in_place::inspect::MemberHost;
+use crate::restoring::inspect::MemberHost;
 use crate::survivor;
 use quorate_domain::backups::snapshots::{MembershipDifference, Survivor};
 use quorate_domain::clusters::ClusterRecord;

@@ -46,8 +46,8 @@ pub(super) async fn reissue(
     };
     let failed = |reason| Check::new("certificate", &name, Verdict::Fail, reason, "Fix this problem, then plan again");
     let files = TlsFiles::read(host, config).await.map_err(&failed)?;
-    let pki = planner.inventory.pki(&params.cluster).await.map_err(&failed)?;
-    reissue_actions(&name, config, &files, &moves, &pki, (planner.inventory.now(), &params.token))
+    let pki = planner.secrets.pki(&params.cluster).await.map_err(&failed)?;
+    reissue_actions(&name, config, &files, &moves, &pki, (planner.environment.now(), &params.token))
 }
 
 fn reissue_actions(

@@ -39,7 +39,7 @@ impl UrlPreflight {
             [&params.peer_url, &params.client_url].into_iter().filter_map(|url| split_url(url).ok()).collect();
         let new_ports: Vec<u16> = new_addresses.iter().map(|(_, port)| *port).collect();
         let mut result = Self::default();
-        match facts::gather(connection, data_dir, &new_ports, planner.inventory.now()).await {
+        match facts::gather(connection, data_dir, &new_ports, planner.environment.now()).await {
             Ok(facts) => result.checks.extend(address_checks(&facts, &member_ref, params)),
             Err(error) => {
                 let advice = "Fix the connection on the host's page, then review the plan again";

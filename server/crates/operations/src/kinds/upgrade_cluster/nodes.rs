@@ -2,6 +2,7 @@
 
 use crate::config::MemberConfig;
 use crate::effect::LaneLocation;
+use crate::error::CallError;
 use crate::membership::{ClusterMember, PlanningContext};
 use futures::future::join_all;
 use quorate_domain::etcd::version::{Arch, Version};
@@ -74,18 +75,18 @@ pub(super) async fn inspect(context: &PlanningContext) -> Result<Vec<Node<'_>>, 
     if failed.is_empty() && !nodes.is_empty() { Ok(nodes) } else { Err(failed) }
 }
 
-async fn inspect_node<'a>(context: &PlanningContext, member: &'a ClusterMember) -> Result<Node<'a>, String> {
-    let (observation, id) = (context.observation.as_ref().map_err(String::clone)?, member.listed.id);
+async fn inspect_node<'a>(context: &PlanningContext, member: &'a ClusterMember) -> Result<Node<'a>, CallError> {
+    let (observation, id) = (context.observation.as_ref().map_err(Clone::clone)?, member.listed.id);
     let Some(reply) = observation.statuses.get(&id).filter(|_| member.state.healthy) else {
-        return Err(observation.errors.get(&id).map_or("not following the leader", String::as_str).to_owned());
+        return Err(observation.errors.get(&id).map_or("not following the leader", String::as_str).into());
     };
     let running: Version = reply.status.version.parse()?;
-    let config = member.config.as_ref().map_err(String::clone)?;
+    let config = member.config.as_ref().map_err(Clone::clone)?;
     if config.get("listen-client-http-urls").is_some() {
         return Err("listen-client-http-urls is set, so the client URL does not serve /version".into());
     }
     let (location, host) = member.location().zip(member.connection.as_ref()).ok_or("host not registered")?;
-    let facts = read_facts(host, &config.binary).await.map_err(|error| error.to_string())?;
+    let facts = read_facts(host, &config.binary).await?;
     Ok(Node { member, location, config, running, facts })
 }
 

@@ -29,14 +29,14 @@ pub(crate) async fn inspect_hosts(
     request: JoinRequest<'_>,
 ) -> Result<JoinPlan, PlanError> {
     if request.download_url.is_empty() {
-        *request.download_url = planner.inventory.download_url();
+        *request.download_url = planner.environment.download_url();
     }
     let mut hosts = provision::load_hosts(planner, request.members).await?;
     hosts.iter_mut().for_each(|host| release_if_removed(context, host));
     let mut joining = JoinPlan::new(context, &request, hosts);
     let template = match Template::read(context, &joining.leaving_ids).await {
         Ok(template) => template,
-        Err(reason) => return Ok(joining.without_template(&reason)),
+        Err(reason) => return Ok(joining.without_template(&reason.to_string())),
     };
     let facts = fill_defaults(planner, &mut joining, &template, &request).await;
     request.members.clone_from(&joining.params.members);
@@ -61,10 +61,10 @@ pub(crate) async fn inspect_hosts(
     ));
     checks.extend(peer_port_checks(context, &joining).await);
     checks.extend(template_checks(&template));
-    let pki = planner.inventory.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
+    let pki = planner.secrets.pki(&context.record.id).await.map_err(|reason| PlanError::field("cluster", reason))?;
     for (new, surveyed) in joining.new_members.iter_mut().zip(&joining.survey.hosts) {
         let present = present_certificates(&template, new, surveyed).await;
-        let sources = Sources { pki: &pki, present: &present, now: planner.inventory.now() };
+        let sources = Sources { pki: &pki, present: &present, now: planner.environment.now() };
         new.certificates = template.certificates(&new.translation, &new.config, &sources);
         checks.extend(member_checks(&template, new, surveyed));
     }

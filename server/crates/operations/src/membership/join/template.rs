@@ -3,6 +3,7 @@
 use super::identity::{Identity, Translation, distinct, url_address};
 use crate::certificates::TlsFiles;
 use crate::config::MemberConfig;
+use crate::error::CallError;
 use crate::membership::{ClusterMember, PlanningContext};
 use crate::provision;
 use crate::steps::files::Ownership;
@@ -50,12 +51,11 @@ pub(super) struct Template {
 
 impl Template {
     /// Reads a remaining member, preferably a healthy one with the cluster's usual ports.
-    pub async fn read(context: &PlanningContext, without: &[MemberId]) -> Result<Self, String> {
+    pub async fn read(context: &PlanningContext, without: &[MemberId]) -> Result<Self, CallError> {
         let (member, mut template) = Self::choose(context, without)?;
-        let member_error = |reason: String| format!("{}: {reason}", member.name());
+        let member_error = |error: CallError| CallError::context(member.name(), error);
         let host = member.connection.as_ref().ok_or_else(|| member_error("host not connected".into()))?;
-        let hostname =
-            host.run_ok(Command::new(["uname", "-n"])).await.map_err(|error| member_error(error.to_string()))?;
+        let hostname = host.run_ok(Command::new(["uname", "-n"])).await.map_err(|error| member_error(error.into()))?;
         hostname.text().trim().clone_into(&mut template.identity.hostname);
         if template.identity.address.parse::<IpAddr>().is_err() {
             template.identity.address = peer_address(host, &template).await;
@@ -63,7 +63,7 @@ impl Template {
         template.tls = TlsFiles::read(host, &template.config).await.map_err(member_error)?;
         template.ownership = provision::ownership(host, template.directories()).await.map_err(member_error)?;
         if template.footprint().bin_dir == BIN_DIR {
-            let packages = packages::inspect(host).await.map_err(|error| member_error(error.to_string()))?;
+            let packages = packages::inspect(host).await.map_err(|error| member_error(error.into()))?;
             let pins = packages.and_then(|packages| packages.for_release(context.version())).unwrap_or_default();
             template.packaged = pins.first().is_some_and(|server| server.installed.is_some());
         }

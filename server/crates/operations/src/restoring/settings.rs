@@ -11,18 +11,18 @@ use std::path::Path;
 const DEFAULT_LISTENER: &str = "http://localhost:2379";
 
 /// The member's name, or etcd's default.
-pub(in crate::kinds) fn name(config: &MemberConfig) -> &str {
+pub(crate) fn name(config: &MemberConfig) -> &str {
     config.get("name").unwrap_or("default")
 }
 
 /// The absolute data directory, or etcd's default.
-pub(in crate::kinds) fn data_dir(config: &MemberConfig) -> String {
+pub(crate) fn data_dir(config: &MemberConfig) -> String {
     let default = || format!("{}/{}.etcd", config.working_directory.trim_end_matches('/'), name(config));
     config.path("data-dir").unwrap_or_else(default)
 }
 
 /// The WAL directory, unless it is the default one, which moves with the data.
-pub(in crate::kinds) fn wal_dir(config: &MemberConfig) -> Option<String> {
+pub(crate) fn wal_dir(config: &MemberConfig) -> Option<String> {
     config.path("wal-dir").filter(|dir| Path::new(dir) != Path::new(&data_dir(config)).join("member/wal"))
 }
 
@@ -30,7 +30,7 @@ pub(in crate::kinds) fn wal_dir(config: &MemberConfig) -> Option<String> {
 /// clients.
 ///
 /// Fails if the configuration belongs to another member, would undo the restore, or cannot be changed.
-pub(in crate::kinds) fn open_and_closed_configs(
+pub(crate) fn open_and_closed_configs(
     member: &ClusterMemberRecord,
     config: &MemberConfig,
     initial_cluster: &str,
@@ -65,7 +65,7 @@ pub(in crate::kinds) fn open_and_closed_configs(
 }
 
 /// The same listeners on loopback, each port once. A Unix socket is already local.
-pub(super) fn on_loopback(urls: &str) -> String {
+pub(crate) fn on_loopback(urls: &str) -> String {
     let mut local: Vec<String> = Vec::new();
     for url in urls.split(',').map(str::trim) {
         let loopback_url = match (url.split_once("://"), split_url(url)) {

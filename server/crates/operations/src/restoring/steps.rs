@@ -27,7 +27,7 @@ use quorate_domain::plural::pluralize;
 const AGREE_SECONDS: u32 = 180;
 
 /// The inputs for one member's lanes.
-pub(in crate::kinds) struct MemberRestore<'a> {
+pub(crate) struct MemberRestore<'a> {
     pub member_host: &'a MemberHost,
     pub inspection: &'a HostInspection,
     /// The configuration once the cluster is open to clients.
@@ -37,7 +37,7 @@ pub(in crate::kinds) struct MemberRestore<'a> {
     pub spec: RestoreSpec<'a>,
 }
 
-pub(in crate::kinds) struct RestorePlanBuilder<'a> {
+pub(crate) struct RestorePlanBuilder<'a> {
     /// The cluster at its normal client URLs.
     pub target: ClusterTarget,
     pub members: Vec<MemberRestore<'a>>,
@@ -258,7 +258,7 @@ impl RestorePlanBuilder<'_> {
 }
 
 /// Guards that a member's keys at `revision` match the snapshot.
-pub(in crate::kinds) fn content_guard(
+pub(crate) fn content_guard(
     cluster: &ClusterTarget,
     member: &str,
     content: &ContentSummary,
@@ -274,7 +274,7 @@ pub(in crate::kinds) fn content_guard(
 }
 
 /// The member's client and peer ports.
-pub(in crate::kinds) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
+pub(crate) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
     let port = |url: &str, default| split_url(url).map_or(default, |(_, port)| port);
     [port(&member.client_url, 2379), port(&member.peer_url, 2380)]
 }

@@ -5,7 +5,7 @@ use super::settings;
 use crate::config::MemberConfig;
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
-use crate::error::PlanError;
+use crate::error::{CallError, PlanError};
 use crate::membership::is_loopback_url;
 use crate::observe::Observation;
 use crate::restoring;
@@ -29,15 +29,15 @@ const DEADLINE: Duration = Duration::from_secs(20);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member and its host.
-pub(in crate::kinds) struct MemberHost {
+pub(crate) struct MemberHost {
     pub member: ClusterMemberRecord,
     pub host: HostSummary,
-    pub inspection: Result<HostInspection, String>,
+    pub inspection: Result<HostInspection, CallError>,
 }
 
 /// The etcd installation and data on a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::kinds) struct HostInspection {
+pub(crate) struct HostInspection {
     /// The unit is running or starting.
     pub running: bool,
     pub etcd_version: Option<Version>,
@@ -79,17 +79,17 @@ impl HostInspection {
     }
 }
 
-pub(in crate::kinds) struct LiveStatus {
+pub(crate) struct LiveStatus {
     /// Learners are omitted: they may be far behind, so no snapshot is taken from them.
     pub responding_voters: Vec<String>,
     /// The highest revision that any member reports.
     pub revision: Option<JsonU64>,
     /// The error says why there is no confirmed member list.
-    pub observation: Result<Observation, String>,
+    pub observation: Result<Observation, CallError>,
 }
 
 /// Queries each member's status and the member list.
-pub(in crate::kinds) async fn live_status(planner: &Planner, record: &ClusterRecord) -> LiveStatus {
+pub(crate) async fn live_status(planner: &Planner, record: &ClusterRecord) -> LiveStatus {
     let target = ClusterTarget::from(record);
     let query = async |member: &MemberTarget| {
         let query = async {
@@ -112,7 +112,7 @@ fn responding_voters(members: &[MemberTarget], statuses: &[Option<StatusReply>])
 }
 
 /// Inspects the hosts of all members. Also returns the names of members whose hosts are not registered.
-pub(in crate::kinds) async fn inspect_hosts(
+pub(crate) async fn inspect_hosts(
     planner: &Planner,
     record: &ClusterRecord,
     token: &str,
@@ -121,11 +121,11 @@ pub(in crate::kinds) async fn inspect_hosts(
 }
 
 /// Like [`inspect_hosts`], but does not connect to the hosts in `unreachable`, which maps each to the cause.
-pub(in crate::kinds) async fn inspect_hosts_except(
+pub(crate) async fn inspect_hosts_except(
     planner: &Planner,
     record: &ClusterRecord,
     token: &str,
-    unreachable: &BTreeMap<HostId, String>,
+    unreachable: &BTreeMap<HostId, CallError>,
 ) -> Result<(Vec<MemberHost>, Vec<String>), PlanError> {
     let (mut registered, mut unregistered) = (Vec::new(), Vec::new());
     for member in &record.members {
@@ -168,8 +168,8 @@ async fn inspect_host(
     member: &ClusterMemberRecord,
     host: &HostSummary,
     token: &str,
-) -> Result<HostInspection, String> {
-    let connection = planner.connect(&host.id, &host.name).await.map_err(|e| e.to_string())?;
+) -> Result<HostInspection, CallError> {
+    let connection = planner.connect(&host.id, &host.name).await?;
     member.layout.check_controllable()?;
     if member.data_dir.is_empty() {
         return Err("data directory unknown".into());
@@ -182,8 +182,7 @@ async fn inspect_host(
     let (service, command) =
         (service::of(&member.layout), Command::script(INSPECT_SCRIPT, &[&member.data_dir, token, &config.binary]));
     let (status, output) =
-        tokio::try_join!(service.status(&connection), connection.run(command.root().deadline(DEADLINE)))
-            .map_err(|error| error.to_string())?;
+        tokio::try_join!(service.status(&connection), connection.run(command.root().deadline(DEADLINE)))?;
     let output = output.text();
     let fields = parse(&output);
     let field = |name: &str| fields.get(name).copied().unwrap_or_default();
@@ -212,7 +211,7 @@ fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> 
 }
 
 /// The configuration that was replaced by the operation whose token is in `closed`.
-async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, String> {
+async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {
     match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
         Some(token) => closed.before_operation(host, token).await,
         None => Ok(None),

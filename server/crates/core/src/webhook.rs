@@ -5,11 +5,9 @@
 //! `Quorate-Signature: t=<Unix seconds>,v1=<hex>`, where the hex value is the HMAC-SHA-256 of `<seconds>.<body>`, keyed
 //! with the secret.
 
-use super::export::encode_ndjson;
-use crate::config::audit_sinks::{WebhookUrl, delivery_problem};
+use crate::config::audit_sinks::delivery_problem;
 use crate::error::root_cause;
 use hmac::{Hmac, Mac};
-use quorate_domain::audit::AuditEvent;
 use quorate_domain::{Problem, Timestamp};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, RequestBuilder};
@@ -30,23 +28,6 @@ pub(crate) fn client(ca_pem: Option<&str>) -> Result<Client, Problem> {
         builder = builder.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes()).map_err(ca_error)?);
     }
     builder.build().map_err(ca_error)
-}
-
-/// Posts the records as NDJSON. `Ok` means that the receiver accepted them.
-pub(super) async fn send(
-    client: &Client,
-    url: &WebhookUrl,
-    secret: &SecretString,
-    rows: &[AuditEvent],
-    now: Timestamp,
-) -> Result<(), Problem> {
-    let body = encode_ndjson(rows).map_err(|error| delivery_problem(format!("Cannot serialize the batch: {error}")))?;
-    let request = client
-        .post(url.url().clone())
-        .header("content-type", "application/x-ndjson")
-        .header(SIGNATURE_HEADER, signature(secret, now, &body))
-        .body(body);
-    deliver(request).await
 }
 
 /// Sends a request and checks its status. The response body is ignored, because error pages often repeat the secret
