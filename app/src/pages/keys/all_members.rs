@@ -1,7 +1,7 @@
 //! The "All members" tab: the key as each member stores it. Members are queried when the tab opens and on Refresh, and
 //! the query time is shown.
 
-use super::detail::SelectedKey;
+use super::selected_key::SelectedKey;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row};

@@ -11,7 +11,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::OpenedSnapshot;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{IndexPhase, IndexState, Key, KeyPage, KeyQuery, Source};
+use quorate_domain::keys::{EditOutcome, EditResult, IndexPhase, IndexState, Key, KeyPage, KeyQuery, Source};
 use quorate_domain::{ClusterId, KeyUndoId, Problem};
 use std::time::Duration;
 
@@ -272,6 +272,21 @@ impl KeyBrowser {
     pub(super) fn on_key_changed(self, key: &Key) {
         self.reload_around(key);
         self.edit_count.update(|n| *n += 1);
+    }
+
+    /// Updates the page after an undo, whether it succeeded or conflicted.
+    pub(super) fn on_undo_response(self, key: &Key, response: &EditResult) {
+        self.on_key_changed(key);
+        let message = match response.outcome {
+            EditOutcome::Done => format!("Undid the change to {key}. {}", response.note),
+            EditOutcome::Conflict => format!("Cannot undo: {key} has been modified since. {}", response.note),
+        };
+        let undo = response.undo.clone();
+        self.last_change.set(Some(LastChange { message: message.trim().to_owned(), undo, key: key.clone() }));
+        // The outer `Option` is `None` if the page has been closed.
+        if response.outcome == EditOutcome::Done && self.selected_key.try_get_untracked() == Some(None) {
+            self.select(Some(key.clone()));
+        }
     }
 
     /// Reloads the entries around a key. A long list keeps its length and scroll position.

@@ -5,7 +5,7 @@
 
 mod results;
 
-use super::new_key::KEY_HINT;
+use super::input::KEY_HINT;
 use super::restore_from_snapshot;
 use crate::components::display::badge::Tone;
 use crate::components::display::empty::empty_state;

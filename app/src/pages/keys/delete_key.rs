@@ -3,7 +3,7 @@
 //! The key is deleted only if it is unchanged since it was displayed. Its value is stored, so that the deletion can be
 //! undone.
 
-use super::detail::{SelectedKey, conflict_error};
+use super::selected_key::{SelectedKey, conflict_error};
 use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::task::Task;
 use crate::rpc;

@@ -3,8 +3,8 @@
 //! It is shown on every tab, and offers to restore the last viewed version while etcd still has it. The restore fails
 //! if the key has been recreated.
 
-use super::detail::{KeyTab, SelectedKey, conflict_error};
 use super::history::restore;
+use super::selected_key::{KeyTab, SelectedKey, conflict_error};
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};

@@ -4,7 +4,7 @@
 //! is streamed from `/transfers` and never passes through this page.
 
 use super::browser::KeyBrowser;
-use super::new_key::{KEY_HINT, parse_prefix};
+use super::input::{KEY_HINT, parse_prefix, parse_revision};
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, Select};
 use crate::components::layout::dialog::Dialog;
@@ -36,16 +36,6 @@ pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 
 fn format_description(format: &str) -> &'static str {
     FORMATS.iter().find(|(name, ..)| *name == format).map_or("", |(_, _, description)| description)
-}
-
-/// Parses a revision. Empty input is `None`, which means the latest revision.
-pub(super) fn parse_revision(text: &str) -> Result<Option<u64>, String> {
-    let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
-    if digits.is_empty() {
-        return Ok(None);
-    }
-    let number = digits.parse().ok().filter(|revision| *revision > 0);
-    number.map(Some).ok_or_else(|| "Enter a revision number, or leave empty for the latest revision".to_owned())
 }
 
 fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
@@ -120,15 +110,6 @@ fn masked_keys_note(reveal: bool) -> &'static str {
 mod tests {
     use super::*;
     use quorate_domain::keys::MAX_DOCUMENT_BYTES;
-
-    #[test]
-    fn parses_a_revision_or_blank_for_latest() {
-        assert_eq!(parse_revision("  "), Ok(None));
-        assert_eq!(parse_revision("19\u{202f}204"), Ok(Some(19_204)));
-        for invalid in ["0", "-1", "yesterday", "99999999999999999999"] {
-            assert!(parse_revision(invalid).is_err(), "{invalid}");
-        }
-    }
 
     #[test]
     fn describes_each_format_and_the_masked_keys_option() {

@@ -1,6 +1,6 @@
 //! The selected key's name, metadata line and format badges.
 
-use super::detail::SelectedKey;
+use super::selected_key::SelectedKey;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::copy::copy_text;
 use crate::components::display::icon::Icon;

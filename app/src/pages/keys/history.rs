@@ -3,7 +3,7 @@
 //! It shows where the history ends, because etcd discards revisions before the last compaction. Restoring a version is
 //! a conditional write: the key must still match the newest row, even if that row is a deletion.
 
-use super::detail::{SelectedKey, conflict_error};
+use super::selected_key::{SelectedKey, conflict_error};
 use super::value;
 use crate::components::display::diff::diff_view;
 use crate::components::display::problem::ProblemBox;

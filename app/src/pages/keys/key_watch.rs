@@ -2,9 +2,9 @@
 //! are shown as a gap and are never backfilled.
 
 use super::browser::KeyBrowser;
-use super::detail::SelectedKey;
 use super::history::preview;
 use super::location::folder_of;
+use super::selected_key::SelectedKey;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::icon::Icon;
 use crate::components::forms::button::{Button, ButtonVariant};

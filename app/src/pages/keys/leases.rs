@@ -5,8 +5,10 @@
 
 mod pager;
 mod revoke;
+mod state;
 
 use super::facts::format_ttl;
+use super::input::parse_lease_id;
 use crate::clock::Clock;
 use crate::components::display::copy::copy_id;
 use crate::components::display::empty::empty_state;
@@ -20,76 +22,16 @@ use crate::data::{Boxed, PageData, memo};
 use crate::pages::cluster::{cluster_header, cluster_not_found, seed_cluster};
 use crate::pages::{not_found_error, path_id};
 use crate::session::Session;
-use crate::{format, routes, rpc};
+use crate::{format, rpc};
+use leptos::ev;
 use leptos::prelude::*;
-use leptos::{ev, html};
 use pager::LeasePager;
-use quorate_domain::keys::{GrantLease, Key, Lease, LeasePage};
+use quorate_domain::keys::{GrantLease, Lease, LeasePage};
 use quorate_domain::{Action, ClusterId, LeaseId, Problem, Timestamp};
+use state::{LeasesPageState, TimedLease, key_count_text, key_links};
 
 /// etcd's maximum lease TTL, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;
-
-/// A lease and the time at which it was read.
-#[derive(Clone, PartialEq)]
-struct TimedLease {
-    lease: Lease,
-    read_at: Timestamp,
-}
-
-#[derive(Clone, Copy)]
-struct LeasesPageState {
-    cluster: StoredValue<ClusterId>,
-    leases: RwSignal<Vec<TimedLease>>,
-    pager: RwSignal<LeasePager>,
-    clock: Clock,
-    revoking: RwSignal<Option<Lease>>,
-    task: Task,
-    panel: NodeRef<html::Section>,
-}
-
-impl LeasesPageState {
-    fn now(self) -> Timestamp {
-        let clock = self.clock;
-        untrack(move || clock.now())
-    }
-
-    fn upsert(self, lease: Lease) {
-        let read_at = self.now();
-        let _ =
-            self.leases.try_update(|leases| match leases.iter_mut().find(|existing| existing.lease.id == lease.id) {
-                Some(existing) => *existing = TimedLease { lease, read_at },
-                None => leases.insert(0, TimedLease { lease, read_at }),
-            });
-    }
-
-    fn remove(self, id: LeaseId) {
-        let _ = self.leases.try_update(|leases| leases.retain(|existing| existing.lease.id != id));
-        let _ = self.pager.try_update(|pager| pager.total = pager.total.saturating_sub(1));
-    }
-
-    fn set_page(self, pager: LeasePager, page: LeasePage) {
-        let read_at = self.now();
-        let _ = self.pager.try_set(pager.with_page(&page));
-        let _ = self.leases.try_set(page.leases.into_iter().map(|lease| TimedLease { lease, read_at }).collect());
-    }
-
-    fn load(self, pager: LeasePager) {
-        self.task.run(move || {
-            let pager = pager.clone();
-            async move {
-                let page_changed =
-                    self.pager.try_with_untracked(|current| current.after() != pager.after()) == Some(true);
-                let page = rpc::keys::leases(self.cluster.get_value(), pager.after()).await?;
-                self.set_page(pager, page);
-                if let Some(panel) = self.panel.try_get_untracked().flatten().filter(|_| page_changed) {
-                    panel.scroll_into_view();
-                }
-                Ok(())
-            }
-        });
-    }
-}
 
 #[component]
 pub(crate) fn Leases() -> AnyView {
@@ -234,12 +176,6 @@ fn find_form(state: LeasesPageState) -> AnyView {
     .into_any()
 }
 
-pub(super) fn parse_lease_id(text: &str) -> Result<LeaseId, Problem> {
-    text.trim()
-        .parse::<LeaseId>()
-        .map_err(|_| Problem::field("lease", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f"))
-}
-
 /// Parses a TTL in seconds.
 fn parse_ttl(text: &str) -> Result<i64, Problem> {
     let seconds = text.trim().parse::<i64>().ok().filter(|seconds| (1..=MAX_TTL).contains(seconds));
@@ -301,18 +237,6 @@ fn lease_view(state: LeasesPageState, timed_lease: &TimedLease, can_write: bool,
         </li>
     }
     .boxed()
-}
-
-fn key_count_text(count: u64) -> String {
-    if count == 0 { "no keys".to_owned() } else { format::plural_grouped(count, "key") }
-}
-
-fn key_links(state: LeasesPageState, keys: &[Key]) -> AnyView {
-    let link = |key: &Key| {
-        let href = state.cluster.with_value(|cluster| routes::cluster_key(cluster, key));
-        view! { <li><a href=href><bdi><code>{key.to_string()}</code></bdi></a></li> }.boxed()
-    };
-    keys.iter().map(link).collect_view().into_any()
 }
 
 /// Loads a lease with more of its keys, either to list them or to confirm its revocation.

@@ -3,8 +3,9 @@
 //! No change is lost silently: the user reviews the merged text, it must contain no conflict markers, and the write is
 //! conditional again. The server does the merging (`quorate_keys::merge`).
 
-use super::detail::SelectedKey;
-use super::editor::{ValueDraft, WriteConflict, save, save_anyway_button};
+use super::draft::{ValueDraft, WriteConflict};
+use super::save::{save, save_anyway_button};
+use super::selected_key::SelectedKey;
 use crate::components::display::diff::diff_view;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;

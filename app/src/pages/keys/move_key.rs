@@ -1,7 +1,7 @@
 //! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
-use super::detail::SelectedKey;
-use super::new_key::{KEY_HINT, parse_key};
+use super::input::{KEY_HINT, parse_key};
+use super::selected_key::SelectedKey;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field};

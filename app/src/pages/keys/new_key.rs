@@ -1,7 +1,8 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
 use super::browser::{KeyBrowser, LastChange};
-use super::editor::{normalize_value, parse_lease, parse_syntax, size_text};
+use super::draft::{normalize_value, parse_lease, parse_syntax, size_text};
+use super::input::{KEY_HINT, parse_key};
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{Field, Select, TextArea};
@@ -12,29 +13,8 @@ use crate::rpc;
 use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{EditOutcome, Encoding, Key, LeaseChoice, MAX_KEY_BYTES, PutKey, Syntax};
+use quorate_domain::keys::{EditOutcome, Encoding, LeaseChoice, PutKey, Syntax};
 use quorate_domain::{Action, Problem, ProblemKind};
-
-/// Explains the escape syntax for entering keys.
-pub(crate) const KEY_HINT: &str =
-    "Plain text. Escape a backslash as \\\\, a newline as \\n and any other byte as \\xHH.";
-
-/// Parses a non-empty key. Errors are reported at `field`.
-pub(super) fn parse_key(field: &'static str, text: &str) -> Result<Key, Problem> {
-    let key = parse_prefix(field, text)?;
-    if key.is_empty() { Err(Problem::field(field, "Enter a key")) } else { Ok(key) }
-}
-
-/// Parses a key prefix, which may be empty. Errors are reported at `field`.
-pub(crate) fn parse_prefix(field: &'static str, text: &str) -> Result<Key, Problem> {
-    let key: Key = text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))?;
-    match key.as_bytes().len() {
-        length if length > MAX_KEY_BYTES => {
-            Err(Problem::field(field, format!("The key is too long: {length} bytes (maximum {MAX_KEY_BYTES})")))
-        }
-        _ => Ok(key),
-    }
-}
 
 pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="New key">{move || form(browser, open)}</Dialog> }.boxed()
@@ -144,15 +124,5 @@ mod tests {
     fn strips_whitespace_from_base64_but_not_from_text() {
         assert_eq!(normalize_value("AP8\n= ".into(), parse_encoding("base64")), "AP8=");
         assert_eq!(normalize_value(" a\n".into(), parse_encoding("text")), " a\n");
-    }
-
-    #[test]
-    fn parses_escaped_keys_and_explains_errors() {
-        assert_eq!(parse_key("key", "a\\x00\\n"), Ok(Key(b"a\0\n".to_vec())));
-        let error_for = |text: &str| parse_key("to", text).expect_err("wrong").fields[0].clone();
-        assert_eq!(error_for("").field, "to");
-        assert!(error_for("a\\q").message.contains("invalid escape sequence at byte offset 1"));
-        assert!(error_for(&"x".repeat(MAX_KEY_BYTES + 1)).message.contains("too long"));
-        assert!(parse_key("key", &"x".repeat(MAX_KEY_BYTES)).is_ok());
     }
 }

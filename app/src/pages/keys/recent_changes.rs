@@ -3,7 +3,6 @@
 //! The list is loaded when the dialog opens. An undo never overwrites a later change.
 
 use super::browser::KeyBrowser;
-use super::on_undo_response;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -41,7 +40,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             async move {
                 let response = rpc::keys::undo_edit(browser.cluster(), undo.id).await?;
                 let _ = open.try_set(false);
-                on_undo_response(browser, &undo.key, &response);
+                browser.on_undo_response(&undo.key, &response);
                 Ok(())
             }
         });

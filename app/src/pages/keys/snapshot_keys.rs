@@ -1,9 +1,10 @@
 //! The read-only key browser for an opened snapshot. A banner states that this is a snapshot, when it was taken and
 //! when it closes.
 
+use super::browser;
 use super::browser::KeyBrowser;
+use super::browser_view::browser_view;
 use super::location::BrowserLocation;
-use super::{browser, browser_view};
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;

@@ -3,7 +3,7 @@
 //! The server formats each display form as ready-made text. A masked value is not sent to the page until the user
 //! reveals it, which is recorded in the audit log.
 
-use super::detail::SelectedKey;
+use super::selected_key::SelectedKey;
 use crate::components::display::icon::Icon;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::keyed::keyed;

@@ -2,9 +2,8 @@
 //!
 //! Both sides stay at the revisions of the first response. The counts are complete even if the list is truncated.
 
-use super::super::export::parse_revision;
-use super::super::new_key::parse_prefix;
 use crate::format;
+use crate::pages::keys::input::{parse_prefix, parse_revision};
 use quorate_domain::ClusterId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{ComparePage, CompareQuery, DifferenceKind, KeyDifference};

@@ -1,7 +1,7 @@
 //! The dialog that revokes a lease. It lists the keys that will be deleted, and requires their count to be typed if
 //! there are many.
 
-use super::{LeasesPageState, key_count_text, key_links};
+use super::state::{LeasesPageState, key_count_text, key_links};
 use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::forms::field::Field;
 use crate::components::layout::dialog::open_while_some;

@@ -1,7 +1,7 @@
 //! The search form's input and its conversion to a query. Invalid input is reported at its field before any request is
 //! sent.
 
-use crate::pages::keys::leases::parse_lease_id;
+use crate::pages::keys::input::parse_lease_id;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeySearch, MatchMode};
 use quorate_domain::{Problem, Timestamp};

@@ -1,0 +1,183 @@
+//! The layout of the key browser, for a cluster or an opened snapshot.
+
+use super::browser::{KeyBrowser, NavigationTarget};
+use super::bulk_menu::BulkMenu;
+use super::tree::{NavAction, NavKey, Row, RowKind, Tree};
+use super::{detail, key_watch, restore_from_snapshot, rows, search, toolbar};
+use crate::components::display::empty::empty_state;
+use crate::components::display::icon::Icon;
+use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::layout::dialog::open_while_some;
+use crate::components::task::Task;
+use crate::data::{Boxed, memo};
+use crate::live::Live;
+use crate::navigate::Navigator;
+use crate::rpc;
+use leptos::prelude::*;
+use std::sync::Arc;
+
+pub(super) fn browser_view(browser: KeyBrowser) -> AnyView {
+    let live = Live::get();
+    let reconnected = move || {
+        // The list may be outdated after the tab was hidden or the console restarted.
+        if live.was_interrupted() {
+            browser.reload();
+        }
+    };
+    live.subscribe(reconnected, drop);
+    let (search, bulk_menu) = (search::SearchState::new(browser), BulkMenu::new(browser));
+    let detail_pane = move || browser.selected_key.get().map(|key| detail::detail(browser, key));
+    // Memoized, so that each new page of hits does not recreate the result list.
+    let searching = memo(move || search.is_active());
+    let list_pane = move || if searching.get() { search.results_view() } else { tree_view(browser, bulk_menu) };
+    let has_selection = memo(move || browser.selected_key.with(Option::is_some));
+    let watching = memo(move || bulk_menu.watching.with(Option::is_some));
+    let placeholder = move || (!has_selection.get() && !watching.get()).then(|| no_selection(bulk_menu));
+    // The watch is hidden, not unmounted, while a key is selected, so that it keeps its events.
+    let watch_pane =
+        move || bulk_menu.watching.get().map(|folder| key_watch::folder_watch(browser, bulk_menu.watching, folder));
+    let back = Callback::new(move |()| browser.select(None));
+    let back = move || {
+        let back = || view! { <div class="watch-back"><Button label="← Changes" variant=ButtonVariant::Bare on_press=back/></div> };
+        (has_selection.get() && watching.get()).then(back)
+    };
+    view! {
+        {toolbar::toolbar(browser, search, bulk_menu)}
+        <div class="keys" class:keys-one=move || has_selection.get() || watching.get()>
+            <section class="panel keys-list" aria-label="Key list">
+                <ProblemBox problem=browser.problem/>
+                {move || list_pane()}
+            </section>
+            <section class="panel keys-detail" class:keys-watched=move || watching.get() aria-label="Selected key">
+                {move || placeholder()}
+                <div hidden=move || has_selection.get()>{move || watch_pane()}</div>
+                {move || back()}
+                {move || detail_pane()}
+            </section>
+        </div>
+        {unsaved_changes_dialog(browser)}
+        {last_change_bar(browser)}
+        {browser.snapshot().map(|opened| restore_from_snapshot::dialog(browser.restoring, opened))}
+    }
+    .boxed()
+}
+
+fn no_selection(bulk_menu: BulkMenu) -> AnyView {
+    view! {
+        <p class="muted">"Select a key to view its value. Use the arrow keys to move and Enter to open."</p>
+        {bulk_menu.folder_card()}
+    }
+    .boxed()
+}
+
+fn tree_view(browser: KeyBrowser, bulk_menu: BulkMenu) -> AnyView {
+    let tree = browser.tree;
+    let empty = move || {
+        let is_empty = tree.with(|tree| tree.len() == 0) && browser.problem.with(Option::is_none);
+        is_empty.then(|| {
+            empty_state("No keys", "There are no keys, or none that you have permission to view.", ().into_any())
+        })
+    };
+    let has_rows = memo(move || tree.with(|tree| tree.len() > 0));
+    let source = rows::RowSource {
+        count: Signal::derive(move || tree.with(Tree::len)),
+        rows: Arc::new(move |range| tree.with(|tree| tree.rows(range))),
+        selected_key: browser.selected_key.into(),
+    };
+    let handlers = rows::ListHandlers {
+        on_click: Callback::new(move |index| {
+            browser.active_row.set(index);
+            if let Some(row) = tree.with_untracked(|tree| tree.row(index)) {
+                activate_row(browser, &row);
+            }
+        }),
+        on_key: Callback::new(move |(index, key_press): (usize, NavKey)| {
+            match tree.with_untracked(|tree| tree.navigate(index, key_press)) {
+                NavAction::Focus(index) => browser.active_row.set(index),
+                NavAction::Open(folder) => browser.open(&folder),
+                NavAction::Close(folder) => browser.close(&folder),
+                NavAction::Select(key) => browser.select(Some(key)),
+                NavAction::Stay => {}
+            }
+        }),
+        on_rendered: Callback::new(move |rows: Vec<Row>| {
+            rows.iter().filter(|row| row.kind == RowKind::More).for_each(|row| browser.load_more(&row.name));
+        }),
+    };
+    view! {
+        {move || empty()}
+        {move || has_rows.get().then(|| rows::list("Keys", source.clone(), browser.active_row, handlers))}
+        {bulk_menu.scan.view()}
+    }
+    .boxed()
+}
+
+fn activate_row(browser: KeyBrowser, row: &Row) {
+    match &row.kind {
+        RowKind::Folder(true) => browser.close(&row.name),
+        RowKind::Folder(false) => browser.open(&row.name),
+        RowKind::Key => browser.select(Some(row.name.clone())),
+        RowKind::More => browser.load_more(&row.name),
+        RowKind::Failed(_) => browser.retry(&row.name),
+        RowKind::Loading | RowKind::Empty => {}
+    }
+}
+
+/// Asks for confirmation before navigation discards unsaved changes.
+fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
+    let (open, navigator) = (open_while_some(browser.pending_navigation), Navigator::get());
+    let confirm = Callback::new(move |path| browser.pending_navigation.set(Some(NavigationTarget::Page(path))));
+    navigator.guard(browser.unsaved, confirm, Callback::new(move |()| browser.url()));
+    let discard = Callback::new(move |()| match browser.pending_navigation.get_untracked() {
+        Some(NavigationTarget::Key(key)) => browser.force_select(key),
+        Some(NavigationTarget::Page(path)) => {
+            browser.unsaved.set(false);
+            browser.pending_navigation.set(None);
+            navigator.go(path);
+        }
+        None => {}
+    });
+    view! {
+        <ConfirmDialog open=open title="Unsaved changes" confirm_label="Discard changes" cancel_label="Keep editing" on_confirm=discard>
+            <p>"Your changes will be lost if you open another key or page."</p>
+        </ConfirmDialog>
+    }
+    .boxed()
+}
+
+/// Shows the last change with an Undo button. The bar stays until the next change, so there is no time pressure.
+fn last_change_bar(browser: KeyBrowser) -> AnyView {
+    let task = Task::new();
+    let undo = Callback::new(move |()| {
+        let Some(change) = browser.last_change.get_untracked() else { return };
+        let Some(id) = change.undo else { return };
+        let key = change.key;
+        task.run(move || {
+            let (id, key) = (id.clone(), key.clone());
+            async move {
+                let response = rpc::keys::undo_edit(browser.cluster(), id).await?;
+                browser.on_undo_response(&key, &response);
+                Ok(())
+            }
+        });
+    });
+    let close = Callback::new(move |()| browser.last_change.set(None));
+    let bar = move || {
+        browser.last_change.get().map(|change| {
+            let undo = change.undo.is_some().then(|| view! { <Button label="Undo" busy=task.busy on_press=undo/> });
+            view! {
+                <div class="keys-done">
+                    {Icon::Ok.view()}
+                    <p>{change.message}</p>
+                    {undo}
+                    <Button label="Close" variant=ButtonVariant::Bare on_press=close/>
+                    <ProblemBox problem=task.problem/>
+                </div>
+            }
+            .boxed()
+        })
+    };
+    view! { <div role="status" class="keys-done-slot">{move || bar()}</div> }.boxed()
+}

@@ -1,0 +1,67 @@
+//! Parses the keys, prefixes, revisions and lease IDs that a user enters.
+
+use leptos::prelude::*;
+use quorate_domain::keys::{Key, MAX_KEY_BYTES};
+use quorate_domain::{LeaseId, Problem};
+
+/// Explains the escape syntax for entering keys.
+pub(crate) const KEY_HINT: &str =
+    "Plain text. Escape a backslash as \\\\, a newline as \\n and any other byte as \\xHH.";
+
+/// Parses a non-empty key. Errors are reported at `field`.
+pub(super) fn parse_key(field: &'static str, text: &str) -> Result<Key, Problem> {
+    let key = parse_prefix(field, text)?;
+    if key.is_empty() { Err(Problem::field(field, "Enter a key")) } else { Ok(key) }
+}
+
+/// Parses a key prefix, which may be empty. Errors are reported at `field`.
+pub(crate) fn parse_prefix(field: &'static str, text: &str) -> Result<Key, Problem> {
+    let key: Key = text.parse().map_err(|error| Problem::field(field, format!("Invalid key: {error}")))?;
+    match key.as_bytes().len() {
+        length if length > MAX_KEY_BYTES => {
+            Err(Problem::field(field, format!("The key is too long: {length} bytes (maximum {MAX_KEY_BYTES})")))
+        }
+        _ => Ok(key),
+    }
+}
+
+/// Parses a revision. Empty input is `None`, which means the latest revision.
+pub(super) fn parse_revision(text: &str) -> Result<Option<u64>, String> {
+    let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
+    if digits.is_empty() {
+        return Ok(None);
+    }
+    let number = digits.parse().ok().filter(|revision| *revision > 0);
+    number.map(Some).ok_or_else(|| "Enter a revision number, or leave empty for the latest revision".to_owned())
+}
+
+/// Parses a lease ID. Errors are reported at the `lease` field.
+pub(super) fn parse_lease_id(text: &str) -> Result<LeaseId, Problem> {
+    text.trim()
+        .parse::<LeaseId>()
+        .map_err(|_| Problem::field("lease", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_escaped_keys_and_explains_errors() {
+        assert_eq!(parse_key("key", "a\\x00\\n"), Ok(Key(b"a\0\n".to_vec())));
+        let error_for = |text: &str| parse_key("to", text).expect_err("wrong").fields[0].clone();
+        assert_eq!(error_for("").field, "to");
+        assert!(error_for("a\\q").message.contains("invalid escape sequence at byte offset 1"));
+        assert!(error_for(&"x".repeat(MAX_KEY_BYTES + 1)).message.contains("too long"));
+        assert!(parse_key("key", &"x".repeat(MAX_KEY_BYTES)).is_ok());
+    }
+
+    #[test]
+    fn parses_a_revision_or_blank_for_latest() {
+        assert_eq!(parse_revision("  "), Ok(None));
+        assert_eq!(parse_revision("19\u{202f}204"), Ok(Some(19_204)));
+        for invalid in ["0", "-1", "yesterday", "99999999999999999999"] {
+            assert!(parse_revision(invalid).is_err(), "{invalid}");
+        }
+    }
+}
