@@ -3,49 +3,29 @@
 //! The server renders the first level of keys. A value is loaded only when its key is selected. The logic for rows,
 //! links, scrolling and merging is kept in plain structs, apart from the views.
 
-mod all_members;
 mod browser;
 mod browser_view;
-mod bulk_menu;
 mod compare;
 mod compare_snapshot;
-mod delete_key;
-mod deleted_key;
 mod detail;
-mod draft;
-mod editor;
-mod export;
-mod facts;
-mod history;
 mod input;
-mod key_watch;
 mod leases;
 mod location;
-mod merge;
-mod move_key;
-mod new_key;
 mod permissions;
-mod recent_changes;
 mod restore_from_snapshot;
 mod rows;
-mod save;
-mod saved_files;
 mod scan_progress;
 mod search;
-mod selected_key;
-mod settings;
-mod sizes;
 mod snapshot_keys;
 mod toolbar;
 mod tree;
-mod value;
 
 pub(crate) use compare::CompareKeys;
 pub(crate) use compare_snapshot::CompareSnapshot;
 pub(crate) use input::{KEY_HINT, parse_prefix};
 pub(crate) use leases::Leases;
-pub(crate) use saved_files::file_size_text;
 pub(crate) use snapshot_keys::SnapshotKeys;
+pub(crate) use toolbar::saved_files::file_size_text;
 
 use crate::components::load::load;
 use crate::data::{Boxed, PageData};

@@ -24,7 +24,7 @@ const RELOAD_WINDOW: u32 = 20;
 const INDEX_POLL_SECONDS: u32 = 10;
 
 /// Builds the request for one page of keys.
-pub(super) fn query(prefix: Key, location: &BrowserLocation, after: Option<(Key, Option<JsonU64>)>) -> KeyQuery {
+pub(crate) fn query(prefix: Key, location: &BrowserLocation, after: Option<(Key, Option<JsonU64>)>) -> KeyQuery {
     let (after, revision) = after.map_or((None, None), |(after, revision)| (Some(after), revision));
     let separator = location.effective_separator();
     KeyQuery { prefix, separator, after, revision, limit: PAGE_SIZE, descending: location.descending }
@@ -42,15 +42,15 @@ enum LoadRange {
 
 /// The most recent edit, with its undo record if it can be undone.
 #[derive(Clone)]
-pub(super) struct LastChange {
-    pub(super) message: String,
-    pub(super) undo: Option<KeyUndoId>,
-    pub(super) key: Key,
+pub(crate) struct LastChange {
+    pub(crate) message: String,
+    pub(crate) undo: Option<KeyUndoId>,
+    pub(crate) key: Key,
 }
 
 /// The destination of a navigation that awaits confirmation.
 #[derive(Clone)]
-pub(super) enum NavigationTarget {
+pub(crate) enum NavigationTarget {
     /// Another key, or no selection.
     Key(Option<Key>),
     /// The page at this path.
@@ -58,41 +58,41 @@ pub(super) enum NavigationTarget {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct KeyBrowser {
+pub(crate) struct KeyBrowser {
     cluster: StoredValue<ClusterId>,
     /// The opened snapshot that is being browsed, or `None` for a live cluster.
     snapshot: StoredValue<Option<OpenedSnapshot>>,
     /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.
-    pub(super) restoring: RwSignal<Option<(Key, bool)>>,
-    pub(super) tree: RwSignal<Tree>,
-    pub(super) location: RwSignal<BrowserLocation>,
-    pub(super) selected_key: Memo<Option<Key>>,
-    pub(super) index: RwSignal<IndexState>,
-    pub(super) source: RwSignal<Option<Source>>,
-    pub(super) note: RwSignal<String>,
+    pub(crate) restoring: RwSignal<Option<(Key, bool)>>,
+    pub(crate) tree: RwSignal<Tree>,
+    pub(crate) location: RwSignal<BrowserLocation>,
+    pub(crate) selected_key: Memo<Option<Key>>,
+    pub(crate) index: RwSignal<IndexState>,
+    pub(crate) source: RwSignal<Option<Source>>,
+    pub(crate) note: RwSignal<String>,
     /// The error from loading the root level.
-    pub(super) problem: RwSignal<Option<Problem>>,
+    pub(crate) problem: RwSignal<Option<Problem>>,
     /// The index of the row that has keyboard focus.
-    pub(super) active_row: RwSignal<usize>,
+    pub(crate) active_row: RwSignal<usize>,
     /// Whether the editor has unsaved changes.
-    pub(super) unsaved: RwSignal<bool>,
+    pub(crate) unsaved: RwSignal<bool>,
     /// The navigation that awaits confirmation because of unsaved changes.
-    pub(super) pending_navigation: RwSignal<Option<NavigationTarget>>,
-    pub(super) last_change: RwSignal<Option<LastChange>>,
+    pub(crate) pending_navigation: RwSignal<Option<NavigationTarget>>,
+    pub(crate) last_change: RwSignal<Option<LastChange>>,
     /// Counts the edits made on this page. Views of the selected key reload when it changes.
-    pub(super) edit_count: RwSignal<u32>,
-    pub(super) permissions: KeyPermissions,
+    pub(crate) edit_count: RwSignal<u32>,
+    pub(crate) permissions: KeyPermissions,
 }
 
 impl KeyBrowser {
     /// Creates a browser for a live cluster, starting with the server-rendered page.
-    pub(super) fn new(cluster: ClusterId, location: BrowserLocation, first_page: Result<KeyPage, Problem>) -> Self {
+    pub(crate) fn new(cluster: ClusterId, location: BrowserLocation, first_page: Result<KeyPage, Problem>) -> Self {
         let permissions = KeyPermissions::for_cluster(&cluster);
         Self::build((cluster, None), permissions, location, first_page)
     }
 
     /// Creates a read-only browser for an opened snapshot.
-    pub(super) fn for_snapshot(
+    pub(crate) fn for_snapshot(
         opened: OpenedSnapshot,
         location: BrowserLocation,
         first_page: Result<KeyPage, Problem>,
@@ -137,12 +137,12 @@ impl KeyBrowser {
     }
 
     /// The cluster ID. An opened snapshot is also addressed by a cluster ID.
-    pub(super) fn cluster(self) -> ClusterId {
+    pub(crate) fn cluster(self) -> ClusterId {
         self.cluster.get_value()
     }
 
     /// The opened snapshot, or `None` for a live cluster.
-    pub(super) fn snapshot(self) -> Option<OpenedSnapshot> {
+    pub(crate) fn snapshot(self) -> Option<OpenedSnapshot> {
         self.snapshot.get_value()
     }
 
@@ -154,7 +154,7 @@ impl KeyBrowser {
     }
 
     /// The page's URL, including the current location.
-    pub(super) fn url(self) -> String {
+    pub(crate) fn url(self) -> String {
         self.location.with_untracked(|location| location::url(&self.path(), location))
     }
 
@@ -221,7 +221,7 @@ impl KeyBrowser {
     }
 
     /// Reloads the whole tree, after the order or separator changed or events were missed.
-    pub(super) fn reload(self) {
+    pub(crate) fn reload(self) {
         self.tree.update(Tree::reset);
         self.problem.set(None);
         self.active_row.set(0);
@@ -231,7 +231,7 @@ impl KeyBrowser {
     }
 
     /// Changes the listing options and reloads the tree.
-    pub(super) fn change_listing(self, change: impl FnOnce(&mut BrowserLocation)) {
+    pub(crate) fn change_listing(self, change: impl FnOnce(&mut BrowserLocation)) {
         self.location.update(|location| {
             change(location);
             // The open folders may not exist with the new options.
@@ -241,7 +241,7 @@ impl KeyBrowser {
     }
 
     /// Opens a folder, and loads it if it has not been loaded yet.
-    pub(super) fn open(self, prefix: &Key) {
+    pub(crate) fn open(self, prefix: &Key) {
         let needs_load = self.tree.try_update(|tree| tree.open(prefix)) == Some(true);
         self.record_open_folders();
         if needs_load {
@@ -249,7 +249,7 @@ impl KeyBrowser {
         }
     }
 
-    pub(super) fn close(self, prefix: &Key) {
+    pub(crate) fn close(self, prefix: &Key) {
         self.tree.update(|tree| tree.close(prefix));
         self.record_open_folders();
     }
@@ -262,20 +262,20 @@ impl KeyBrowser {
     }
 
     /// Loads the next page of a level.
-    pub(super) fn load_more(self, prefix: &Key) {
+    pub(crate) fn load_more(self, prefix: &Key) {
         if let Some(Some(after)) = self.tree.try_update(|tree| tree.start_next_page(prefix)) {
             self.load(prefix.clone(), LoadRange::More(after));
         }
     }
 
     /// Reloads the rows and views that show a key that was edited on this page.
-    pub(super) fn on_key_changed(self, key: &Key) {
+    pub(crate) fn on_key_changed(self, key: &Key) {
         self.reload_around(key);
         self.edit_count.update(|n| *n += 1);
     }
 
     /// Updates the page after an undo, whether it succeeded or conflicted.
-    pub(super) fn on_undo_response(self, key: &Key, response: &EditResult) {
+    pub(crate) fn on_undo_response(self, key: &Key, response: &EditResult) {
         self.on_key_changed(key);
         let message = match response.outcome {
             EditOutcome::Done => format!("Undid the change to {key}. {}", response.note),
@@ -290,7 +290,7 @@ impl KeyBrowser {
     }
 
     /// Reloads the entries around a key. A long list keeps its length and scroll position.
-    pub(super) fn reload_around(self, key: &Key) {
+    pub(crate) fn reload_around(self, key: &Key) {
         // An edit's response may arrive after the page has closed. The same applies to `select` and `force_select`.
         let Some(descending) = self.location.try_with_untracked(|location| location.descending) else { return };
         let range = |tree: &Tree, prefix: &Key| match tree.loaded_count(prefix) > PAGE_SIZE as usize {
@@ -304,7 +304,7 @@ impl KeyBrowser {
     }
 
     /// Retries loading a level after a failure.
-    pub(super) fn retry(self, prefix: &Key) {
+    pub(crate) fn retry(self, prefix: &Key) {
         let more = self.tree.try_update(|tree| tree.start_next_page(prefix)).flatten();
         self.load(prefix.clone(), more.map_or(LoadRange::First, LoadRange::More));
     }
@@ -347,12 +347,12 @@ impl KeyBrowser {
     }
 
     /// Whether `key` is selected. False after the page has closed.
-    pub(super) fn is_selected(self, key: &Key) -> bool {
+    pub(crate) fn is_selected(self, key: &Key) -> bool {
         self.location.try_with_untracked(|location| location.key.as_ref() == Some(key)) == Some(true)
     }
 
     /// Selects a key or clears the selection. Asks for confirmation if there are unsaved changes.
-    pub(super) fn select(self, key: Option<Key>) {
+    pub(crate) fn select(self, key: Option<Key>) {
         if self.location.try_with_untracked(|location| location.key == key) != Some(false) {
             return;
         }
@@ -364,7 +364,7 @@ impl KeyBrowser {
     }
 
     /// Selects a key or clears the selection, discarding unsaved changes.
-    pub(super) fn force_select(self, key: Option<Key>) {
+    pub(crate) fn force_select(self, key: Option<Key>) {
         let Some(separator) = self.location.try_with_untracked(BrowserLocation::effective_separator) else { return };
         self.unsaved.set(false);
         self.pending_navigation.set(None);
@@ -375,7 +375,7 @@ impl KeyBrowser {
     }
 
     /// The folder of the selected key, or else of the focused row. New keys are created there by default.
-    pub(super) fn current_folder(self) -> Key {
+    pub(crate) fn current_folder(self) -> Key {
         let separator = self.location.with(|location| location.separator.clone());
         match (self.selected_key.get(), self.focused_row()) {
             (Some(key), _) => folder_of(&key, &separator),
@@ -386,7 +386,7 @@ impl KeyBrowser {
     }
 
     /// The number of keys in the focused folder, if known.
-    pub(super) fn focused_key_count(self) -> Option<u64> {
+    pub(crate) fn focused_key_count(self) -> Option<u64> {
         self.focused_row()?.keys
     }
 

@@ -1,9 +1,10 @@
 //! The layout of the key browser, for a cluster or an opened snapshot.
 
 use super::browser::{KeyBrowser, NavigationTarget};
-use super::bulk_menu::BulkMenu;
+use super::detail::{self, key_watch};
+use super::toolbar::bulk_menu::BulkMenu;
 use super::tree::{NavAction, NavKey, Row, RowKind, Tree};
-use super::{detail, key_watch, restore_from_snapshot, rows, search, toolbar};
+use super::{restore_from_snapshot, rows, search, toolbar};
 use crate::components::display::empty::empty_state;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;

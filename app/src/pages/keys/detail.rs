@@ -3,21 +3,34 @@
 //! A user who may not read the value sees only the metadata and a permission note, and the value is not requested. Each
 //! tab loads its data when it is opened.
 
+mod all_members;
+mod delete_key;
+mod deleted_key;
+pub(super) mod draft;
+mod editor;
+pub(super) mod facts;
+mod history;
+pub(super) mod key_watch;
+mod merge;
+mod move_key;
+mod save;
+mod selected_key;
+mod value;
+
 use super::browser::KeyBrowser;
-use super::draft::ValueDraft;
-use super::facts::{facts, title};
-use super::save::start_editing;
-use super::selected_key::{KeyTab, SelectedKey};
-use super::{all_members, delete_key, deleted_key, editor, history, key_watch, move_key, value};
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
+use draft::ValueDraft;
+use facts::{facts, title};
 use leptos::prelude::*;
 use quorate_domain::Action;
 use quorate_domain::keys::Key;
+use save::start_editing;
+use selected_key::{KeyTab, SelectedKey};
 
 pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
     let selected = SelectedKey::new(browser, key.clone());

@@ -7,7 +7,7 @@ mod pager;
 mod revoke;
 mod state;
 
-use super::facts::format_ttl;
+use super::detail::facts::format_ttl;
 use super::input::parse_lease_id;
 use crate::clock::Clock;
 use crate::components::display::copy::copy_id;

@@ -13,15 +13,15 @@ const MAX_QUERY_BYTES: usize = 6000;
 
 /// The selection, open folders and listing options of the key browser.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct BrowserLocation {
+pub(crate) struct BrowserLocation {
     /// The selected key.
-    pub(super) key: Option<Key>,
-    pub(super) open: Vec<Key>,
+    pub(crate) key: Option<Key>,
+    pub(crate) open: Vec<Key>,
     /// The folder separator. Never empty.
-    pub(super) separator: Key,
+    pub(crate) separator: Key,
     /// Lists all keys without folders.
-    pub(super) flat: bool,
-    pub(super) descending: bool,
+    pub(crate) flat: bool,
+    pub(crate) descending: bool,
 }
 
 impl Default for BrowserLocation {
@@ -32,7 +32,7 @@ impl Default for BrowserLocation {
 
 impl BrowserLocation {
     /// Parses a query string without the leading `?`.
-    pub(super) fn parse(query: &str) -> Self {
+    pub(crate) fn parse(query: &str) -> Self {
         let mut location = Self::default();
         for (name, value) in query.split('&').filter_map(|part| part.split_once('=')) {
             let key = || routes::unescape(value)?.parse::<Key>().ok();
@@ -50,7 +50,7 @@ impl BrowserLocation {
     }
 
     /// Formats the location as a query string. Empty for the default location.
-    pub(super) fn query(&self) -> String {
+    pub(crate) fn query(&self) -> String {
         let param = |name: &str, key: &Key| format!("{name}={}", routes::escape(&key.to_string()));
         let mut parts: Vec<String> = self.key.iter().map(|key| param("key", key)).collect();
         if self.separator != Key::raw("/") {
@@ -71,13 +71,13 @@ impl BrowserLocation {
     }
 
     /// The separator to send in requests. Empty for a flat list.
-    pub(super) fn effective_separator(&self) -> Key {
+    pub(crate) fn effective_separator(&self) -> Key {
         if self.flat { Key::default() } else { self.separator.clone() }
     }
 }
 
 /// The folders that contain `key`, outermost first. Empty for a flat list. A leading separator does not form a folder.
-pub(super) fn ancestor_folders(key: &Key, separator: &Key) -> Vec<Key> {
+pub(crate) fn ancestor_folders(key: &Key, separator: &Key) -> Vec<Key> {
     let (bytes, separator) = (key.as_bytes(), separator.as_bytes());
     let ends_with_separator = |end: &usize| bytes.get(..*end).is_some_and(|prefix| prefix.ends_with(separator));
     let prefixes = (separator.len() + 1..=bytes.len()).filter(ends_with_separator).filter_map(|end| bytes.get(..end));
@@ -85,7 +85,7 @@ pub(super) fn ancestor_folders(key: &Key, separator: &Key) -> Vec<Key> {
 }
 
 /// The prefix of `key` up to its last separator, or the empty prefix if it has none.
-pub(super) fn folder_of(key: &Key, separator: &Key) -> Key {
+pub(crate) fn folder_of(key: &Key, separator: &Key) -> Key {
     let (bytes, separator) = (key.as_bytes(), separator.as_bytes());
     let last_end =
         (separator.len()..bytes.len()).rev().find(|end| bytes.get(..*end).is_some_and(|b| b.ends_with(separator)));
@@ -93,14 +93,14 @@ pub(super) fn folder_of(key: &Key, separator: &Key) -> Key {
 }
 
 /// The URL of `location` on the page at `path`.
-pub(super) fn url(path: &str, location: &BrowserLocation) -> String {
+pub(crate) fn url(path: &str, location: &BrowserLocation) -> String {
     let query = location.query();
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
 /// Stores `location` in the address bar and in session storage. Replaces the history entry, so that Back leaves the
 /// page.
-pub(super) fn store(path: &str, location: &BrowserLocation) {
+pub(crate) fn store(path: &str, location: &BrowserLocation) {
     if let Ok(history) = window().history() {
         let state = history.state().unwrap_or_default();
         let _ = history.replace_state_with_url(&state, "", Some(&url(path, location)));
@@ -111,7 +111,7 @@ pub(super) fn store(path: &str, location: &BrowserLocation) {
 }
 
 /// The location that this browser tab last stored for the page at `path`.
-pub(super) fn load_stored(path: &str) -> Option<BrowserLocation> {
+pub(crate) fn load_stored(path: &str) -> Option<BrowserLocation> {
     let query = storage()?.get_item(&storage_key(path)).ok()??;
     (!query.is_empty()).then(|| BrowserLocation::parse(&query))
 }

@@ -13,14 +13,14 @@ const MAX_LISTED_PREFIXES: usize = 5;
 
 /// The user's permissions on the keys of one cluster or opened snapshot.
 #[derive(Clone, Copy)]
-pub(super) struct KeyPermissions {
+pub(crate) struct KeyPermissions {
     /// Whether any values may be read. For a specific key, use [`KeyPermissions::may`], which also applies to
     /// `can_write`.
-    pub(super) can_read_values: bool,
-    pub(super) can_write: bool,
-    pub(super) can_manage: bool,
+    pub(crate) can_read_values: bool,
+    pub(crate) can_write: bool,
+    pub(crate) can_manage: bool,
     /// Whether the user may start operations, such as bulk key changes.
-    pub(super) can_run_operations: bool,
+    pub(crate) can_run_operations: bool,
     rights: StoredValue<ScopedRights>,
 }
 
@@ -29,13 +29,13 @@ struct ScopedRights(Option<(Rights, ClusterId)>);
 
 impl KeyPermissions {
     /// The current user's permissions in `cluster`.
-    pub(super) fn for_cluster(cluster: &ClusterId) -> Self {
+    pub(crate) fn for_cluster(cluster: &ClusterId) -> Self {
         let rights = Session::get().rights().unwrap_or_else(|| Rights::from_role(Role::Viewer));
         Self::new(ScopedRights(Some((rights, cluster.clone()))))
     }
 
     /// The permissions in an opened snapshot.
-    pub(super) fn for_snapshot() -> Self {
+    pub(crate) fn for_snapshot() -> Self {
         Self::new(ScopedRights(None))
     }
 
@@ -50,23 +50,23 @@ impl KeyPermissions {
     }
 
     /// Whether `action` is allowed on `key` and on every key with that prefix.
-    pub(super) fn may(self, action: Action, key: &Key) -> bool {
+    pub(crate) fn may(self, action: Action, key: &Key) -> bool {
         self.rights.with_value(|scoped| scoped.may(action, key))
     }
 
     /// Like `may`, for form input. The error is reported at `field` and names the permitted prefixes.
-    pub(super) fn check(self, action: Action, key: &Key, field: &'static str) -> Result<(), Problem> {
+    pub(crate) fn check(self, action: Action, key: &Key, field: &'static str) -> Result<(), Problem> {
         if self.may(action, key) { Ok(()) } else { Err(Problem::field(field, self.denial_message(action))) }
     }
 
     /// Whether key rules apply to the user in addition to the role.
-    pub(super) fn has_key_rules(self) -> bool {
+    pub(crate) fn has_key_rules(self) -> bool {
         self.rights
             .with_value(|scoped| scoped.0.as_ref().is_some_and(|(rights, cluster)| rights.has_key_rules_in(cluster)))
     }
 
     /// Explains where `action` is allowed, for a user who has been denied.
-    pub(super) fn denial_message(self, action: Action) -> String {
+    pub(crate) fn denial_message(self, action: Action) -> String {
         self.rights.with_value(|scoped| scoped.denial_message(action))
     }
 }

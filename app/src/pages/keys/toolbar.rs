@@ -1,12 +1,19 @@
 //! The toolbar above the key list: search, actions, key count, index state and listing options.
 
+pub(super) mod bulk_menu;
+mod export;
+mod new_key;
+mod recent_changes;
+pub(super) mod saved_files;
+mod settings;
+mod sizes;
+
 use super::browser::KeyBrowser;
-use super::bulk_menu::BulkMenu;
 use super::search::SearchState;
-use super::{export, new_key, recent_changes, saved_files, settings};
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::data::{Boxed, memo};
 use crate::format;
+use bulk_menu::BulkMenu;
 use leptos::prelude::*;
 use quorate_domain::keys::{IndexPhase, IndexState, Key, Source};
 

@@ -39,7 +39,7 @@ struct RowRef {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum RowKind {
+pub(crate) enum RowKind {
     /// A folder, and whether it is open.
     Folder(bool),
     Key,
@@ -55,36 +55,36 @@ pub(super) enum RowKind {
 
 /// A row as it is displayed.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Row {
+pub(crate) struct Row {
     /// The row's index in the whole list.
-    pub(super) index: usize,
-    pub(super) kind: RowKind,
+    pub(crate) index: usize,
+    pub(crate) kind: RowKind,
     /// The key, or the prefix for a folder or placeholder row.
-    pub(super) name: Key,
+    pub(crate) name: Key,
     /// The name relative to the parent folder.
-    pub(super) label: String,
+    pub(crate) label: String,
     /// The root level has depth 1.
-    pub(super) depth: usize,
+    pub(crate) depth: usize,
     /// The number of keys in a folder.
-    pub(super) keys: Option<u64>,
+    pub(crate) keys: Option<u64>,
     /// The value's size in bytes.
-    pub(super) size: Option<u64>,
+    pub(crate) size: Option<u64>,
     /// Text shown next to the name.
-    pub(super) note: String,
+    pub(crate) note: String,
     /// The 1-based position among its siblings, and their count if known.
-    pub(super) position: (usize, Option<usize>),
+    pub(crate) position: (usize, Option<usize>),
 }
 
 impl Row {
     /// Whether the row is a key or folder, not a placeholder.
-    pub(super) fn is_entry(&self) -> bool {
+    pub(crate) fn is_entry(&self) -> bool {
         matches!(self.kind, RowKind::Folder(_) | RowKind::Key)
     }
 }
 
 /// A keyboard navigation command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NavKey {
+pub(crate) enum NavKey {
     Up,
     Down,
     PageUp,
@@ -98,7 +98,7 @@ pub(super) enum NavKey {
 
 impl NavKey {
     /// Maps a `KeyboardEvent.key` value to a command.
-    pub(super) fn from_key(key: &str) -> Option<Self> {
+    pub(crate) fn from_key(key: &str) -> Option<Self> {
         Some(match key {
             "ArrowUp" => Self::Up,
             "ArrowDown" => Self::Down,
@@ -116,7 +116,7 @@ impl NavKey {
 
 /// The effect of a keyboard command.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum NavAction {
+pub(crate) enum NavAction {
     /// Focus the row at this index.
     Focus(usize),
     Open(Key),
@@ -130,7 +130,7 @@ const ROWS_PER_PAGE: usize = 12;
 
 /// The loaded part of the key tree.
 #[derive(Clone, Debug, PartialEq, Default)]
-pub(super) struct Tree {
+pub(crate) struct Tree {
     levels: Vec<Level>,
     rows: Vec<RowRef>,
     /// Incremented on each reset, so that responses for an earlier separator or order can be discarded.
@@ -139,7 +139,7 @@ pub(super) struct Tree {
 
 impl Tree {
     /// Creates a tree from the first page of the root level.
-    pub(super) fn from_root_page(page: KeyPage) -> Self {
+    pub(crate) fn from_root_page(page: KeyPage) -> Self {
         let mut tree = Self::default();
         tree.open(&Key::default());
         tree.add_page(&Key::default(), page, false);
@@ -147,18 +147,18 @@ impl Tree {
     }
 
     /// Discards all levels. The caller reopens and reloads the folders.
-    pub(super) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let generation = self.generation + 1;
         *self = Self { generation, ..Self::default() };
     }
 
     /// A response is valid only while this number is unchanged.
-    pub(super) fn generation(&self) -> u32 {
+    pub(crate) fn generation(&self) -> u32 {
         self.generation
     }
 
     /// Opens a folder. Returns whether it must be loaded.
-    pub(super) fn open(&mut self, prefix: &Key) -> bool {
+    pub(crate) fn open(&mut self, prefix: &Key) -> bool {
         let needs_load = match self.level(prefix) {
             Some(level) => {
                 level.open = true;
@@ -182,7 +182,7 @@ impl Tree {
     }
 
     /// Closes a folder and keeps its loaded entries.
-    pub(super) fn close(&mut self, prefix: &Key) {
+    pub(crate) fn close(&mut self, prefix: &Key) {
         if let Some(level) = self.level(prefix) {
             level.open = false;
         }
@@ -190,18 +190,18 @@ impl Tree {
     }
 
     /// The open folders, outermost first.
-    pub(super) fn open_folders(&self) -> Vec<Key> {
+    pub(crate) fn open_folders(&self) -> Vec<Key> {
         self.levels.iter().filter(|l| l.open && !l.prefix.is_empty()).map(|l| l.prefix.clone()).collect()
     }
 
     /// The prefixes of the loaded levels that contain `key`.
-    pub(super) fn levels_containing(&self, key: &Key) -> Vec<Key> {
+    pub(crate) fn levels_containing(&self, key: &Key) -> Vec<Key> {
         self.levels.iter().map(|l| &l.prefix).filter(|prefix| prefix.is_prefix_of(&key.0)).cloned().collect()
     }
 
     /// Marks a level as loading, and returns the start key and revision of its next page. Returns `None` if there is no
     /// next page or a request is in flight.
-    pub(super) fn start_next_page(&mut self, prefix: &Key) -> Option<(Key, Option<JsonU64>)> {
+    pub(crate) fn start_next_page(&mut self, prefix: &Key) -> Option<(Key, Option<JsonU64>)> {
         let level = self.level(prefix)?;
         if level.load_state == LoadState::Busy {
             return None;
@@ -212,7 +212,7 @@ impl Tree {
     }
 
     /// Stores a page, either appended to the level's entries or replacing them.
-    pub(super) fn add_page(&mut self, prefix: &Key, page: KeyPage, append: bool) {
+    pub(crate) fn add_page(&mut self, prefix: &Key, page: KeyPage, append: bool) {
         if let Some(level) = self.level(prefix) {
             if !append {
                 level.entries.clear();
@@ -227,7 +227,7 @@ impl Tree {
     }
 
     /// Records that loading a level failed.
-    pub(super) fn fail(&mut self, prefix: &Key, problem: &Problem) {
+    pub(crate) fn fail(&mut self, prefix: &Key, problem: &Problem) {
         if let Some(level) = self.level(prefix) {
             level.load_state = LoadState::Failed(problem.title.clone());
         }
@@ -235,25 +235,25 @@ impl Tree {
     }
 
     /// The total number of keys, if known.
-    pub(super) fn total_keys(&self) -> Option<u64> {
+    pub(crate) fn total_keys(&self) -> Option<u64> {
         self.levels.iter().find(|l| l.prefix.is_empty()).and_then(|l| l.keys).map(|keys| keys.0)
     }
 
     /// The entry of a loaded key.
-    pub(super) fn entry(&self, key: &Key) -> Option<&KeyEntry> {
+    pub(crate) fn entry(&self, key: &Key) -> Option<&KeyEntry> {
         let entries = self.levels.iter().flat_map(|l| &l.entries);
         entries.into_iter().find(|entry| entry.name == *key && entry.meta.is_some())
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    pub(super) fn rows(&self, range: Range<usize>) -> Vec<Row> {
+    pub(crate) fn rows(&self, range: Range<usize>) -> Vec<Row> {
         range.filter_map(|index| self.row(index)).collect()
     }
 
-    pub(super) fn row(&self, index: usize) -> Option<Row> {
+    pub(crate) fn row(&self, index: usize) -> Option<Row> {
         let row_ref = self.rows.get(index)?;
         let level = self.levels.get(row_ref.level)?;
         let sibling_count = level.next.is_none().then_some(level.entries.len());
@@ -299,7 +299,7 @@ impl Tree {
     }
 
     /// Returns the effect of pressing `key` at row `index`.
-    pub(super) fn navigate(&self, index: usize, key: NavKey) -> NavAction {
+    pub(crate) fn navigate(&self, index: usize, key: NavKey) -> NavAction {
         let last = self.rows.len().saturating_sub(1);
         let Some(row) = self.row(index.min(last)) else { return NavAction::Stay };
         let index = row.index;

@@ -3,20 +3,20 @@
 //! Sizes are known only for scanned keys, so the scan's time is shown. The scan reads one page at a time, can be
 //! stopped between pages, and pauses when its read budget is spent.
 
-use super::browser::KeyBrowser;
-use super::scan_progress::ScanProgress;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
+use crate::pages::keys::browser::KeyBrowser;
+use crate::pages::keys::scan_progress::ScanProgress;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::Key;
 
 /// A size scan of one folder or of all keys.
 #[derive(Clone, Copy)]
-pub(super) struct SizeScan {
+pub(crate) struct SizeScan {
     browser: KeyBrowser,
     folder: RwSignal<Key>,
     progress: RwSignal<ScanProgress>,
@@ -27,7 +27,7 @@ pub(super) struct SizeScan {
 }
 
 impl SizeScan {
-    pub(super) fn new(browser: KeyBrowser) -> Self {
+    pub(crate) fn new(browser: KeyBrowser) -> Self {
         Self {
             browser,
             folder: RwSignal::new(Key::default()),
@@ -39,7 +39,7 @@ impl SizeScan {
     }
 
     /// Starts a new scan of the values under `folder`.
-    pub(super) fn start(self, folder: Key) {
+    pub(crate) fn start(self, folder: Key) {
         if self.task.busy.get_untracked() {
             return;
         }
@@ -75,7 +75,7 @@ impl SizeScan {
 
     /// Shows the scan's progress, or the time of the last scan. Requires permission to read values, because the scan
     /// reads them.
-    pub(super) fn view(self) -> AnyView {
+    pub(crate) fn view(self) -> AnyView {
         if !self.browser.permissions.can_read_values {
             return ().into_any();
         }

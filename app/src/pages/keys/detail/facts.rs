@@ -11,7 +11,7 @@ use leptos::prelude::*;
 use quorate_domain::keys::{Key, KeyMeta, ValueFormat, ValueView};
 
 /// The key's name with a copy button.
-pub(super) fn title(key: Key) -> AnyView {
+pub(crate) fn title(key: Key) -> AnyView {
     let toasts = Toasts::get();
     let name = key.to_string();
     let copied = name.clone();
@@ -29,7 +29,7 @@ pub(super) fn title(key: Key) -> AnyView {
 }
 
 /// Renders the metadata line and the gzip and Kubernetes badges.
-pub(super) fn facts(selected: SelectedKey) -> AnyView {
+pub(crate) fn facts(selected: SelectedKey) -> AnyView {
     let text = memo(move || selected.meta().map(|meta| meta_text(&meta, selected.ttl())));
     let badges = memo(move || {
         let editing = selected.draft.with(Option::is_some);
@@ -67,7 +67,7 @@ fn meta_text(meta: &KeyMeta, ttl: Option<i64>) -> String {
 }
 
 /// Formats a TTL, such as `27 s`, `4 min 10 s` or `2 h 3 min`.
-pub(super) fn format_ttl(seconds: i64) -> String {
+pub(crate) fn format_ttl(seconds: i64) -> String {
     match u64::try_from(seconds).unwrap_or_default() {
         seconds @ 0..=59 => format!("{seconds} s"),
         seconds => format::duration(seconds.saturating_mul(1000)),

@@ -1,14 +1,14 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
-use super::browser::{KeyBrowser, LastChange};
-use super::draft::{normalize_value, parse_lease, parse_syntax, size_text};
-use super::input::{KEY_HINT, parse_key};
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{Field, Select, TextArea};
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
+use crate::pages::keys::browser::{KeyBrowser, LastChange};
+use crate::pages::keys::detail::draft::{normalize_value, parse_lease, parse_syntax, size_text};
+use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;
 use leptos::ev;
 use leptos::prelude::*;
@@ -16,7 +16,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{EditOutcome, Encoding, LeaseChoice, PutKey, Syntax};
 use quorate_domain::{Action, Problem, ProblemKind};
 
-pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="New key">{move || form(browser, open)}</Dialog> }.boxed()
 }
 

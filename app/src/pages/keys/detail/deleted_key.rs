@@ -16,7 +16,7 @@ use quorate_domain::Action;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::EditOutcome;
 
-pub(super) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
+pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     let last_viewed = selected.view.with_untracked(|view| view.as_ref().map(|view| view.meta.mod_revision));
     let can_write = selected.may(Action::WriteKeys);
     let task = Task::new();

@@ -32,7 +32,7 @@ static COLUMNS: [Column; 5] = [
     Column::actions(),
 ];
 
-pub(super) fn tab(selected: SelectedKey) -> AnyView {
+pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let history = RwSignal::new(None::<HistoryPage>);
     // The slow request has its own task, so that it does not block the others.
     let (task, slow_task) = (Task::new(), Task::new());
@@ -161,7 +161,7 @@ fn row(change: &KeyChange, can_write: bool) -> Row {
 }
 
 /// The first 60 characters of a value, on one line.
-pub(super) fn preview(text: &str) -> String {
+pub(crate) fn preview(text: &str) -> String {
     let line: String = text.chars().take(60).map(|c| if c.is_control() { ' ' } else { c }).collect();
     if text.chars().nth(60).is_some() { format!("{line}…") } else { line }
 }
@@ -205,7 +205,7 @@ fn latest_revision(page: &HistoryPage) -> JsonU64 {
 }
 
 /// Restores the key to its value at `revision`, if its mod revision is still `expected_revision`.
-pub(super) async fn restore(
+pub(crate) async fn restore(
     selected: SelectedKey,
     revision: JsonU64,
     expected_revision: JsonU64,

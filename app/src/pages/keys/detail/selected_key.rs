@@ -1,10 +1,10 @@
 //! The state of the selected key, shared by the tabs and dialogs of the detail pane.
 
-use super::browser::{KeyBrowser, LastChange};
 use super::draft::ValueDraft;
 use crate::clock::Clock;
 use crate::components::task::Task;
 use crate::error::AppError;
+use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::json_u64::JsonU64;
@@ -12,7 +12,7 @@ use quorate_domain::keys::{EditResult, Key, KeyMeta, KeyPage, KeyQuery, ValueFor
 use quorate_domain::{Action, Problem, ProblemKind, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KeyTab {
+pub(crate) enum KeyTab {
     Value,
     History,
     Watch,
@@ -20,7 +20,7 @@ pub(super) enum KeyTab {
 }
 
 impl KeyTab {
-    pub(super) const ALL: [(KeyTab, &'static str); 4] = [
+    pub(crate) const ALL: [(KeyTab, &'static str); 4] = [
         (KeyTab::Value, "Value"),
         (KeyTab::History, "History"),
         (KeyTab::Watch, "Watch"),
@@ -28,36 +28,36 @@ impl KeyTab {
     ];
 
     /// Whether the tab applies to a snapshot, which never changes and has no members.
-    pub(super) fn applies_to_snapshots(self) -> bool {
+    pub(crate) fn applies_to_snapshots(self) -> bool {
         matches!(self, Self::Value | Self::History)
     }
 }
 
 /// The state of the selected key.
 #[derive(Clone, Copy)]
-pub(super) struct SelectedKey {
-    pub(super) browser: KeyBrowser,
-    pub(super) key: StoredValue<Key>,
-    pub(super) tab: RwSignal<KeyTab>,
+pub(crate) struct SelectedKey {
+    pub(crate) browser: KeyBrowser,
+    pub(crate) key: StoredValue<Key>,
+    pub(crate) tab: RwSignal<KeyTab>,
     /// The most recently loaded value.
-    pub(super) view: RwSignal<Option<ValueView>>,
+    pub(crate) view: RwSignal<Option<ValueView>>,
     /// The metadata from a key listing, for users who may not read the value.
     listed_meta: RwSignal<Option<KeyMeta>>,
     /// Whether the last read found no such key.
-    pub(super) is_missing: RwSignal<bool>,
+    pub(crate) is_missing: RwSignal<bool>,
     /// When the value was last read.
     read_at: RwSignal<Timestamp>,
-    pub(super) form: RwSignal<Option<ValueFormat>>,
-    pub(super) load_all: RwSignal<bool>,
-    pub(super) reveal: RwSignal<bool>,
-    pub(super) task: Task,
+    pub(crate) form: RwSignal<Option<ValueFormat>>,
+    pub(crate) load_all: RwSignal<bool>,
+    pub(crate) reveal: RwSignal<bool>,
+    pub(crate) task: Task,
     /// The edit in progress.
-    pub(super) draft: RwSignal<Option<ValueDraft>>,
+    pub(crate) draft: RwSignal<Option<ValueDraft>>,
     clock: Clock,
 }
 
 impl SelectedKey {
-    pub(super) fn new(browser: KeyBrowser, key: Key) -> Self {
+    pub(crate) fn new(browser: KeyBrowser, key: Key) -> Self {
         Self {
             browser,
             key: StoredValue::new(key),
@@ -75,29 +75,29 @@ impl SelectedKey {
         }
     }
 
-    pub(super) fn name(self) -> Key {
+    pub(crate) fn name(self) -> Key {
         self.key.get_value()
     }
 
     /// Whether the user chose to reveal a masked value. False after the page has closed.
-    pub(super) fn revealed(self) -> bool {
+    pub(crate) fn revealed(self) -> bool {
         self.reveal.try_get_untracked().unwrap_or_default()
     }
 
     /// Whether this key is still selected. A response may arrive after another key or page was opened. This key's
     /// signals are disposed by then, and the new selection must not be changed.
-    pub(super) fn is_shown(self) -> bool {
+    pub(crate) fn is_shown(self) -> bool {
         self.key.try_with_value(|key| self.browser.is_selected(key)) == Some(true)
     }
 
     /// Whether the user may perform `action` on this key.
-    pub(super) fn may(self, action: Action) -> bool {
+    pub(crate) fn may(self, action: Action) -> bool {
         self.key.with_value(|key| self.browser.permissions.may(action, key))
     }
 
     /// Loads the value with the current display options. Skips the request without read permission, because it would be
     /// recorded as a denial in the audit log.
-    pub(super) fn reload(self) {
+    pub(crate) fn reload(self) {
         if !self.may(Action::ReadValues) {
             // Deleting the key requires its current revision.
             if self.may(Action::DeleteKeys) {
@@ -151,14 +151,14 @@ impl SelectedKey {
     }
 
     /// The key's metadata, from the loaded value or else from the listing.
-    pub(super) fn meta(self) -> Option<KeyMeta> {
+    pub(crate) fn meta(self) -> Option<KeyMeta> {
         let from_value = self.view.with(|view| view.as_ref().map(|view| view.meta.clone()));
         let row = || self.browser.tree.with(|tree| self.key.with_value(|key| tree.entry(key)?.meta.clone()));
         from_value.or_else(|| row().into_iter().chain(self.listed_meta.get()).max_by_key(|meta| meta.mod_revision))
     }
 
     /// The mod revision that an edit must match, or 0 if the key does not exist.
-    pub(super) fn expected_revision(self) -> JsonU64 {
+    pub(crate) fn expected_revision(self) -> JsonU64 {
         let exists = !self.is_missing.get_untracked();
         let current_meta = untrack(move || self.meta()).filter(|_| exists);
         current_meta.map_or(JsonU64(0), |meta| meta.mod_revision)
@@ -166,7 +166,7 @@ impl SelectedKey {
 
     /// Reports a successful edit of `key` and reloads its views. An open draft is kept, and saving it detects the
     /// change.
-    pub(super) fn on_edited(self, key: &Key, message: String, response: &EditResult) {
+    pub(crate) fn on_edited(self, key: &Key, message: String, response: &EditResult) {
         let message = if response.note.is_empty() { message } else { format!("{message} {}", response.note) };
         let browser = self.browser;
         browser.last_change.set(Some(LastChange { message, undo: response.undo.clone(), key: key.clone() }));
@@ -174,7 +174,7 @@ impl SelectedKey {
     }
 
     /// The seconds until the key's lease expires.
-    pub(super) fn ttl(self) -> Option<i64> {
+    pub(crate) fn ttl(self) -> Option<i64> {
         let ttl = self.view.with(|view| view.as_ref()?.ttl)?;
         Some(remaining_ttl(ttl, self.read_at.get(), self.clock.now()))
     }
@@ -187,7 +187,7 @@ fn remaining_ttl(ttl: i64, read_at: Timestamp, now: Timestamp) -> i64 {
 }
 
 /// Whether the error is about a missing key. Errors for an unknown cluster or a closed snapshot have no `key` field.
-pub(super) fn is_missing(problem: &Problem) -> bool {
+pub(crate) fn is_missing(problem: &Problem) -> bool {
     problem.kind == ProblemKind::NotFound && problem.message_for("key").is_some()
 }
 
@@ -202,7 +202,7 @@ fn entry_of(page: KeyPage, key: &Key) -> Option<KeyMeta> {
 }
 
 /// The error for an edit that conflicted with a concurrent change.
-pub(super) fn conflict_error(consequence: &str, advice: &str) -> AppError {
+pub(crate) fn conflict_error(consequence: &str, advice: &str) -> AppError {
     let title = format!("The key was modified concurrently: {consequence}");
     AppError(Problem::new(ProblemKind::Conflict, title).with_detail(advice))
 }

@@ -1,6 +1,5 @@
 //! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
-use super::input::{KEY_HINT, parse_key};
 use super::selected_key::SelectedKey;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -8,13 +7,14 @@ use crate::components::forms::field::{CheckBox, Field};
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
+use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;
 use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::keys::{EditOutcome, MoveKey};
 use quorate_domain::{Action, Problem, ProblemKind};
 
-pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Rename or copy">{move || form(selected, open)}</Dialog> }.boxed()
 }
 

@@ -10,7 +10,7 @@ use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{DeleteKey, EditOutcome};
 
-pub(super) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) -> AnyView {
+pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) -> AnyView {
     let delete = Callback::new(move |()| {
         let delete = DeleteKey { key: selected.name(), expected_revision: selected.expected_revision() };
         task.run(move || {

@@ -26,13 +26,13 @@ fn form_label(form: ValueFormat) -> &'static str {
     }
 }
 
-pub(super) fn value(selected: SelectedKey) -> AnyView {
+pub(crate) fn value(selected: SelectedKey) -> AnyView {
     let masked = memo(move || selected.view.with(|view| view.as_ref().is_some_and(|view| view.masked)));
     view! { {move || if masked.get() { masked_note(selected) } else { unmasked_value(selected) }} }.into_any()
 }
 
 /// The note that replaces a masked value, with the Reveal button.
-pub(super) fn masked_note(selected: SelectedKey) -> AnyView {
+pub(crate) fn masked_note(selected: SelectedKey) -> AnyView {
     let reveal = Callback::new(move |()| {
         selected.reveal.set(true);
         selected.reload();

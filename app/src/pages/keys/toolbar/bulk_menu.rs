@@ -3,13 +3,13 @@
 //! Both name the affected prefix, and hide actions that the user may not run on the whole folder. The work itself is
 //! done by an operation or a separate page, which receives the prefix in its URL.
 
-use super::browser::KeyBrowser;
-use super::permissions::KeyPermissions;
 use super::sizes::SizeScan;
 use crate::components::display::icon::Icon;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::layout::menu::{MenuAction, menu};
 use crate::data::{Boxed, memo};
+use crate::pages::keys::browser::KeyBrowser;
+use crate::pages::keys::permissions::KeyPermissions;
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::Action;
@@ -17,17 +17,17 @@ use quorate_domain::keys::Key;
 
 /// The state of the bulk actions and their dialogs.
 #[derive(Clone, Copy)]
-pub(super) struct BulkMenu {
+pub(crate) struct BulkMenu {
     browser: KeyBrowser,
-    pub(super) export_open: RwSignal<bool>,
-    pub(super) saved_files_open: RwSignal<bool>,
+    pub(crate) export_open: RwSignal<bool>,
+    pub(crate) saved_files_open: RwSignal<bool>,
     /// The folder that is being watched. An empty key means all keys.
-    pub(super) watching: RwSignal<Option<Key>>,
-    pub(super) scan: SizeScan,
+    pub(crate) watching: RwSignal<Option<Key>>,
+    pub(crate) scan: SizeScan,
 }
 
 impl BulkMenu {
-    pub(super) fn new(browser: KeyBrowser) -> Self {
+    pub(crate) fn new(browser: KeyBrowser) -> Self {
         let (export_open, saved_files_open) = (RwSignal::new(false), RwSignal::new(false));
         Self { browser, export_open, saved_files_open, watching: RwSignal::new(None), scan: SizeScan::new(browser) }
     }
@@ -44,7 +44,7 @@ impl BulkMenu {
     }
 
     /// Renders the menu, or nothing if the user may run none of its actions.
-    pub(super) fn menu(self) -> AnyView {
+    pub(crate) fn menu(self) -> AnyView {
         let current_folder = memo(move || self.browser.current_folder());
         let allowed = memo(move || {
             current_folder.with(|current_folder| BulkPermissions::for_folder(self.browser.permissions, current_folder))
@@ -99,7 +99,7 @@ impl BulkMenu {
     }
 
     /// Renders the current folder with its bulk actions, or nothing at the root.
-    pub(super) fn folder_card(self) -> AnyView {
+    pub(crate) fn folder_card(self) -> AnyView {
         let folder_info = memo(move || (self.browser.current_folder(), self.browser.focused_key_count()));
         let card = move || {
             let (current_folder, keys) = folder_info.get();

@@ -1,9 +1,7 @@
 //! Watches a key or prefix and lists its changes live. Changes arrive on the browser tab's event stream. Missed changes
 //! are shown as a gap and are never backfilled.
 
-use super::browser::KeyBrowser;
 use super::history::preview;
-use super::location::folder_of;
 use super::selected_key::SelectedKey;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::icon::Icon;
@@ -13,6 +11,8 @@ use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use crate::format;
 use crate::live::{Live, StreamState, Subscription};
+use crate::pages::keys::browser::KeyBrowser;
+use crate::pages::keys::location::folder_of;
 use leptos::prelude::*;
 use quorate_domain::Action;
 use quorate_domain::clusters::live::LiveMessage;
@@ -93,7 +93,7 @@ fn matches_filter(entry: &WatchEntry, text: &str) -> bool {
     }
 }
 
-pub(super) fn tab(selected: SelectedKey) -> AnyView {
+pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let watch_folder = RwSignal::new(false);
     let (browser, key) = (selected.browser, selected.name());
     let separator = browser.location.with_untracked(|location| location.separator.clone());
@@ -119,7 +119,7 @@ pub(super) fn tab(selected: SelectedKey) -> AnyView {
 
 /// Shows a folder's live changes in the detail pane. The watch continues while a key is selected, unless that key's
 /// Watch tab replaces it.
-pub(super) fn folder_watch(browser: KeyBrowser, watching: RwSignal<Option<Key>>, folder: Key) -> AnyView {
+pub(crate) fn folder_watch(browser: KeyBrowser, watching: RwSignal<Option<Key>>, folder: Key) -> AnyView {
     let stop = Callback::new(move |()| watching.set(None));
     let is_visible = Signal::derive(move || browser.selected_key.with(Option::is_none));
     let name = match folder.is_empty() {

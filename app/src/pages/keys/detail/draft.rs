@@ -10,40 +10,40 @@ use quorate_domain::{LeaseId, Problem};
 
 /// An edit in progress.
 #[derive(Clone, Copy)]
-pub(super) struct ValueDraft {
+pub(crate) struct ValueDraft {
     /// The value when editing began.
-    pub(super) base: StoredValue<String>,
+    pub(crate) base: StoredValue<String>,
     /// The mod revision of `base`, which a save must match.
-    pub(super) expected_revision: RwSignal<JsonU64>,
-    pub(super) text: RwSignal<String>,
-    pub(super) encoding: Encoding,
+    pub(crate) expected_revision: RwSignal<JsonU64>,
+    pub(crate) text: RwSignal<String>,
+    pub(crate) encoding: Encoding,
     /// `base` and `text` always use LF; this ending is restored on save.
-    pub(super) line_ending: RwSignal<LineEnding>,
+    pub(crate) line_ending: RwSignal<LineEnding>,
     /// Whether the stored bytes are gzip-compressed.
-    pub(super) gzip: bool,
-    pub(super) syntax: RwSignal<String>,
-    pub(super) lease: RwSignal<String>,
-    pub(super) lease_id: RwSignal<String>,
+    pub(crate) gzip: bool,
+    pub(crate) syntax: RwSignal<String>,
+    pub(crate) lease: RwSignal<String>,
+    pub(crate) lease_id: RwSignal<String>,
     /// Set if a save conflicted with a concurrent change.
-    pub(super) conflict: RwSignal<Option<WriteConflict>>,
+    pub(crate) conflict: RwSignal<Option<WriteConflict>>,
 }
 
 /// The editor's text, lease choice and lease ID.
-pub(super) type DraftInput = (String, [String; 2]);
+pub(crate) type DraftInput = (String, [String; 2]);
 
 /// The concurrent change that made a save fail.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct WriteConflict {
+pub(crate) struct WriteConflict {
     /// The current value, or `None` if the key was deleted.
-    pub(super) theirs: Option<String>,
+    pub(crate) theirs: Option<String>,
     /// The encoding of `theirs`. Binary data cannot be merged with text.
-    pub(super) encoding: Encoding,
+    pub(crate) encoding: Encoding,
     /// The mod revision that the next save must match, or 0 if the key was deleted.
-    pub(super) revision: JsonU64,
+    pub(crate) revision: JsonU64,
 }
 
 impl ValueDraft {
-    pub(super) fn new(view: &ValueView, encoding: Encoding) -> Self {
+    pub(crate) fn new(view: &ValueView, encoding: Encoding) -> Self {
         let base = LineEnding::Lf.apply(&view.text);
         Self {
             text: RwSignal::new(base.clone()),
@@ -60,22 +60,22 @@ impl ValueDraft {
     }
 
     /// Whether the text or the lease has been changed.
-    pub(super) fn is_modified(&self) -> bool {
+    pub(crate) fn is_modified(&self) -> bool {
         self.base.with_value(|base| self.text.with(|text| text != base)) || self.lease.with(|lease| lease != "keep")
     }
 
     /// The text with the value's own line endings.
-    pub(super) fn stored_text(self) -> String {
+    pub(crate) fn stored_text(self) -> String {
         self.text.with(|text| self.line_ending.get().apply(text))
     }
 
-    pub(super) fn input(self) -> DraftInput {
+    pub(crate) fn input(self) -> DraftInput {
         (self.text.get_untracked(), [self.lease, self.lease_id].map(|field| field.get_untracked()))
     }
 
     /// Makes the saved input the new base at `revision`. Returns whether the user has made further changes since the
     /// save was sent.
-    pub(super) fn rebase(self, (text, lease): DraftInput, revision: JsonU64) -> bool {
+    pub(crate) fn rebase(self, (text, lease): DraftInput, revision: JsonU64) -> bool {
         if self.input().1 == lease {
             self.lease.set("keep".to_owned());
         }
@@ -86,11 +86,11 @@ impl ValueDraft {
     }
 
     /// The syntax that the text is validated against before it is saved.
-    pub(super) fn selected_syntax(self) -> Syntax {
+    pub(crate) fn selected_syntax(self) -> Syntax {
         parse_syntax(&self.syntax.read_untracked())
     }
 
-    pub(super) fn to_request(self, key: Key, syntax: Syntax) -> Result<PutKey, Problem> {
+    pub(crate) fn to_request(self, key: Key, syntax: Syntax) -> Result<PutKey, Problem> {
         let choice = lease_choice(&self.lease.get_untracked());
         let lease_id = match choice {
             LeaseChoice::Set => Some(parse_lease(&self.lease_id.get_untracked())?),
@@ -118,7 +118,7 @@ fn default_syntax(view: &ValueView, encoding: Encoding) -> &'static str {
     }
 }
 
-pub(super) fn parse_syntax(name: &str) -> Syntax {
+pub(crate) fn parse_syntax(name: &str) -> Syntax {
     match name {
         "json" => Syntax::Json,
         "yaml" => Syntax::Yaml,
@@ -135,13 +135,13 @@ fn lease_choice(name: &str) -> LeaseChoice {
 }
 
 /// Parses a lease ID. Rejects 0.
-pub(super) fn parse_lease(text: &str) -> Result<LeaseId, Problem> {
+pub(crate) fn parse_lease(text: &str) -> Result<LeaseId, Problem> {
     let invalid = || Problem::field("lease_id", "Enter a lease ID in hexadecimal or decimal, such as 694d77aa9e38260f");
     text.trim().parse::<LeaseId>().ok().filter(|lease| lease.0 != 0).ok_or_else(invalid)
 }
 
 /// Prepares a value for sending. Removes whitespace from base64, which is often pasted with line breaks.
-pub(super) fn normalize_value(value: String, encoding: Encoding) -> String {
+pub(crate) fn normalize_value(value: String, encoding: Encoding) -> String {
     match encoding {
         Encoding::Text => value,
         Encoding::Base64 => value.split_whitespace().collect(),
@@ -161,7 +161,7 @@ fn decoded_size(text: &str, encoding: Encoding) -> usize {
 
 /// Formats a value's size, and returns whether it exceeds etcd's default limit. The cluster may allow more, so this is
 /// only a warning.
-pub(super) fn size_text(text: &str, encoding: Encoding) -> (String, bool) {
+pub(crate) fn size_text(text: &str, encoding: Encoding) -> (String, bool) {
     let size = decoded_size(text, encoding);
     let large = size > DEFAULT_MAX_VALUE_BYTES;
     let warning = if large { ". etcd rejects values of this size unless --max-request-bytes is raised." } else { "" };

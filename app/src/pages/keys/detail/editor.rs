@@ -17,7 +17,7 @@ use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::keys::{Encoding, LineEnding, Syntax};
 
-pub(super) fn editor(selected: SelectedKey) -> AnyView {
+pub(crate) fn editor(selected: SelectedKey) -> AnyView {
     let Some(draft) = selected.draft.get_untracked() else { return ().into_any() };
     let task = Task::new();
     let current_conflict = memo(move || draft.conflict.get());

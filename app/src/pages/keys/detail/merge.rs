@@ -18,7 +18,7 @@ use leptos::prelude::*;
 use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 
 /// Renders the user's, the other writer's and the original version, and the editor for the merged text.
-pub(super) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: Task) -> AnyView {
+pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: Task) -> AnyView {
     let base = draft.base.get_value();
     let mine = draft.text.get_untracked();
     let revision = conflict.revision;

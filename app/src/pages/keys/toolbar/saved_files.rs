@@ -3,7 +3,6 @@
 //! The list is loaded when the dialog opens. Deletion needs confirmation, because a file may be the only way to restore
 //! its keys.
 
-use super::browser::KeyBrowser;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
@@ -13,12 +12,13 @@ use crate::components::layout::dialog::Dialog;
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
+use crate::pages::keys::browser::KeyBrowser;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::KeyFile;
 use quorate_domain::{KeyFileId, OperationId};
 
-pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Saved key files">{move || content(browser, open)}</Dialog> }.boxed()
 }
 

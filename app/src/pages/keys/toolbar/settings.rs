@@ -2,7 +2,6 @@
 //!
 //! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
-use super::browser::KeyBrowser;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, TextArea};
@@ -10,6 +9,7 @@ use crate::components::layout::dialog::Dialog;
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
+use crate::pages::keys::browser::KeyBrowser;
 use crate::rpc;
 use leptos::ev;
 use leptos::prelude::*;
@@ -20,7 +20,7 @@ use quorate_domain::problem::FieldError;
 const MASKED_HINT: &str = "One prefix per line. Values are hidden until revealed, which is recorded in the audit log. Escape a backslash \
  as \\\\ and a non-text byte as \\xHH.";
 
-pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Key settings">{move || content(browser, open)}</Dialog> }.boxed()
 }
 

@@ -2,7 +2,6 @@
 //!
 //! The list is loaded when the dialog opens. An undo never overwrites a later change.
 
-use super::browser::KeyBrowser;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -10,12 +9,13 @@ use crate::components::keyed::keyed;
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
+use crate::pages::keys::browser::KeyBrowser;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::Action;
 use quorate_domain::keys::KeyUndo;
 
-pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Recent changes">{move || content(browser, open)}</Dialog> }.boxed()
 }
 

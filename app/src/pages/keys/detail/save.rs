@@ -12,7 +12,7 @@ use quorate_domain::keys::{EditOutcome, EditResult, Encoding, LineEnding, Syntax
 use quorate_domain::{Problem, ProblemKind};
 
 /// Loads the full value and opens the editor.
-pub(super) fn start_editing(selected: SelectedKey, task: Task) {
+pub(crate) fn start_editing(selected: SelectedKey, task: Task) {
     task.run(move || async move {
         let is_text = selected.view.with_untracked(|view| view.as_ref().is_some_and(|view| view.is_text));
         let (full_value, encoding) =
@@ -62,7 +62,7 @@ fn editable_encoding(view: &ValueView) -> Option<Encoding> {
 }
 
 /// Saves the draft. A conflict opens the merge view.
-pub(super) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax: Syntax) {
+pub(crate) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax: Syntax) {
     if task.busy.get_untracked() {
         return;
     }
@@ -132,7 +132,7 @@ async fn on_conflict(selected: SelectedKey, draft: ValueDraft, response: &EditRe
 }
 
 /// The button that saves without validation, shown after the server has rejected the value's syntax.
-pub(super) fn save_anyway_button(
+pub(crate) fn save_anyway_button(
     draft: ValueDraft,
     value_error: Signal<Option<String>>,
     save: Callback<()>,

@@ -3,12 +3,12 @@
 //! The download link appears only for valid input, and the dialog states beforehand which keys are excluded. The file
 //! is streamed from `/transfers` and never passes through this page.
 
-use super::browser::KeyBrowser;
-use super::input::{KEY_HINT, parse_prefix, parse_revision};
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, Select};
 use crate::components::layout::dialog::Dialog;
 use crate::data::{Boxed, memo};
+use crate::pages::keys::browser::KeyBrowser;
+use crate::pages::keys::input::{KEY_HINT, parse_prefix, parse_revision};
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::Action;
@@ -30,7 +30,7 @@ const FORMATS: [(&str, &str, &str); 4] = [
     ),
 ];
 
-pub(super) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
+pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     view! { <Dialog open=open title="Export keys">{move || form(browser, open)}</Dialog> }.boxed()
 }
 

@@ -21,7 +21,7 @@ static COLUMNS: [Column; 5] = [
     Column::text("SHA-256"),
 ];
 
-pub(super) fn tab(selected: SelectedKey) -> AnyView {
+pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let response = RwSignal::new(None::<ReplicationCheck>);
     let task = Task::new();
     let refresh = Callback::new(move |()| {
