@@ -1,4 +1,6 @@
-//! Findings and the event timeline.
+//! Cluster list rows, backup status, findings and the event timeline.
 
+pub(crate) mod backup_status;
 pub(crate) mod findings;
+pub(crate) mod fleet_rows;
 pub(crate) mod timeline;

@@ -1,6 +1,6 @@
 //! The Backups page: backup status by cluster, all snapshots, and backup storage.
 //!
-//! Alarms are listed first. The `status` module provides the same messages to the fleet and cluster pages. The Backups
+//! Alarms are listed first. The `backup_status` module provides the same messages to the fleet and cluster pages. The Backups
 //! tab of a cluster is `pages::cluster::backups`.
 
 mod actions;
@@ -13,7 +13,6 @@ mod list;
 mod schedule_form;
 mod schedules;
 mod snapshot;
-pub(crate) mod status;
 mod upload;
 mod vault_form;
 mod vaults;
@@ -24,6 +23,7 @@ pub(crate) use snapshot::SnapshotPage;
 pub(crate) use upload::{UploadTarget, upload_dialog};
 
 use crate::clock::Clock;
+use crate::components::clusters::backup_status;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::empty::empty_state;
 use crate::components::display::table::{Cell, Column, DataTable, Row};
@@ -151,7 +151,7 @@ fn status_table() -> AnyView {
 
 fn row(view: &ClusterView, health: &BackupHealth, now: Timestamp) -> Row {
     // There is always at least one message: either a good snapshot exists or none does.
-    let state = status::status_messages(health, now).into_iter().next();
+    let state = backup_status::status_messages(health, now).into_iter().next();
     let ago =
         |at: Option<Timestamp>, placeholder: &str| at.map_or_else(|| Cell::Muted(placeholder.to_owned()), Cell::Ago);
     Row {

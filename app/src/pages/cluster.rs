@@ -28,6 +28,7 @@ pub(crate) use security::Security;
 
 use crate::clock::Clock;
 use crate::components::clusters::timeline::{Timeline, merge};
+use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::facts::fact_list;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::problem_page;
@@ -42,10 +43,9 @@ use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::{ClusterSignal, Live, StreamState, stale_since};
 use crate::navigate::Navigator;
-use crate::pages::backups::status;
 use crate::pages::operations::approvals::pending_panel;
 use crate::pages::operations::operation_rows;
-use crate::pages::{fleet, not_found_error, path_id, tab_title};
+use crate::pages::{not_found_error, path_id, tab_title};
 use crate::rpc::clusters::ClusterPage;
 use crate::rpc::{self};
 use crate::session::Session;
@@ -263,7 +263,7 @@ pub(super) fn cluster_header(view: ClusterSignal) -> AnyView {
         let stream_off = live.state() == StreamState::Off;
         view.with(|v| {
             let now = clock.now();
-            fleet::health_cell(v, if stream_off { None } else { stale_since(v.taken_at, now, v.tick_millis) }, now)
+            fleet_rows::health_cell(v, if stream_off { None } else { stale_since(v.taken_at, now, v.tick_millis) }, now)
         })
     });
     let backups = {
@@ -271,7 +271,7 @@ pub(super) fn cluster_header(view: ClusterSignal) -> AnyView {
         memo(move || live.backups().get(&id))
     };
     let facts = memo(move || {
-        let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", status::summary(b, clock.now()))));
+        let backups = backups.with(|b| b.as_ref().map(|b| format!(" · {}", backup_status::summary(b, clock.now()))));
         format!("{}{}", facts.with(header_facts), backups.unwrap_or_default())
     });
     let cluster_findings = findings::Findings::get();
@@ -337,11 +337,11 @@ fn header_facts(view: &ClusterView) -> String {
     let mut facts = Vec::new();
     let leaderless = if view.reachable_voters() == 0 { "leader unknown" } else { "no leader" };
     facts.push(view.leader_member().map_or(leaderless.to_owned(), |m| format!("leader {}", m.name)));
-    let versions = fleet::versions(view);
+    let versions = fleet_rows::versions(view);
     if !versions.is_empty() {
         facts.push(format!("etcd {versions}"));
     }
-    if let Some(revision) = fleet::revision(view) {
+    if let Some(revision) = fleet_rows::revision(view) {
         facts.push(format!("rev {}", crate::format::count(revision)));
     }
     let shown_in_health =

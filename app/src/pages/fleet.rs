@@ -2,16 +2,10 @@
 //! current.
 
 mod filter;
-#[cfg(feature = "ssr")]
-mod paging;
-mod rows;
-
-#[cfg(feature = "ssr")]
-pub(crate) use paging::select_page;
-pub(crate) use rows::{health_cell, revision, versions};
 
 use crate::clock::{Clock, sleep};
 use crate::components::clusters::findings::fleet_panel;
+use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::empty::empty_state;
 use crate::components::display::table::{DataTable, Sort};
 use crate::components::forms::button::{ButtonVariant, link_button};
@@ -19,7 +13,6 @@ use crate::components::forms::search::query_param_signal;
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::{Live, StreamState, stale_since};
-use crate::pages::backups::status;
 use crate::pages::page_head;
 use crate::rpc::fleet::{FleetPage, PAGE_SIZE};
 use crate::rpc::{self};
@@ -94,10 +87,10 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
     let rows = memo(move || {
         let (now, stream_off) = (clock.now(), live.state() == StreamState::Off);
         let row = |id: &ClusterId| {
-            let backup = status::cell(live.backups().get(id).as_ref(), now);
+            let backup = backup_status::cell(live.backups().get(id).as_ref(), now);
             Some(live.cluster(id)?.with(|view| {
                 let stale = if stream_off { None } else { stale_since(view.taken_at, now, view.tick_millis) };
-                rows::row(view, stale, now, backup)
+                fleet_rows::row(view, stale, now, backup)
             }))
         };
         listing.with(|listing| listing.ids.iter().filter_map(row).collect::<Vec<_>>())
@@ -114,7 +107,7 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
         } else {
             view! {
                 {filter::bar(filter_text, filters.clone())}
-                <DataTable caption="Clusters" columns=&rows::COLUMNS rows=rows sort=sort/>
+                <DataTable caption="Clusters" columns=&fleet_rows::COLUMNS rows=rows sort=sort/>
                 <div class="pager">
                     <p class="muted" role="status">{move || status.get()}</p>
                     {link("Previous page", |listing| (listing.page > 1).then_some(listing.page - 1))}

@@ -1,6 +1,9 @@
 //! The cluster list, labels, maintenance windows, metric history and saved filters.
 
 #[cfg(feature = "ssr")]
+mod paging;
+
+#[cfg(feature = "ssr")]
 use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
@@ -43,7 +46,7 @@ pub(crate) async fn list_clusters(
     let (views, total) = console.clusters.matching(&clusters, &filter).await?;
     let mut backups: std::collections::HashMap<_, _> = console.fleet_backups(&snapshots).await?.into_iter().collect();
     let matching = views.len();
-    let (page, views) = crate::pages::fleet::select_page(views, &backups, sort, page, console.now());
+    let (page, views) = paging::select_page(views, &backups, sort, page, console.now());
     let backups = views.iter().filter_map(|view| backups.remove_entry(&view.id)).collect();
     Ok(FleetPage { views, backups, page, matching, total })
 }

@@ -141,7 +141,7 @@ impl RestoreForm {
         let texts = memo(move || {
             let snapshot = self.picker.snapshot()?;
             let foreign_note = foreign_snapshot_warning(&snapshot, &id, &name);
-            let live = live.as_ref().and_then(|view| view.with(fleet::revision)).filter(|_| foreign_note.is_none());
+            let live = live.as_ref().and_then(|view| view.with(crate::components::clusters::fleet_rows::revision)).filter(|_| foreign_note.is_none());
             let lossless = live.is_some() && live == snapshot.revision.map(|revision| revision.0);
             Some((foreign_note, data_loss_message(&snapshot, live), lossless))
         });

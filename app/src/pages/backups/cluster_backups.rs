@@ -6,6 +6,7 @@ use super::list::SnapshotList;
 use super::upload::{UploadTarget, upload_dialog, vault_options};
 use super::{drills, schedules, status_list, vaults};
 use crate::clock::Clock;
+use crate::components::clusters::backup_status;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -88,7 +89,7 @@ fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Va
     let (live, clock) = (Live::get(), Clock::get());
     let id = StoredValue::new(cluster.clone());
     let health = memo(move || id.with_value(|id| live.backups().get(id)));
-    let messages = memo(move || health.with(|h| h.as_ref().map(|h| super::status::status_messages(h, clock.now()))));
+    let messages = memo(move || health.with(|h| h.as_ref().map(|h| backup_status::status_messages(h, clock.now()))));
     let in_progress = memo(move || {
         let is_in_progress = |snapshot: &&Snapshot| snapshot.state == SnapshotState::Taking;
         list.snapshots.with(|snapshots| snapshots.iter().filter(is_in_progress).cloned().collect::<Vec<_>>())

@@ -1,9 +1,8 @@
 //! Orders the cluster list and selects one page of it, on the server.
 
-use super::rows;
+use super::PAGE_SIZE;
+use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::table::Sort;
-use crate::pages::backups::status;
-use crate::rpc::fleet::PAGE_SIZE;
 use quorate_domain::backups::snapshots::BackupHealth;
 use quorate_domain::clusters::{ClusterView, HealthLevel};
 use quorate_domain::{ClusterId, Timestamp};
@@ -25,9 +24,9 @@ pub(crate) fn select_page(
         let level = view.health().level;
         Reverse(if view.is_health_silenced(now) { level.min(HealthLevel::Unknown) } else { level })
     });
-    if let Some((column, descending)) = sort.filter(|(column, _)| *column < rows::COLUMNS.len()) {
+    if let Some((column, descending)) = sort.filter(|(column, _)| *column < fleet_rows::COLUMNS.len()) {
         let cell = |view: &ClusterView| {
-            rows::row(view, None, now, status::cell(backups.get(&view.id), now)).cells.swap_remove(column)
+            fleet_rows::row(view, None, now, backup_status::cell(backups.get(&view.id), now)).cells.swap_remove(column)
         };
         let mut keyed: Vec<_> = views.into_iter().map(|view| (cell(&view), view)).collect();
         keyed.sort_by(|(a, _), (b, _)| if descending { b.compare(a) } else { a.compare(b) });

@@ -7,7 +7,7 @@ use quorate_domain::Timestamp;
 use quorate_domain::clusters::fleet::MaintenancePhase;
 use quorate_domain::clusters::{ClusterView, HealthLevel, HealthReason};
 
-pub(super) const COLUMNS: [Column; 9] = [
+pub(crate) const COLUMNS: [Column; 9] = [
     Column::text("Name"),
     Column::text("Health"),
     Column::text("Leader"),
@@ -21,7 +21,7 @@ pub(super) const COLUMNS: [Column; 9] = [
 
 /// The tone of a cluster's health badge. An unfenced host is as severe as lost quorum, because clients may read stale
 /// data from it.
-pub(super) fn health_tone(view: &ClusterView) -> Tone {
+fn health_tone(view: &ClusterView) -> Tone {
     let reason = view.health_reason();
     if view.unfenced.is_empty() && reason != HealthReason::Unreachable { reason.level().into() } else { Tone::Bad }
 }
@@ -77,7 +77,7 @@ fn name_cell(view: &ClusterView, now: Timestamp) -> Cell {
     Cell::AnnotatedLink { href, text, note: String::new(), state, labels: view.notes.labels.clone() }
 }
 
-pub(super) fn row(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp, backup: Cell) -> Row {
+pub(crate) fn row(view: &ClusterView, stale: Option<Timestamp>, now: Timestamp, backup: Cell) -> Row {
     let operation = view
         .operation
         .as_ref()
