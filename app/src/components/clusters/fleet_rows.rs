@@ -2,7 +2,7 @@
 
 use crate::components::display::badge::Tone;
 use crate::components::display::table::{Cell, Column, Row};
-use crate::{format, routes};
+use crate::{format, routes, sorting};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::fleet::MaintenancePhase;
 use quorate_domain::clusters::{ClusterView, HealthLevel, HealthReason};
@@ -43,9 +43,8 @@ pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Tim
 pub(crate) fn versions(view: &ClusterView) -> String {
     let mut versions: Vec<&str> =
         view.members.iter().filter_map(|m| m.status.as_ref()).map(|s| s.version.as_str()).collect();
-    crate::sorting::sort_by_key(&mut versions, |version| *version);
+    sorting::sort_by(&mut versions, |a, b| sorting::natural_cmp(b, a));
     versions.dedup();
-    versions.reverse();
     versions.join(", ")
 }
 
@@ -123,11 +122,15 @@ mod tests {
 
     #[test]
     fn shows_both_versions_newest_first_during_an_upgrade() {
-        let mut view = sample::view("demo", 3, 3);
-        if let Some(status) = view.members[0].status.as_mut() {
-            status.version = "3.5.30".into();
+        for (version, expected) in
+            [("3.5.30", "3.5.30, 3.5.16"), ("3.5.9", "3.5.16, 3.5.9"), ("3.10.0", "3.10.0, 3.5.16")]
+        {
+            let mut view = sample::view("demo", 3, 3);
+            if let Some(status) = view.members[0].status.as_mut() {
+                status.version = version.into();
+            }
+            assert_eq!(versions(&view), expected);
         }
-        assert_eq!(versions(&view), "3.5.30, 3.5.16");
     }
 
     #[test]
