@@ -45,8 +45,11 @@ pub(crate) async fn keys_from_snapshot(
     id: ClusterId,
     take: snapshots::ExtractKeysRequest,
 ) -> Result<keys::KeyFile, AppError> {
-    let (console, to) = permitted_in::<act::WriteKeys>(Scope::Cluster(take.cluster.clone())).await?;
-    let (_, from) = permitted_in::<act::ReadValues>(Scope::Keys(id, take.prefix.0.clone())).await?;
+    let (console, actor) = caller()?;
+    // An ID is recognized as an opened snapshot only while that snapshot is open.
+    console.auth.permit_opened::<act::ReadSnapshots>(&actor, &id).await?;
+    let from = console.auth.permit::<act::ReadValues>(&actor, Scope::Keys(id, take.prefix.0.clone())).await?;
+    let to = console.auth.permit::<act::WriteKeys>(&actor, Scope::Cluster(take.cluster.clone())).await?;
     Ok(console.keys.keys_from_snapshot(&from, &to, &take).await?)
 }
 
