@@ -8,6 +8,7 @@ use crate::json;
 use crate::rpc::decode_error;
 use leptos::prelude::*;
 use leptos::tachys::view::any_view::IntoAny;
+use leptos::task::spawn_local;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::any::Any;
@@ -168,6 +169,19 @@ pub(crate) fn memo<T: PartialEq + Send + Sync + 'static>(value: impl Fn() -> T +
         Memo::new(move |_| value())
     }
     from_boxed(Box::new(value))
+}
+
+/// Stores a part of the response in `signal`, in the background. After an error, the previous value stays.
+pub(crate) fn refresh_signal<R: 'static, T: Send + Sync + 'static>(
+    signal: RwSignal<T>,
+    request: impl Future<Output = Result<R, AppError>> + 'static,
+    select: fn(R) -> T,
+) {
+    spawn_local(async move {
+        if let Ok(response) = request.await {
+            let _ = signal.try_set(select(response));
+        }
+    });
 }
 
 #[cfg(test)]

@@ -220,15 +220,12 @@ fn plan_request(kind: OperationKind, params: &impl Serialize) -> Result<PlanRequ
 
 /// Requests a plan. Validation errors appear at the fields of `task`'s form.
 fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan: RwSignal<Option<PlanView>>) {
-    task.run(move || {
-        let request = request.clone();
-        async move {
-            let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
-            let response = rpc::operations::plan(request).await?;
-            // The page may have been unmounted by now.
-            let _ = plan.try_set(Some(response));
-            Ok(())
-        }
+    task.run(move || async move {
+        let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
+        let response = rpc::operations::plan(request).await?;
+        // The page may have been unmounted by now.
+        let _ = plan.try_set(Some(response));
+        Ok(())
     });
 }
 

@@ -33,12 +33,36 @@ impl Task {
         }
     }
 
-    /// Starts the request. `request` is called again if the user has to reauthenticate first.
-    pub(crate) fn run<F>(self, request: impl Fn() -> F + Send + Sync + 'static)
+    /// Starts the request. A clone of `request` is called for each attempt, because the user may have to
+    /// reauthenticate first.
+    pub(crate) fn run<F>(self, request: impl FnOnce() -> F + Clone + Send + Sync + 'static)
     where
         F: Future<Output = Result<(), AppError>> + 'static,
     {
-        self.spawn(Arc::new(move || Box::pin(request())));
+        self.spawn(Arc::new(move || Box::pin(request.clone()())));
+    }
+
+    /// Returns a callback that starts the request, for a button or form.
+    pub(crate) fn callback<F>(self, request: impl FnOnce() -> F + Clone + Send + Sync + 'static) -> Callback<()>
+    where
+        F: Future<Output = Result<(), AppError>> + 'static,
+    {
+        Callback::new(move |()| self.run(request.clone()))
+    }
+
+    /// Starts the request and stores its response in `target`.
+    pub(crate) fn load<T, F>(
+        self,
+        target: RwSignal<Option<T>>,
+        request: impl FnOnce() -> F + Clone + Send + Sync + 'static,
+    ) where
+        T: Send + Sync + 'static,
+        F: Future<Output = Result<T, AppError>> + 'static,
+    {
+        self.run(move || async move {
+            let _ = target.try_set(Some(request().await?));
+            Ok(())
+        });
     }
 
     fn spawn(self, request: RequestFactory) {

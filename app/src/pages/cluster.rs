@@ -40,7 +40,7 @@ use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live, StreamState, stale_since};
 use crate::navigate::Navigator;
 use crate::pages::operations::approvals::pending_panel;
@@ -218,11 +218,7 @@ fn has_task_on(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
 fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
     Callback::new(move |()| {
         let id = id.clone();
-        spawn_local(async move {
-            if let Ok(page) = rpc::clusters::cluster(id).await {
-                let _ = tasks.try_set(page.tasks);
-            }
-        });
+        refresh_signal(tasks, rpc::clusters::cluster(id), |page| page.tasks);
     })
 }
 
@@ -386,17 +382,11 @@ fn poll_interval_text(millis: u32) -> String {
 #[component]
 fn LoadOlderEvents(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) -> AnyView {
     let task = Task::new();
-    let load_older = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                let before = events.with_untracked(|e| e.last().map(|e| e.seq));
-                let older = rpc::clusters::cluster_events(id, before).await?;
-                events.update(|events| older.into_iter().for_each(|event| merge(events, event, MAX_EVENTS)));
-                Ok(())
-            }
-        });
+    let load_older = task.callback(move || async move {
+        let before = events.with_untracked(|e| e.last().map(|e| e.seq));
+        let older = rpc::clusters::cluster_events(id, before).await?;
+        events.update(|events| older.into_iter().for_each(|event| merge(events, event, MAX_EVENTS)));
+        Ok(())
     });
     let can_load_more = move || events.with(|e| e.len() >= 50 && e.len() < MAX_EVENTS);
     view! { {move || can_load_more().then(|| view! { <Button label="Load older events" variant=ButtonVariant::Bare busy=task.busy on_press=load_older/> })} }
@@ -415,20 +405,14 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
         let name = name.clone();
         Signal::derive(move || typed_name.with(|t| t.trim() != name))
     };
-    let remove = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::clusters::forget_cluster(id).await?;
-                // If the event stream is connected, its event redirects this and all other tabs.
-                if live.is_offline() {
-                    toasts.show(REMOVED_MESSAGE);
-                    navigator.go(routes::FLEET);
-                }
-                Ok(())
-            }
-        });
+    let remove = task.callback(move || async move {
+        rpc::clusters::forget_cluster(id).await?;
+        // If the event stream is connected, its event redirects this and all other tabs.
+        if live.is_offline() {
+            toasts.show(REMOVED_MESSAGE);
+            navigator.go(routes::FLEET);
+        }
+        Ok(())
     });
     let display_name = name.clone();
     view! {

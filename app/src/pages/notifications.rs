@@ -13,16 +13,16 @@ use crate::components::layout::dialog::open_while_some;
 use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::pages::auth::settings;
 use crate::pages::page_head;
 use crate::rpc;
 use editor::EditedChannel;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::ProblemKind;
 use quorate_domain::monitoring::findings::Severity;
 use quorate_domain::notifications::Channel;
+use std::convert::identity;
 use std::time::Duration;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -85,11 +85,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     let (editing, deleting) = (RwSignal::new(None::<EditedChannel>), RwSignal::new(None::<Channel>));
     let (task, toasts) = (Task::new(), Toasts::get());
     let reload = move || {
-        spawn_local(async move {
-            if let Ok(loaded) = rpc::notifications::channels().await {
-                let _ = channels.try_set(loaded);
-            }
-        });
+        refresh_signal(channels, rpc::notifications::channels(), identity);
     };
     Effect::new(move |_| {
         if let Ok(timer) = set_interval_with_handle(reload, REFRESH_INTERVAL) {
@@ -98,22 +94,21 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     });
     let on_change = Callback::new(move |()| reload());
     let test = move |channel: Channel| {
-        task.run(move || {
-            let Channel { id, name, .. } = channel.clone();
-            async move {
-                toasts.show(format!("Sending a test notification to {name}"));
-                let sent = rpc::notifications::test_channel(id).await;
-                reload();
-                match sent {
-                    Ok(()) => toasts.show(format!("{name} accepted the test notification")),
-                    // The list shows the reason.
-                    Err(error) if error.0.kind == ProblemKind::Unreachable => {
-                        toasts.show(format!("The test of {name} failed"));
-                    }
-                    Err(error) => return Err(error),
+        task.run(move || async move {
+            let Channel { id, name, .. } = channel;
+
+            toasts.show(format!("Sending a test notification to {name}"));
+            let sent = rpc::notifications::test_channel(id).await;
+            reload();
+            match sent {
+                Ok(()) => toasts.show(format!("{name} accepted the test notification")),
+                // The list shows the reason.
+                Err(error) if error.0.kind == ProblemKind::Unreachable => {
+                    toasts.show(format!("The test of {name} failed"));
                 }
-                Ok(())
+                Err(error) => return Err(error),
             }
+            Ok(())
         });
     };
     let on_action = Callback::new(move |(key, action): (String, &'static str)| {

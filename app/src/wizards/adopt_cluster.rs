@@ -104,26 +104,23 @@ impl AdoptForm {
     /// Stores the credentials and then requests the plan. Validation errors appear at their fields.
     fn submit(self, plan: RwSignal<Option<PlanView>>) {
         let draft = self.draft();
-        self.task.run(move || {
-            let draft = draft.clone();
-            async move {
-                let errors = draft.params.validate();
-                if !errors.is_empty() {
-                    return Err(AppError(Problem::invalid(errors)));
-                }
-                let mut params = draft.params.clone();
-                if draft.has_secrets() {
-                    let AdoptDraft { ca, certificate, key, user, password, .. } = draft;
-                    let (key, password) = (SecretInput::new(key), SecretInput::new(password));
-                    params.access = Some(rpc::clusters::store_credentials(ca, certificate, key, user, password).await?);
-                }
-                let request = super::plan_request(OperationKind::AdoptCluster, &params);
-                let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
-                let response = rpc::operations::plan(request).await?;
-                // The page may have been unmounted by now.
-                let _ = plan.try_set(Some(response));
-                Ok(())
+        self.task.run(move || async move {
+            let errors = draft.params.validate();
+            if !errors.is_empty() {
+                return Err(AppError(Problem::invalid(errors)));
             }
+            let mut params = draft.params.clone();
+            if draft.has_secrets() {
+                let AdoptDraft { ca, certificate, key, user, password, .. } = draft;
+                let (key, password) = (SecretInput::new(key), SecretInput::new(password));
+                params.access = Some(rpc::clusters::store_credentials(ca, certificate, key, user, password).await?);
+            }
+            let request = super::plan_request(OperationKind::AdoptCluster, &params);
+            let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
+            let response = rpc::operations::plan(request).await?;
+            // The page may have been unmounted by now.
+            let _ = plan.try_set(Some(response));
+            Ok(())
         });
     }
 }

@@ -54,17 +54,14 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
     let id = snapshot.id.clone();
     let submit = Callback::new(move |()| {
         let request = restore_request(&id, bump, form);
-        form.task.run(move || {
-            let request = request.clone();
-            async move {
-                let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
-                let response = rpc::operations::plan(request)
-                    .await
-                    .map_err(|AppError(problem)| AppError(strip_install_prefix(problem)))?;
-                // The page may have been unmounted by now.
-                let _ = plan.try_set(Some(response));
-                Ok(())
-            }
+        form.task.run(move || async move {
+            let request = request.map_err(|fields| AppError(Problem::invalid(fields)))?;
+            let response = rpc::operations::plan(request)
+                .await
+                .map_err(|AppError(problem)| AppError(strip_install_prefix(problem)))?;
+            // The page may have been unmounted by now.
+            let _ = plan.try_set(Some(response));
+            Ok(())
         });
     });
     wizard_stages(plan, "Restore", move || install_cluster::view(form, snapshot_section(&snapshot, bump, form), submit))

@@ -39,16 +39,13 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
     let toasts = Toasts::get();
     let discard = Callback::new(move |()| {
         let Some(HostTask { host, id, .. }) = selected.get_untracked() else { return };
-        task.run(move || {
-            let (host, id) = (host.clone(), id.clone());
-            async move {
-                rpc::hosts::forget_host_task(host, id).await?;
-                toasts.show("Task discarded. The host was not changed.");
-                // The page may have been unmounted by now.
-                let _ = open.try_set(false);
-                reload.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::hosts::forget_host_task(host, id).await?;
+            toasts.show("Task discarded. The host was not changed.");
+            // The page may have been unmounted by now.
+            let _ = open.try_set(false);
+            reload.try_run(());
+            Ok(())
         });
     });
     let confirm_discard = Callback::new(move |task: HostTask| {

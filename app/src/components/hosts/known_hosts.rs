@@ -79,13 +79,11 @@ pub(crate) fn paste_button() -> AnyView {
 
 fn paste_form(open: RwSignal<bool>) -> AnyView {
     let (lines, task, toasts) = (KnownHostsInput::new(), Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let result = rpc::hosts::paste_known_hosts(lines.to_request()).await?;
-            toasts.show(result_summary(&result));
-            let _ = open.try_set(false);
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let result = rpc::hosts::paste_known_hosts(lines.to_request()).await?;
+        toasts.show(result_summary(&result));
+        let _ = open.try_set(false);
+        Ok(())
     });
     let hint = "Paste entries from a trusted machine, or ssh-keyscan output from a trusted network. Hosts with a matching \
      key are trusted.";

@@ -64,16 +64,10 @@ fn missing_keys_card(host: &HostSummary, on_done: Callback<()>) -> AnyView {
 
 /// Returns a callback that fetches the host's keys again.
 fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
-    Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::hosts::fetch_host_keys(id).await?;
-                on_done.try_run(());
-                Ok(())
-            }
-        });
+    task.callback(move || async move {
+        rpc::hosts::fetch_host_keys(id).await?;
+        on_done.try_run(());
+        Ok(())
     })
 }
 
@@ -89,17 +83,11 @@ fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey]
     let toasts = Toasts::get();
     let (id, name) = (host.id.clone(), host.name.clone());
     let fingerprints: Vec<String> = offered.iter().map(|key| key.fingerprint.clone()).collect();
-    let trust = Callback::new(move |()| {
-        let (id, name, fingerprints) = (id.clone(), name.clone(), fingerprints.clone());
-        task.run(move || {
-            let (id, name, fingerprints) = (id.clone(), name.clone(), fingerprints.clone());
-            async move {
-                rpc::hosts::trust_host(id, fingerprints).await?;
-                toasts.show(format!("{name} is trusted. Gathering facts."));
-                on_done.try_run(());
-                Ok(())
-            }
-        });
+    let trust = task.callback(move || async move {
+        rpc::hosts::trust_host(id, fingerprints).await?;
+        toasts.show(format!("{name} is trusted. Gathering facts."));
+        on_done.try_run(());
+        Ok(())
     });
     let fetch = refetch_keys(task, host.id.clone(), on_done);
     let label = format!("{} {}", if changed { "Trust the new key of" } else { "Trust" }, host.name);

@@ -96,22 +96,19 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
             plan.with_untracked(|p| p.confirm.clone()).unwrap_or_default()
         };
         let request = plan.with_untracked(|plan| start_request(plan, &name, &reason.get_untracked()));
-        task.run(move || {
-            let request = request.clone();
-            async move {
-                let response = rpc::operations::start(request).await?;
-                if let Some(operation) = response.operation {
-                    on_started.try_run(operation);
-                }
-                if let Some(request) = response.request {
-                    on_approval_requested.try_run(request);
-                }
-                if let Some(updated_plan) = response.changed {
-                    changed.set(true);
-                    plan.set(updated_plan);
-                }
-                Ok(())
+        task.run(move || async move {
+            let response = rpc::operations::start(request).await?;
+            if let Some(operation) = response.operation {
+                on_started.try_run(operation);
             }
+            if let Some(request) = response.request {
+                on_approval_requested.try_run(request);
+            }
+            if let Some(updated_plan) = response.changed {
+                changed.set(true);
+                plan.set(updated_plan);
+            }
+            Ok(())
         });
     });
     let confirm = move || required.get().map(|name| confirm_field(&name, confirmation, task));

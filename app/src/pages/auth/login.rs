@@ -33,13 +33,10 @@ pub(crate) fn Login() -> AnyView {
     let submit = move || {
         let (name, next) = (name.get_untracked(), next.get_untracked());
         let password = SecretInput::new(password.get_untracked());
-        task.run(move || {
-            let (name, password, next) = (name.clone(), password.clone(), next.clone());
-            async move {
-                let step = rpc::access::log_in(name, password, next.clone()).await?;
-                navigate_with_reload(&routes::after_login(step, &next));
-                Ok(())
-            }
+        task.run(move || async move {
+            let step = rpc::access::log_in(name, password, next.clone()).await?;
+            navigate_with_reload(&routes::after_login(step, &next));
+            Ok(())
         });
     };
     let login_options = PageData::new(rpc::access::login_options);
@@ -105,13 +102,10 @@ pub(crate) fn Setup() -> AnyView {
     let submit = move || {
         let name = name.get_untracked();
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
-        task.run(move || {
-            let (code, name, password) = (code.clone(), name.clone(), password.clone());
-            async move {
-                rpc::access::redeem_setup(code, name, password).await?;
-                navigate_with_reload(&format!("{}?first=1", routes::ADD_HOSTS));
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::access::redeem_setup(code, name, password).await?;
+            navigate_with_reload(&format!("{}?first=1", routes::ADD_HOSTS));
+            Ok(())
         });
     };
     card("Set up this console", rpc::access::RedeemSetup::PATH, submit, view! {
@@ -131,13 +125,10 @@ pub(crate) fn Invite() -> AnyView {
     let task = form_task(rpc::access::RedeemInvite::PATH);
     let submit = move || {
         let (code, password) = (SecretInput::new(code.get_untracked()), SecretInput::new(password.get_untracked()));
-        task.run(move || {
-            let (code, password) = (code.clone(), password.clone());
-            async move {
-                let step = rpc::access::redeem_invite(code, password).await?;
-                navigate_with_reload(&routes::after_login(step, ""));
-                Ok(())
-            }
+        task.run(move || async move {
+            let step = rpc::access::redeem_invite(code, password).await?;
+            navigate_with_reload(&routes::after_login(step, ""));
+            Ok(())
         });
     };
     card("Choose your password", rpc::access::RedeemInvite::PATH, submit, view! {

@@ -69,22 +69,18 @@ fn password_panel(on_change: Callback<()>) -> AnyView {
     let save = Callback::new(move |()| {
         let [old_password, new_password] = [current, new].map(|field| SecretInput::new(field.get_untracked()));
         let entered_code = session.has_second_factor().then(|| SecretInput::new(code.get_untracked()));
-        task.run(move || {
-            let (old_password, new_password, entered_code) =
-                (old_password.clone(), new_password.clone(), entered_code.clone());
-            async move {
-                let step = rpc::access::change_password(old_password, new_password, entered_code).await?;
-                for field in [current, new, code] {
-                    field.set(String::new());
-                }
-                if step != LoginStep::Done {
-                    navigate_with_reload(&routes::after_login(step, routes::SETTINGS));
-                    return Ok(());
-                }
-                on_change.try_run(());
-                toasts.show("Password changed. Your other sessions were logged out.");
-                Ok(())
+        task.run(move || async move {
+            let step = rpc::access::change_password(old_password, new_password, entered_code).await?;
+            for field in [current, new, code] {
+                field.set(String::new());
             }
+            if step != LoginStep::Done {
+                navigate_with_reload(&routes::after_login(step, routes::SETTINGS));
+                return Ok(());
+            }
+            on_change.try_run(());
+            toasts.show("Password changed. Your other sessions were logged out.");
+            Ok(())
         });
     });
     let password_form = if session.has_password() {

@@ -135,15 +135,12 @@ fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
     let revoke = Callback::new(move |()| {
         let Some(id) = selected.with_untracked(|token| token.as_ref().map(|token| token.id.clone())) else { return };
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::tokens::revoke_token(id).await?;
-                toasts.show("Token revoked");
-                let _ = open.try_set(false);
-                reload.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::tokens::revoke_token(id).await?;
+            toasts.show("Token revoked");
+            let _ = open.try_set(false);
+            reload.try_run(());
+            Ok(())
         });
     });
     let last_used_text = move || {

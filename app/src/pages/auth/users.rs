@@ -147,15 +147,13 @@ fn list(users: Vec<UserSummary>, reload: Callback<()>, invite_link: RwSignal<Opt
 fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -> AnyView {
     let (name, role) = (RwSignal::new(String::new()), RwSignal::new(Role::Viewer.to_string()));
     let task = Task::new();
-    let invite = Callback::new(move |()| {
-        task.run(move || async move {
-            let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
-            let code = rpc::users::invite_user(name.get_untracked(), selected_role).await?;
-            name.set(String::new());
-            reload.try_run(());
-            show_link(invite_link, code);
-            Ok(())
-        });
+    let invite = task.callback(move || async move {
+        let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
+        let code = rpc::users::invite_user(name.get_untracked(), selected_role).await?;
+        name.set(String::new());
+        reload.try_run(());
+        show_link(invite_link, code);
+        Ok(())
     });
     let fields = view! {
         <Field label="Name" name="name" value=name error=task.field_error("name")/>

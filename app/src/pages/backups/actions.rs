@@ -187,13 +187,10 @@ impl SnapshotDialogs {
 
     /// Cancels a snapshot that is being taken or uploaded.
     pub(super) fn cancel(self, id: SnapshotId) {
-        self.task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::snapshots::cancel_snapshot(id).await?;
-                self.toasts.show("Cancelling the snapshot. Partial data is deleted");
-                Ok(())
-            }
+        self.task.run(move || async move {
+            rpc::snapshots::cancel_snapshot(id).await?;
+            self.toasts.show("Cancelling the snapshot. Partial data is deleted");
+            Ok(())
         });
     }
 
@@ -260,31 +257,22 @@ impl SnapshotDialogs {
     fn run(self, action: &SnapshotAction, snapshot: &Snapshot) {
         let id = snapshot.id.clone();
         match action {
-            SnapshotAction::Drill => self.task.run(move || {
-                let id = id.clone();
-                async move {
-                    rpc::opened_snapshots::start_drill(id, NewDrill { host: self.drill_host.selected() }).await?;
-                    self.close_with_toast("Restore drill started. The result appears on the cluster's Backups tab");
-                    Ok(())
-                }
+            SnapshotAction::Drill => self.task.run(move || async move {
+                rpc::opened_snapshots::start_drill(id, NewDrill { host: self.drill_host.selected() }).await?;
+                self.close_with_toast("Restore drill started. The result appears on the cluster's Backups tab");
+                Ok(())
             }),
-            SnapshotAction::Verify => self.task.run(move || {
-                let id = id.clone();
-                async move {
-                    self.replace(rpc::snapshots::check_snapshot(id).await?);
-                    self.close_with_toast("Verification started. The snapshot's state shows the result");
-                    Ok(())
-                }
+            SnapshotAction::Verify => self.task.run(move || async move {
+                self.replace(rpc::snapshots::check_snapshot(id).await?);
+                self.close_with_toast("Verification started. The snapshot's state shows the result");
+                Ok(())
             }),
             SnapshotAction::Protect(protected) => {
                 let protected = *protected;
-                self.task.run(move || {
-                    let id = id.clone();
-                    async move {
-                        self.replace(rpc::snapshots::protect_snapshot(id, protected).await?);
-                        self.close_with_toast(if protected { "Snapshot protected" } else { "Snapshot unprotected" });
-                        Ok(())
-                    }
+                self.task.run(move || async move {
+                    self.replace(rpc::snapshots::protect_snapshot(id, protected).await?);
+                    self.close_with_toast(if protected { "Snapshot protected" } else { "Snapshot unprotected" });
+                    Ok(())
                 });
             }
             SnapshotAction::Delete => {
@@ -315,15 +303,12 @@ impl SnapshotDialogs {
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
         let delete = Callback::new(move |()| {
             let Some(id) = self.deleting.with_untracked(|s| s.as_ref().map(|s| s.id.clone())) else { return };
-            task.run(move || {
-                let id = id.clone();
-                async move {
-                    rpc::snapshots::delete_snapshot(id.clone(), self.record_only.get_untracked()).await?;
-                    let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != id));
-                    self.toasts.show("The snapshot was deleted");
-                    let _ = self.deleting.try_set(None);
-                    Ok(())
-                }
+            task.run(move || async move {
+                rpc::snapshots::delete_snapshot(id.clone(), self.record_only.get_untracked()).await?;
+                let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != id));
+                self.toasts.show("The snapshot was deleted");
+                let _ = self.deleting.try_set(None);
+                Ok(())
             });
         });
         view! {

@@ -155,25 +155,20 @@ fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: 
 }
 
 fn cancel(task: Task, id: SnapshotId) {
-    task.run(move || {
-        let id = id.clone();
-        async move { rpc::snapshots::cancel_snapshot(id).await }
-    });
+    task.run(move || async move { rpc::snapshots::cancel_snapshot(id).await });
 }
 
 /// The button that takes a snapshot. If there are several vaults, it asks which to use.
 fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vaults: RwSignal<Vec<Vault>>) -> AnyView {
     let (dialog_open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
     let vault = RwSignal::new(String::new());
-    let start = Callback::new(move |()| {
-        task.run(move || async move {
-            let vault = vault.with_untracked(|vault| vault.parse::<VaultId>().ok());
-            let snapshot = rpc::snapshots::take_snapshot(cluster.get_value(), vault).await?;
-            toasts.show("Snapshot started");
-            list.upsert(snapshot);
-            let _ = dialog_open.try_set(false);
-            Ok(())
-        });
+    let start = task.callback(move || async move {
+        let vault = vault.with_untracked(|vault| vault.parse::<VaultId>().ok());
+        let snapshot = rpc::snapshots::take_snapshot(cluster.get_value(), vault).await?;
+        toasts.show("Snapshot started");
+        list.upsert(snapshot);
+        let _ = dialog_open.try_set(false);
+        Ok(())
     });
     let has_several_vaults = memo(move || vaults.with(|vaults| vaults.len() > 1));
     let on_press = Callback::new(move |()| {

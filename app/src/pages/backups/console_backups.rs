@@ -18,7 +18,7 @@ use crate::components::forms::field::{CheckBox, Field, Select};
 use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::Live;
 use crate::pages::auth::settings;
@@ -29,7 +29,6 @@ use crate::rpc::{self};
 use crate::session::Session;
 use leptos::ev;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use presentation::{row, status_messages, storage_warning};
 use quorate_domain::backups::console_backup::{ConsoleBackups, NewConsoleSchedule};
 use quorate_domain::backups::snapshots::{SnapshotState, Vault};
@@ -64,11 +63,7 @@ impl LiveConsoleBackups {
     }
 
     fn reload(self) {
-        spawn_local(async move {
-            if let Ok(page) = rpc::console::console_backups().await {
-                let _ = self.0.try_set(page.backups);
-            }
-        });
+        refresh_signal(self.0, rpc::console::console_backups(), |page| page.backups);
     }
 
     fn status_view(self) -> AnyView {
@@ -151,15 +146,13 @@ fn restored_note(state: LiveConsoleBackups) -> AnyView {
 
 fn back_up_now_button(state: LiveConsoleBackups) -> AnyView {
     let (task, toasts) = (Task::new(), Toasts::get());
-    let on_press = Callback::new(move |()| {
-        task.run(move || async move {
-            let backup = rpc::console::back_up_console(None).await?;
-            state.reload();
-            if backup.state == SnapshotState::Good {
-                toasts.show("Console backup created");
-            }
-            Ok(())
-        });
+    let on_press = task.callback(move || async move {
+        let backup = rpc::console::back_up_console(None).await?;
+        state.reload();
+        if backup.state == SnapshotState::Good {
+            toasts.show("Console backup created");
+        }
+        Ok(())
     });
     view! {
         <Button label="Back up now" busy=task.busy on_press=on_press/>

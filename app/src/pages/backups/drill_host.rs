@@ -4,12 +4,12 @@
 //! appears at this field.
 
 use crate::components::forms::field::Select;
-use crate::data::Boxed;
+use crate::data::{Boxed, refresh_signal};
 use crate::rpc;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::HostId;
 use quorate_domain::hosts::{HostSummary, Trust};
+use std::convert::identity;
 
 #[derive(Clone, Copy)]
 pub(super) struct DrillHostSelect {
@@ -30,11 +30,7 @@ impl DrillHostSelect {
     /// Renders the field and loads the hosts when it is mounted.
     pub(super) fn view(self, name: &'static str, error: Signal<Option<String>>) -> AnyView {
         Effect::new(move |_| {
-            spawn_local(async move {
-                if let Ok(hosts) = rpc::hosts::hosts().await {
-                    let _ = self.hosts.try_set(hosts);
-                }
-            });
+            refresh_signal(self.hosts, rpc::hosts::hosts(), identity);
         });
         let field = move || {
             let options = self.hosts.with(|hosts| options(hosts, &self.value.read_untracked()));

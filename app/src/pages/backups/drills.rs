@@ -81,13 +81,10 @@ pub(super) fn panel(drills: RwSignal<Vec<Drill>>) -> AnyView {
     });
     let cancel = Callback::new(move |(key, _): (String, &'static str)| {
         let Ok(id) = key.parse::<DrillId>() else { return };
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::opened_snapshots::cancel_drill(id).await?;
-                toasts.show("Cancelling the restore drill. Temporary files are removed");
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::opened_snapshots::cancel_drill(id).await?;
+            toasts.show("Cancelling the restore drill. Temporary files are removed");
+            Ok(())
         });
     });
     let has_drills = memo(move || drills.with(|drills| !drills.is_empty()));

@@ -146,16 +146,13 @@ fn delete_dialog(
     let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
     let delete = Callback::new(move |()| {
         let Some(id) = deleting.with_untracked(|s| s.as_ref().map(|s| s.id.clone())) else { return };
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::snapshots::delete_schedule(cluster.get_value(), id.clone()).await?;
-                let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != id));
-                toasts.show("The schedule was deleted. Its snapshots are kept");
-                let _ = deleting.try_set(None);
-                on_change.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::snapshots::delete_schedule(cluster.get_value(), id.clone()).await?;
+            let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != id));
+            toasts.show("The schedule was deleted. Its snapshots are kept");
+            let _ = deleting.try_set(None);
+            on_change.try_run(());
+            Ok(())
         });
     });
     view! {

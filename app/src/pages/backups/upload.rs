@@ -57,21 +57,19 @@ fn content(
         UploadTarget::Fixed(cluster) => cluster.to_string(),
         UploadTarget::Selectable(_) => String::new(),
     });
-    let on_file_selected = Callback::new(move |()| {
-        task.run(move || async move {
-            let snapshot_name = if name.with_untracked(|name| name.trim().is_empty()) {
-                upload.selected_file().map(|(file, _)| stem(&file).to_owned()).unwrap_or_default()
-            } else {
-                name.get_untracked()
-            };
-            let path = routes::upload_snapshot(&cluster.get_untracked(), &snapshot_name, &vault.get_untracked());
-            if let Some(snapshot) = upload.send::<Snapshot>(&path).await? {
-                toasts.show(format!("{} was uploaded and is intact", snapshot.name));
-                on_uploaded.try_run(snapshot);
-                let _ = open.try_set(false);
-            }
-            Ok(())
-        });
+    let on_file_selected = task.callback(move || async move {
+        let snapshot_name = if name.with_untracked(|name| name.trim().is_empty()) {
+            upload.selected_file().map(|(file, _)| stem(&file).to_owned()).unwrap_or_default()
+        } else {
+            name.get_untracked()
+        };
+        let path = routes::upload_snapshot(&cluster.get_untracked(), &snapshot_name, &vault.get_untracked());
+        if let Some(snapshot) = upload.send::<Snapshot>(&path).await? {
+            toasts.show(format!("{} was uploaded and is intact", snapshot.name));
+            on_uploaded.try_run(snapshot);
+            let _ = open.try_set(false);
+        }
+        Ok(())
     });
     let cluster_fields = match target {
         UploadTarget::Fixed(_) => ().into_any(),

@@ -12,15 +12,15 @@ use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::layout::dialog::open_while_some;
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
-use crate::data::{Boxed, memo};
+use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::Live;
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::Action;
 use quorate_domain::backups::snapshots::{SnapshotState, Vault, VaultLocation};
 use quorate_domain::clusters::live::LiveMessage;
+use std::convert::identity;
 
 const COLUMNS: [Column; 7] = [
     Column::text("Name"),
@@ -93,11 +93,7 @@ fn row(vault: &Vault, can_manage: bool) -> Row {
 }
 
 fn reload(vaults: RwSignal<Vec<Vault>>) {
-    spawn_local(async move {
-        if let Ok(loaded) = rpc::vaults::vaults().await {
-            let _ = vaults.try_set(loaded);
-        }
-    });
+    refresh_signal(vaults, rpc::vaults::vaults(), identity);
 }
 
 /// Reloads the vaults when a snapshot finishes or is deleted, to keep their usage current.
@@ -118,18 +114,15 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
         memo(move || vaults.with(|vaults| vaults.iter().map(|vault| row(vault, can_manage)).collect::<Vec<_>>()));
     let on_change = Callback::new(move |()| reload(vaults));
     let test_vault = move |vault: Vault| {
-        task.run(move || {
-            let vault = vault.clone();
-            async move {
-                let tested = rpc::vaults::test_vault(vault.id).await?;
-                toasts.show(if tested.problem.is_empty() {
-                    format!("{} works: a test file was written, read and deleted", tested.name)
-                } else {
-                    format!("{} is unavailable. See the State column for the error", tested.name)
-                });
-                on_change.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            let tested = rpc::vaults::test_vault(vault.id).await?;
+            toasts.show(if tested.problem.is_empty() {
+                format!("{} works: a test file was written, read and deleted", tested.name)
+            } else {
+                format!("{} is unavailable. See the State column for the error", tested.name)
+            });
+            on_change.try_run(());
+            Ok(())
         });
     };
     let on_action = Callback::new(move |(key, action): (String, &'static str)| {
@@ -169,15 +162,12 @@ fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> 
     });
     let remove = Callback::new(move |()| {
         let Some(id) = deleting.with_untracked(|v| v.as_ref().map(|v| v.id.clone())) else { return };
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::vaults::delete_vault(id).await?;
-                toasts.show("The backup storage was removed from the console. Its files were not deleted");
-                let _ = deleting.try_set(None);
-                on_change.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::vaults::delete_vault(id).await?;
+            toasts.show("The backup storage was removed from the console. Its files were not deleted");
+            let _ = deleting.try_set(None);
+            on_change.try_run(());
+            Ok(())
         });
     });
     view! {

@@ -1,10 +1,9 @@
 //! The operations that the cluster on the current page allows, as the server's capability function reports them.
 
-use crate::data::{Boxed, memo};
+use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live};
 use crate::rpc;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::clusters::{Capability, capability_checks};
@@ -45,11 +44,7 @@ impl Capabilities {
     /// Reloads the capabilities after a change that affects them.
     pub(crate) fn reload(self) {
         let Some(id) = self.cluster.try_get_value() else { return };
-        spawn_local(async move {
-            if let Ok(page) = rpc::clusters::cluster(id).await {
-                let _ = self.list.try_set(page.capabilities);
-            }
-        });
+        refresh_signal(self.list, rpc::clusters::cluster(id), |page| page.capabilities);
     }
 
     /// Returns the reason why `kind` cannot run, with the remedy.

@@ -28,18 +28,9 @@ fn configurations(view: ClusterSignal) -> AnyView {
     let id = view.with_untracked(|v| v.id.clone());
     let configs = RwSignal::new(None::<Vec<MemberConfig>>);
     let task = Task::new();
-    let cluster = id.clone();
-    let refresh = Callback::new(move |()| {
-        let cluster = cluster.clone();
-        task.run(move || {
-            let cluster = cluster.clone();
-            async move {
-                let response = rpc::clusters::configurations(cluster).await?;
-                let _ = configs.try_set(Some(response));
-                Ok(())
-            }
-        });
-    });
+    let cluster = StoredValue::new(id.clone());
+    let refresh =
+        Callback::new(move |()| task.load(configs, move || rpc::clusters::configurations(cluster.get_value())));
     Effect::new(move |_| {
         refresh.try_run(());
     });

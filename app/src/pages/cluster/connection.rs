@@ -57,14 +57,12 @@ fn member_host(
     let selectable = hosts.iter().filter(|host| host.cluster.is_none() || member.host.as_ref() == Some(&host.id));
     let mut options = vec![(String::new(), "None".to_owned())];
     options.extend(selectable.map(|host| (host.id.to_string(), host.name.clone())));
-    let save = Callback::new(move |()| {
-        task.run(move || async move {
-            let host = value.get_untracked().parse().ok();
-            rpc::clusters::set_member_host(id.get_value(), member_id.to_string(), host).await?;
-            capabilities.reload();
-            toasts.show("Host saved");
-            Ok(())
-        });
+    let save = task.callback(move || async move {
+        let host = value.get_untracked().parse().ok();
+        rpc::clusters::set_member_host(id.get_value(), member_id.to_string(), host).await?;
+        capabilities.reload();
+        toasts.show("Host saved");
+        Ok(())
     });
     let label = format!("Host of {}", member.name);
     let group = member.name.clone();
@@ -82,22 +80,19 @@ fn settings(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: R
     let (task, toasts) = (Task::new(), Toasts::get());
     let mode = RwSignal::new(if connection_mode == ConnectionMode::Ssh { "ssh" } else { "direct" }.to_owned());
     let [ca, certificate, key, user, password] = [(); 5].map(|()| RwSignal::new(String::new()));
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let credentials = rpc::clusters::NewCredentials {
-                ca: ca.get_untracked(),
-                certificate: certificate.get_untracked(),
-                key: SecretInput::new(key.get_untracked()),
-                user: user.get_untracked(),
-                password: SecretInput::new(password.get_untracked()),
-            };
-            let connection_mode =
-                if mode.get_untracked() == "ssh" { ConnectionMode::Ssh } else { ConnectionMode::Direct };
-            rpc::clusters::set_connection(id.get_value(), connection_mode, credentials).await?;
-            let _ = open.try_set(false);
-            toasts.show("Connection verified and saved");
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let credentials = rpc::clusters::NewCredentials {
+            ca: ca.get_untracked(),
+            certificate: certificate.get_untracked(),
+            key: SecretInput::new(key.get_untracked()),
+            user: user.get_untracked(),
+            password: SecretInput::new(password.get_untracked()),
+        };
+        let connection_mode = if mode.get_untracked() == "ssh" { ConnectionMode::Ssh } else { ConnectionMode::Direct };
+        rpc::clusters::set_connection(id.get_value(), connection_mode, credentials).await?;
+        let _ = open.try_set(false);
+        toasts.show("Connection verified and saved");
+        Ok(())
     });
     let modes = [("direct", "Directly to the client port"), ("ssh", "Through each host's SSH connection")];
     let modes = modes.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();

@@ -64,13 +64,11 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
     });
     let can_configure = Session::get().can_in(Some(&id.get_value()), Action::ConfigureClusters);
     let (open, task, toasts) = (RwSignal::new(false), Task::new(), Toasts::get());
-    let end = Callback::new(move |()| {
-        task.run(move || async move {
-            rpc::fleet::end_maintenance(id.get_value()).await?;
-            toasts.show("Maintenance window ended");
-            let _ = open.try_set(false);
-            Ok(())
-        });
+    let end = task.callback(move || async move {
+        rpc::fleet::end_maintenance(id.get_value()).await?;
+        toasts.show("Maintenance window ended");
+        let _ = open.try_set(false);
+        Ok(())
     });
     let note = move || {
         let (text, active) = message.get()?;
@@ -117,20 +115,13 @@ fn maintenance_form(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyView
     let (start_delay, duration, reason) =
         (RwSignal::new("0".to_owned()), RwSignal::new("60".to_owned()), RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let minutes = |field: RwSignal<String>| field.with_untracked(|text| text.parse().unwrap_or_default());
-            rpc::fleet::set_maintenance(
-                id.get_value(),
-                minutes(start_delay),
-                minutes(duration),
-                reason.get_untracked(),
-            )
+    let submit = task.callback(move || async move {
+        let minutes = |field: RwSignal<String>| field.with_untracked(|text| text.parse().unwrap_or_default());
+        rpc::fleet::set_maintenance(id.get_value(), minutes(start_delay), minutes(duration), reason.get_untracked())
             .await?;
-            toasts.show("Maintenance window scheduled");
-            let _ = open.try_set(false);
-            Ok(())
-        });
+        toasts.show("Maintenance window scheduled");
+        let _ = open.try_set(false);
+        Ok(())
     });
     let option = |prefix: &str, minutes: u32| {
         (minutes.to_string(), format!("{prefix}{}", format::age(u64::from(minutes) * 60_000)))

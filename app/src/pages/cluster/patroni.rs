@@ -3,12 +3,12 @@
 //! The browser requests the data after the page has loaded, so that rendering never waits for etcd.
 
 use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::data::{Boxed, memo};
+use crate::data::{Boxed, memo, refresh_signal};
 use crate::rpc;
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::patroni::PatroniScope;
+use std::convert::identity;
 
 const COLUMNS: [Column; 6] = [
     Column::text("Scope"),
@@ -24,11 +24,7 @@ pub(super) fn panel(id: ClusterId) -> AnyView {
     let patroni_scopes = RwSignal::new(Vec::<PatroniScope>::new());
     Effect::new(move |_| {
         let id = id.clone();
-        spawn_local(async move {
-            if let Ok(scopes) = rpc::clusters::patroni(id).await {
-                let _ = patroni_scopes.try_set(scopes);
-            }
-        });
+        refresh_signal(patroni_scopes, rpc::clusters::patroni(id), identity);
     });
     let rows = memo(move || patroni_scopes.with(|scopes| scopes.iter().map(row).collect::<Vec<_>>()));
     let has_scopes = memo(move || patroni_scopes.with(|scopes| !scopes.is_empty()));

@@ -61,15 +61,7 @@ impl<T: Send + Sync + 'static> Fetched<T> {
         request: fn(ClusterId) -> F,
     ) -> Self {
         let (cluster, value, task) = (StoredValue::new(id.clone()), RwSignal::new(None), Task::new());
-        let reload = Callback::new(move |()| {
-            task.run(move || {
-                let response = request(cluster.get_value());
-                async move {
-                    let _ = value.try_set(Some(response.await?));
-                    Ok(())
-                }
-            });
-        });
+        let reload = Callback::new(move |()| task.load(value, move || request(cluster.get_value())));
         Effect::new(move |_| {
             reload.try_run(());
         });

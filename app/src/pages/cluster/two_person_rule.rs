@@ -39,17 +39,14 @@ pub(super) fn dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
 fn rule_form(id: StoredValue<ClusterId>, is_enabled: bool, open: RwSignal<bool>) -> AnyView {
     let (reason, task) = (RwSignal::new(String::new()), Task::new());
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let request =
-                rpc::approvals::set_two_person_rule(id.get_value(), !is_enabled, reason.get_untracked()).await?;
-            let _ = open.try_set(false);
-            match request {
-                Some(request) => navigator.go(routes::approval(&request)),
-                None => toasts.show("Two-person rule enabled"),
-            }
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let request = rpc::approvals::set_two_person_rule(id.get_value(), !is_enabled, reason.get_untracked()).await?;
+        let _ = open.try_set(false);
+        match request {
+            Some(request) => navigator.go(routes::approval(&request)),
+            None => toasts.show("Two-person rule enabled"),
+        }
+        Ok(())
     });
     let explanation = if is_enabled {
         view! { <p>"The two-person rule is enabled. To disable it, you need approval from another user who can run \

@@ -65,16 +65,13 @@ fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, o
         });
     };
     let delete = move |filter: SavedFilter| {
-        task.run(move || {
-            let filter = filter.clone();
-            async move {
-                let remaining = rpc::fleet::delete_filter(filter.name.clone()).await?;
-                let _ = filters.try_set(remaining);
-                // Fill the form with the deleted filter, so that Save undoes an accidental deletion.
-                let _ = (name.try_set(filter.name), query.try_set(filter.query));
-                toasts.show("Filter deleted. Select Save to restore it.");
-                Ok(())
-            }
+        task.run(move || async move {
+            let remaining = rpc::fleet::delete_filter(filter.name.clone()).await?;
+            let _ = filters.try_set(remaining);
+            // Fill the form with the deleted filter, so that Save undoes an accidental deletion.
+            let _ = (name.try_set(filter.name), query.try_set(filter.query));
+            toasts.show("Filter deleted. Select Save to restore it.");
+            Ok(())
         });
     };
     let row = move |filter: &SavedFilter| {

@@ -123,14 +123,11 @@ fn AddForm(choices: ConnectionOptions) -> AnyView {
         let hosts: Vec<NewHost> = host_list.hosts.into_iter().map(with_options).collect();
         let input_errors = password.get_untracked();
         let secret = (!input_errors.is_empty()).then(|| SecretInput::new(input_errors));
-        task.run(move || {
-            let (hosts, secret) = (hosts.clone(), secret.clone());
-            async move {
-                let added = rpc::hosts::add_hosts(hosts, secret, known_hosts.to_request()).await?;
-                toasts.show(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));
-                navigator.go(routes::HOSTS);
-                Ok(())
-            }
+        task.run(move || async move {
+            let added = rpc::hosts::add_hosts(hosts, secret, known_hosts.to_request()).await?;
+            toasts.show(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));
+            navigator.go(routes::HOSTS);
+            Ok(())
         });
     });
     let mut options = vec![("guess".to_owned(), "Automatic: sudo unless the user is root".to_owned())];

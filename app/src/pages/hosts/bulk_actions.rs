@@ -82,12 +82,9 @@ pub(super) fn actions(
     let start_check = Callback::new(move |()| {
         let filter = params.query.get_untracked();
         let selection = HostSelection { hosts: None, filter: (!filter.trim().is_empty()).then_some(filter) };
-        task.run(move || {
-            let selection = selection.clone();
-            async move {
-                let _ = sweep.try_set(rpc::bulk_hosts::check_hosts(selection).await?);
-                Ok(())
-            }
+        task.run(move || async move {
+            let _ = sweep.try_set(rpc::bulk_hosts::check_hosts(selection).await?);
+            Ok(())
         });
     });
     let labels_open = RwSignal::new(false);
@@ -116,11 +113,9 @@ pub(super) fn actions(
 
 fn progress(sweep: RwSignal<BulkCheckProgress>, can_cancel: bool) -> AnyView {
     let task = Task::new();
-    let cancel = Callback::new(move |()| {
-        task.run(move || async move {
-            rpc::bulk_hosts::cancel_host_sweep().await?;
-            Ok(())
-        });
+    let cancel = task.callback(move || async move {
+        rpc::bulk_hosts::cancel_host_sweep().await?;
+        Ok(())
     });
     let text = move || progress_text(sweep.get());
     let (done, total) =

@@ -250,18 +250,12 @@ fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refres
     let id = host.with_untracked(|h| h.id.clone());
     let check = {
         let id = id.clone();
-        Callback::new(move |()| {
-            let id = id.clone();
-            task.run(move || {
-                let id = id.clone();
-                async move {
-                    let result = rpc::hosts::check_host(id).await;
-                    refresh.try_run(());
-                    result?;
-                    toasts.show("Host facts updated");
-                    Ok(())
-                }
-            });
+        task.callback(move || async move {
+            let result = rpc::hosts::check_host(id).await;
+            refresh.try_run(());
+            result?;
+            toasts.show("Host facts updated");
+            Ok(())
         })
     };
     let labels = {
@@ -273,17 +267,11 @@ fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refres
         }
     };
     let navigator = Navigator::get();
-    let remove = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::hosts::forget_host(id).await?;
-                toasts.show("Host removed from the console. The host itself was not changed.");
-                navigator.go(routes::HOSTS);
-                Ok(())
-            }
-        });
+    let remove = task.callback(move || async move {
+        rpc::hosts::forget_host(id).await?;
+        toasts.show("Host removed from the console. The host itself was not changed.");
+        navigator.go(routes::HOSTS);
+        Ok(())
     });
     let can_manage = session.can(Action::ManageHosts);
     // The page already shows the last connection error, so do not repeat it. The exception is a changed host key, whose

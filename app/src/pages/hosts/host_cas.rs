@@ -57,18 +57,12 @@ fn removal_warning(hosts: &[String]) -> String {
 fn card(ca: HostCa, on_change: Callback<()>) -> AnyView {
     let (task, open, toasts) = (Task::new(), RwSignal::new(false), Toasts::get());
     let id = ca.id.clone();
-    let remove = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::hosts::remove_host_ca(id).await?;
-                toasts.show("Host CA removed");
-                open.set(false);
-                on_change.try_run(());
-                Ok(())
-            }
-        });
+    let remove = task.callback(move || async move {
+        rpc::hosts::remove_host_ca(id).await?;
+        toasts.show("Host CA removed");
+        open.set(false);
+        on_change.try_run(());
+        Ok(())
     });
     let usage = match ca.hosts.as_slice() {
         [] => "not used by any host".to_owned(),
@@ -91,18 +85,16 @@ fn add_form(on_change: Callback<()>) -> AnyView {
     let empty = || RwSignal::new(String::new());
     let (name, patterns, key) = (empty(), empty(), empty());
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let [name_value, patterns_value, key_value] = [name, patterns, key].map(|field| field.get_untracked());
-            let request = NewHostCa { name: name_value, patterns: patterns_value, public_key: key_value };
-            rpc::hosts::add_host_ca(request).await?;
-            for field in [name, patterns, key] {
-                field.set(String::new());
-            }
-            toasts.show("Host CA added. Checking the certificates of untrusted hosts.");
-            on_change.try_run(());
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let [name_value, patterns_value, key_value] = [name, patterns, key].map(|field| field.get_untracked());
+        let request = NewHostCa { name: name_value, patterns: patterns_value, public_key: key_value };
+        rpc::hosts::add_host_ca(request).await?;
+        for field in [name, patterns, key] {
+            field.set(String::new());
+        }
+        toasts.show("Host CA added. Checking the certificates of untrusted hosts.");
+        on_change.try_run(());
+        Ok(())
     });
     let fields = view! {
         <Field label="Name" name="ca_name" value=name error=task.field_error("name")/>

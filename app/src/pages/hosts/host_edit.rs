@@ -89,15 +89,11 @@ fn edit_form(
         let entered_password = password.get_untracked();
         let secret = (elevation == Elevation::SudoPassword && !entered_password.is_empty())
             .then(|| SecretInput::new(entered_password));
-        task.run(move || {
-            let (id, name, target, secret) = (id.clone(), name.clone(), target.clone(), secret.clone());
-            let (jump, key) = (jump.clone(), key.clone());
-            async move {
-                rpc::hosts::edit_host(id, name, target, jump, key, elevation, secret).await?;
-                let _ = open.try_set(false);
-                on_saved.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::hosts::edit_host(id, name, target, jump, key, elevation, secret).await?;
+            let _ = open.try_set(false);
+            on_saved.try_run(());
+            Ok(())
         });
     });
     let needs_password = memo(move || elevation.with(|e| e == "sudo_password"));

@@ -22,17 +22,14 @@ pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on
         let (id, user) = host.with_untracked(|h| (h.id.clone(), h.user.clone()));
         let secret = SecretInput::new(password.get_untracked());
         password.set(String::new());
-        task.run(move || {
-            let (id, user, secret) = (id.clone(), user.clone(), secret.clone());
-            async move {
-                toasts.show(match rpc::hosts::install_ssh_key(id, secret).await? {
-                    KeyInstallResult::Added => format!("Key added to {user}'s authorized_keys"),
-                    KeyInstallResult::Present => format!("The key is already in {user}'s authorized_keys"),
-                });
-                open.set(false);
-                on_installed.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            toasts.show(match rpc::hosts::install_ssh_key(id, secret).await? {
+                KeyInstallResult::Added => format!("Key added to {user}'s authorized_keys"),
+                KeyInstallResult::Present => format!("The key is already in {user}'s authorized_keys"),
+            });
+            open.set(false);
+            on_installed.try_run(());
+            Ok(())
         });
     });
     let content = move || {

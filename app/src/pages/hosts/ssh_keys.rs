@@ -76,18 +76,12 @@ fn card(key: SshKey, reload: Callback<()>) -> AnyView {
     let can_manage = Session::get().can(Action::ManageHosts);
     let (task, open, toasts) = (Task::new(), RwSignal::new(false), Toasts::get());
     let id = key.id.clone();
-    let remove = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::hosts::delete_ssh_key(id).await?;
-                toasts.show("Key removed from the console. No hosts were changed.");
-                open.set(false);
-                reload.try_run(());
-                Ok(())
-            }
-        });
+    let remove = task.callback(move || async move {
+        rpc::hosts::delete_ssh_key(id).await?;
+        toasts.show("Key removed from the console. No hosts were changed.");
+        open.set(false);
+        reload.try_run(());
+        Ok(())
     });
     let source = key.socket.map_or_else(|| "Imported".to_owned(), |socket| format!("Agent at {socket}"));
     let usage = match key.hosts.as_slice() {
@@ -125,17 +119,15 @@ fn ImportForm(reload: Callback<()>) -> AnyView {
     let empty = || RwSignal::new(String::new());
     let (name, private, passphrase) = (empty(), empty(), empty());
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let secret = |field: RwSignal<String>| SecretInput::new(field.get_untracked());
-            rpc::hosts::import_ssh_key(name.get_untracked(), secret(private), secret(passphrase)).await?;
-            for field in [name, private, passphrase] {
-                field.set(String::new());
-            }
-            toasts.show("Key imported and stored encrypted. Edit a host to select it.");
-            reload.try_run(());
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let secret = |field: RwSignal<String>| SecretInput::new(field.get_untracked());
+        rpc::hosts::import_ssh_key(name.get_untracked(), secret(private), secret(passphrase)).await?;
+        for field in [name, private, passphrase] {
+            field.set(String::new());
+        }
+        toasts.show("Key imported and stored encrypted. Edit a host to select it.");
+        reload.try_run(());
+        Ok(())
     });
     let fields = view! {
         <Field label="Name" name="key_name" value=name error=task.field_error("name")/>
@@ -150,15 +142,13 @@ fn ImportForm(reload: Callback<()>) -> AnyView {
 fn AgentForm(reload: Callback<()>) -> AnyView {
     let (name, socket) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            rpc::hosts::add_ssh_agent(name.get_untracked(), socket.get_untracked()).await?;
-            name.set(String::new());
-            socket.set(String::new());
-            toasts.show("SSH agent added. Edit a host to select it.");
-            reload.try_run(());
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        rpc::hosts::add_ssh_agent(name.get_untracked(), socket.get_untracked()).await?;
+        name.set(String::new());
+        socket.set(String::new());
+        toasts.show("SSH agent added. Edit a host to select it.");
+        reload.try_run(());
+        Ok(())
     });
     let fields = view! {
         <Field label="Name" name="agent_name" value=name error=task.field_error("name")/>

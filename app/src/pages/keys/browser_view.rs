@@ -155,13 +155,10 @@ fn last_change_bar(browser: KeyBrowser) -> AnyView {
         let Some(change) = browser.last_change.get_untracked() else { return };
         let Some(id) = change.undo else { return };
         let key = change.key;
-        task.run(move || {
-            let (id, key) = (id.clone(), key.clone());
-            async move {
-                let response = rpc::keys::undo_edit(browser.cluster(), id).await?;
-                browser.on_undo_response(&key, &response);
-                Ok(())
-            }
+        task.run(move || async move {
+            let response = rpc::keys::undo_edit(browser.cluster(), id).await?;
+            browser.on_undo_response(&key, &response);
+            Ok(())
         });
     });
     let close = Callback::new(move |()| browser.last_change.set(None));

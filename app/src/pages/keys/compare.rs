@@ -141,14 +141,11 @@ impl CompareState {
     fn start(self) {
         let target = self.target.get_untracked();
         let Ok(snapshot) = target.parse::<SnapshotId>() else { return self.compare(&target) };
-        self.opening.run(move || {
-            let snapshot = snapshot.clone();
-            async move {
-                if let Some(opened) = open_and_wait(snapshot, self.opening_status).await? {
-                    self.compare(opened.id.as_str());
-                }
-                Ok(())
+        self.opening.run(move || async move {
+            if let Some(opened) = open_and_wait(snapshot, self.opening_status).await? {
+                self.compare(opened.id.as_str());
             }
+            Ok(())
         });
     }
 

@@ -200,13 +200,11 @@ fn lease_view(state: LeasesPageState, timed_lease: &TimedLease, can_write: bool,
     let clock = state.clock;
     let remaining = memo(move || remaining_text(&timed_copy, clock.now()));
     let task = Task::new();
-    let renew = Callback::new(move |()| {
-        task.run(move || async move {
-            let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
-            // The list already has the lease's keys, and the response may omit them.
-            state.upsert(lease);
-            Ok(())
-        });
+    let renew = task.callback(move || async move {
+        let lease = rpc::keys::keep_lease_alive(state.cluster.get_value(), id).await?;
+        // The list already has the lease's keys, and the response may omit them.
+        state.upsert(lease);
+        Ok(())
     });
     let show_more = Callback::new(move |()| load_lease_details(state, id, task, false));
     let on_revoke = Callback::new(move |()| load_lease_details(state, id, task, true));

@@ -43,14 +43,11 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
     let (target, targets) = (RwSignal::new(String::new()), RwSignal::new(None::<Vec<(ClusterId, String)>>));
     let (load_task, task, navigator) = (Task::new(), Task::new(), Navigator::get());
     let own_cluster = opened.cluster.clone();
-    load_task.run(move || {
-        let own_cluster = own_cluster.clone();
-        async move {
-            let clusters = rpc::keys::copy_targets().await?;
-            let _ = target.try_set(default_target(own_cluster.as_ref(), &clusters));
-            let _ = targets.try_set(Some(clusters));
-            Ok(())
-        }
+    load_task.run(move || async move {
+        let clusters = rpc::keys::copy_targets().await?;
+        let _ = target.try_set(default_target(own_cluster.as_ref(), &clusters));
+        let _ = targets.try_set(Some(clusters));
+        Ok(())
     });
     let explanation = format!(
         "{} will be restored from revision {} of {}. The next page previews the changes. Nothing is written \

@@ -99,16 +99,10 @@ fn snapshot_summary(snapshot: &Snapshot) -> AnyView {
 fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, reopen: Callback<()>) -> AnyView {
     let (id, snapshot) = (opened.id.clone(), opened.snapshot.clone());
     let (task, navigator) = (Task::new(), Navigator::get());
-    let close = Callback::new(move |()| {
-        let (id, snapshot) = (id.clone(), snapshot.clone());
-        task.run(move || {
-            let (id, snapshot) = (id.clone(), snapshot.clone());
-            async move {
-                rpc::opened_snapshots::close_snapshot(id).await?;
-                navigator.go(routes::snapshot(&snapshot));
-                Ok(())
-            }
-        });
+    let close = task.callback(move || async move {
+        rpc::opened_snapshots::close_snapshot(id).await?;
+        navigator.go(routes::snapshot(&snapshot));
+        Ok(())
     });
     let content = move || {
         if closed.get() {

@@ -95,15 +95,12 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
             request.plaintext = plaintext.get_untracked();
         }
         let id = id.clone();
-        task.run(move || {
-            let (id, request) = (id.clone(), request.clone());
-            async move {
-                rpc::notifications::save_channel(id, request).await?;
-                toasts.show("Channel saved");
-                open.set(false);
-                on_change.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::notifications::save_channel(id, request).await?;
+            toasts.show("Channel saved");
+            open.set(false);
+            on_change.try_run(());
+            Ok(())
         });
     });
     let kinds = ChannelKind::ALL.map(|kind| (kind.label().to_owned(), kind.label().to_owned())).to_vec();

@@ -294,16 +294,13 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
     let apply_action = Callback::new(move |choice: OperationAction| {
         let id = id.clone();
         open.set(false);
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                let summary = rpc::operations::apply_action(id, choice).await?;
-                // The event stream also reports the change. Refetch so that the page is correct without it.
-                if !summary.state.is_active() || live.is_offline() {
-                    refetch.try_run(());
-                }
-                Ok(())
+        task.run(move || async move {
+            let summary = rpc::operations::apply_action(id, choice).await?;
+            // The event stream also reports the change. Refetch so that the page is correct without it.
+            if !summary.state.is_active() || live.is_offline() {
+                refetch.try_run(());
             }
+            Ok(())
         });
     });
     let on_press_for = move |choice: OperationAction| {

@@ -72,20 +72,17 @@ impl Preview {
 
     /// Loads the next page of differing keys.
     fn load_more(self, wizard: ImportWizard, (file, mode): Selection, from: FileCursor) {
-        self.names_task.run(move || {
-            let file = file.clone();
-            async move {
-                let query = PreviewQuery { mode, from: Some(from), names: true };
-                let next = rpc::keys::preview_import(wizard.cluster.get_value(), file.clone(), query).await?;
-                if wizard.selection() == Some((file, mode)) {
-                    let _ = self.result.try_update(|result| {
-                        if let Some(result) = result {
-                            append_names(result, next);
-                        }
-                    });
-                }
-                Ok(())
+        self.names_task.run(move || async move {
+            let query = PreviewQuery { mode, from: Some(from), names: true };
+            let next = rpc::keys::preview_import(wizard.cluster.get_value(), file.clone(), query).await?;
+            if wizard.selection() == Some((file, mode)) {
+                let _ = self.result.try_update(|result| {
+                    if let Some(result) = result {
+                        append_names(result, next);
+                    }
+                });
             }
+            Ok(())
         });
     }
 

@@ -187,12 +187,10 @@ impl SnapshotUpload {
     }
 
     fn button(self) -> AnyView {
-        let press = Callback::new(move |()| {
-            self.task.run(move || async move {
-                let _ = self.vaults.try_set(rpc::vaults::vaults().await?);
-                let _ = self.open.try_set(true);
-                Ok(())
-            });
+        let press = self.task.callback(move || async move {
+            let _ = self.vaults.try_set(rpc::vaults::vaults().await?);
+            let _ = self.open.try_set(true);
+            Ok(())
         });
         view! { <Button label="Upload a snapshot…" busy=self.task.busy on_press=press/> }.into_any()
     }

@@ -25,13 +25,10 @@ pub(crate) fn SecondFactorCode() -> AnyView {
     let next = next_page();
     let submit = move || {
         let (next, code) = (next.get_untracked(), SecretInput::new(code.get_untracked()));
-        task.run(move || {
-            let (code, next) = (code.clone(), next.clone());
-            async move {
-                rpc::account::finish_login(code, next.clone()).await?;
-                navigate_with_reload(&next);
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::account::finish_login(code, next.clone()).await?;
+            navigate_with_reload(&next);
+            Ok(())
         });
     };
     card("Two-factor authentication", rpc::account::FinishLogin::PATH, submit, view! {
@@ -58,13 +55,10 @@ pub(crate) fn SecondFactorEnrolment() -> AnyView {
     });
     let confirm = Callback::new(move |()| {
         let entered_code = SecretInput::new(code.get_untracked());
-        confirm_task.run(move || {
-            let entered_code = entered_code.clone();
-            async move {
-                codes.set(Some(rpc::account::finish_enrolment(entered_code).await?));
-                enrolment.set(None);
-                Ok(())
-            }
+        confirm_task.run(move || async move {
+            codes.set(Some(rpc::account::finish_enrolment(entered_code).await?));
+            enrolment.set(None);
+            Ok(())
         });
     });
     let on_done = Callback::new(move |()| navigate_with_reload(&next.get_untracked()));

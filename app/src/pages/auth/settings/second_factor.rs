@@ -66,17 +66,13 @@ impl SecondFactorPanel {
     }
 
     fn status_view(self, state: TwoFactorStatus) -> AnyView {
-        let start_enrolment = Callback::new(move |()| {
-            self.task.run(move || async move {
-                self.enrolment.set(Some(rpc::account::enrol().await?));
-                Ok(())
-            });
+        let start_enrolment = self.task.callback(move || async move {
+            self.enrolment.set(Some(rpc::account::enrol().await?));
+            Ok(())
         });
-        let renew = Callback::new(move |()| {
-            self.task.run(move || async move {
-                self.codes.set(Some(rpc::account::renew_recovery_codes().await?));
-                Ok(())
-            });
+        let renew = self.task.callback(move || async move {
+            self.codes.set(Some(rpc::account::renew_recovery_codes().await?));
+            Ok(())
         });
         let Some(since) = state.since else {
             return view! {
@@ -111,16 +107,13 @@ impl SecondFactorPanel {
 
     fn confirm(self) {
         let entered_code = SecretInput::new(self.code.get_untracked());
-        self.task.run(move || {
-            let entered_code = entered_code.clone();
-            async move {
-                self.codes.set(Some(rpc::account::confirm_enrolment(entered_code).await?));
-                self.enrolment.set(None);
-                self.code.set(String::new());
-                self.session.set_second_factor(true);
-                self.toasts.show("Two-factor authentication enabled. You can end your earlier sessions below.");
-                Ok(())
-            }
+        self.task.run(move || async move {
+            self.codes.set(Some(rpc::account::confirm_enrolment(entered_code).await?));
+            self.enrolment.set(None);
+            self.code.set(String::new());
+            self.session.set_second_factor(true);
+            self.toasts.show("Two-factor authentication enabled. You can end your earlier sessions below.");
+            Ok(())
         });
     }
 

@@ -59,14 +59,13 @@ pub(crate) fn all_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) 
     let (task, toasts) = (Task::new(), Toasts::get());
     let end = Callback::new(move |(key, _): (String, &'static str)| {
         let Some(selected) = sessions.iter().find(|session| session.id.as_str() == key).cloned() else { return };
-        task.run(move || {
-            let SessionSummary { id, user, name, .. } = selected.clone();
-            async move {
-                rpc::users::end_session(user, Some(id)).await?;
-                toasts.show(format!("Ended a session of {name}"));
-                reload.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            let SessionSummary { id, user, name, .. } = selected;
+
+            rpc::users::end_session(user, Some(id)).await?;
+            toasts.show(format!("Ended a session of {name}"));
+            reload.try_run(());
+            Ok(())
         });
     });
     view! {
@@ -92,14 +91,11 @@ pub(super) fn own_sessions(sessions: Vec<SessionSummary>, reload: Callback<()>) 
     let task = Task::new();
     let toasts = Toasts::get();
     let end = move |id: Option<SessionId>| {
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                rpc::account::end_own_session(id).await?;
-                toasts.show("Session ended");
-                reload.try_run(());
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::account::end_own_session(id).await?;
+            toasts.show("Session ended");
+            reload.try_run(());
+            Ok(())
         });
     };
     let has_others = sessions.iter().any(|session| !session.is_current);

@@ -95,13 +95,11 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
     };
     let task = Task::new();
     let (new_token, open) = (RwSignal::new(None::<String>), RwSignal::new(false));
-    let create = Callback::new(move |()| {
-        task.run(move || async move {
-            let created = rpc::tokens::create_token(input.to_request().map_err(AppError)?).await?;
-            new_token.set(Some(created.token));
-            open.set(true);
-            Ok(())
-        });
+    let create = task.callback(move || async move {
+        let created = rpc::tokens::create_token(input.to_request().map_err(AppError)?).await?;
+        new_token.set(Some(created.token));
+        open.set(true);
+        Ok(())
     });
     // Reload the list only after the dialog closes. Reloading recreates the form, which would remove the dialog before
     // the token is copied.

@@ -143,11 +143,7 @@ fn sessions_of(id: StoredValue<UserId>) -> AnyView {
     let user_sessions = RwSignal::new(None::<Vec<SessionSummary>>);
     let task = Task::new();
     let load_sessions = move || {
-        task.run(move || async move {
-            let loaded = rpc::users::sessions(id.get_value()).await?;
-            let _ = user_sessions.try_set(Some(loaded));
-            Ok(())
-        });
+        task.load(user_sessions, move || rpc::users::sessions(id.get_value()));
     };
     load_sessions();
     let end_task = Task::new();

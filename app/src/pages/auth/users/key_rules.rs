@@ -206,14 +206,11 @@ impl KeyRulesForm {
             Err(problem) => return self.task.problem.set(Some(problem)),
         };
         let message = saved_message(self.original_rules.with_value(|original| *original == rules), self.is_admin);
-        self.task.run(move || {
-            let rules = rules.clone();
-            async move {
-                rpc::keys::set_key_rules(self.user.get_value(), rules).await?;
-                self.toasts.show(message);
-                let _ = self.open.try_set(false);
-                Ok(())
-            }
+        self.task.run(move || async move {
+            rpc::keys::set_key_rules(self.user.get_value(), rules).await?;
+            self.toasts.show(message);
+            let _ = self.open.try_set(false);
+            Ok(())
         });
     }
 

@@ -73,14 +73,12 @@ pub(super) fn section(
 fn add_form(reload: Callback<()>) -> AnyView {
     let (name, role) = (RwSignal::new(String::new()), RwSignal::new(Role::Viewer.to_string()));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let add = Callback::new(move |()| {
-        task.run(move || async move {
-            let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
-            rpc::users::add_service_user(name.get_untracked(), selected_role).await?;
-            toasts.show("Service account added. Create a token for it under API tokens.");
-            reload.try_run(());
-            Ok(())
-        });
+    let add = task.callback(move || async move {
+        let selected_role: Role = role.get_untracked().parse().unwrap_or(Role::Viewer);
+        rpc::users::add_service_user(name.get_untracked(), selected_role).await?;
+        toasts.show("Service account added. Create a token for it under API tokens.");
+        reload.try_run(());
+        Ok(())
     });
     let fields = view! {
         <Field label="Name" name="service_name" value=name error=task.field_error("name") hint="The account's purpose, such as backup-bot"/>

@@ -14,17 +14,8 @@ use quorate_domain::backups::snapshots::{MemberFiles, SnapshotBundle};
 
 pub(super) fn panel(id: SnapshotId) -> AnyView {
     let (task, bundle) = (Task::new(), RwSignal::new(None::<SnapshotBundle>));
-    let show = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let id = id.clone();
-            async move {
-                let loaded = rpc::snapshots::snapshot_bundle(id).await?;
-                let _ = bundle.try_set(Some(loaded));
-                Ok(())
-            }
-        });
-    });
+    let id = StoredValue::new(id);
+    let show = Callback::new(move |()| task.load(bundle, move || rpc::snapshots::snapshot_bundle(id.get_value())));
     let content = move || match bundle.get() {
         Some(bundle) => bundle_view(bundle),
         None => view! { <Button label="Show files" busy=task.busy on_press=show/> }.into_any(),

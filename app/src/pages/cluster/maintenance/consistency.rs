@@ -19,12 +19,10 @@ const COLUMNS: [Column; 3] = [Column::text("Member"), Column::text("Hash"), Colu
 pub(super) fn panel(view: ClusterSignal) -> AnyView {
     let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
     let (report, task) = (RwSignal::new(None::<ConsistencyReport>), Task::new());
-    let check = Callback::new(move |()| {
-        task.run(move || async move {
-            let _ = report.try_set(None);
-            let _ = report.try_set(Some(rpc::maintenance::consistency_check(id.get_value()).await?));
-            Ok(())
-        });
+    let check = task.callback(move || async move {
+        let _ = report.try_set(None);
+        let _ = report.try_set(Some(rpc::maintenance::consistency_check(id.get_value()).await?));
+        Ok(())
     });
     let repairable = memo(move || {
         view.with(|v| has_alarm(v, CORRUPT))

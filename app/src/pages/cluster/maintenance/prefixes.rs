@@ -21,12 +21,7 @@ const MAX_AUTO_SCAN_BYTES: u64 = 64 << 20;
 pub(super) fn panel(view: &ClusterSignal) -> AnyView {
     let (id, automatic) = view.with_untracked(|v| (StoredValue::new(v.id.clone()), scans_automatically(v)));
     let (usage, task) = (RwSignal::new(None::<KeyUsage>), Task::new());
-    let scan = Callback::new(move |()| {
-        task.run(move || async move {
-            let _ = usage.try_set(Some(rpc::maintenance::get_key_usage(id.get_value()).await?));
-            Ok(())
-        });
-    });
+    let scan = Callback::new(move |()| task.load(usage, move || rpc::maintenance::get_key_usage(id.get_value())));
     Effect::new(move |_| {
         if automatic {
             scan.try_run(());

@@ -37,12 +37,10 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
             dialog_button("Add schedule…", editing)
         })
     };
-    let delete = Callback::new(move |()| {
-        task.run(move || async move {
-            rpc::maintenance::delete_defrag_schedule(stored.cluster.get_value()).await?;
-            let _ = (stored.value.try_set(Some(None)), deleting.try_set(false));
-            Ok(())
-        });
+    let delete = task.callback(move || async move {
+        rpc::maintenance::delete_defrag_schedule(stored.cluster.get_value()).await?;
+        let _ = (stored.value.try_set(Some(None)), deleting.try_set(false));
+        Ok(())
     });
     let view = view.clone();
     let too_few_voters = memo(move || view.with(|v| v.tolerance.voters < 3));
@@ -97,19 +95,17 @@ fn settings_form(stored: FetchedSchedule, open: RwSignal<bool>) -> AnyView {
         [current.cron, current.time_zone, current.min_percent.to_string(), (current.min_bytes.0 >> 20).to_string()];
     let [cron, zone, percent, mebibytes] = texts.map(RwSignal::new);
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let settings = DefragSettings {
-                cron: cron.get_untracked(),
-                time_zone: zone.get_untracked(),
-                min_percent: parse_number(percent, "min_percent")?,
-                min_bytes: JsonU64(u64::from(parse_number(mebibytes, "min_bytes")?) << 20),
-            };
-            let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings).await?;
-            let _ = (stored.value.try_set(Some(Some(saved))), open.try_set(false));
-            toasts.show("Schedule saved");
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let settings = DefragSettings {
+            cron: cron.get_untracked(),
+            time_zone: zone.get_untracked(),
+            min_percent: parse_number(percent, "min_percent")?,
+            min_bytes: JsonU64(u64::from(parse_number(mebibytes, "min_bytes")?) << 20),
+        };
+        let saved = rpc::maintenance::set_defrag_schedule(stored.cluster.get_value(), settings).await?;
+        let _ = (stored.value.try_set(Some(Some(saved))), open.try_set(false));
+        toasts.show("Schedule saved");
+        Ok(())
     });
     let fields = view! {
         <p>"A member serves no requests while it is defragmented, so choose a quiet time. It must reach both thresholds."</p>

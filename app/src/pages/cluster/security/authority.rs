@@ -94,10 +94,7 @@ fn renewal_switch(pki: Fetched<ClusterPki>) -> AnyView {
     let (shown, is_enabled) = (memo(move || state.get().is_some()), move || state.get() == Some(true));
     let switch = Callback::new(move |()| {
         let enable = state.get_untracked() != Some(true);
-        task.run(move || async move {
-            let _ = pki.value.try_set(Some(rpc::security::set_auto_renew(pki.cluster.get_value(), enable).await?));
-            Ok(())
-        });
+        task.load(pki.value, move || rpc::security::set_auto_renew(pki.cluster.get_value(), enable));
     });
     let label =
         Signal::derive(move || format!("{} automatic renewal", if is_enabled() { "Disable" } else { "Enable" }));
@@ -153,16 +150,13 @@ fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, on_import: Callba
     let (certificate, key, rotation) =
         (RwSignal::new(String::new()), RwSignal::new(String::new()), RwSignal::new(false));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
-            let stored =
-                rpc::security::import_cluster_ca(id, certificate.get_untracked(), key, rotation.get_untracked())
-                    .await?;
-            let _ = (pki.value.try_set(Some(stored)), open.try_set(false), on_import.try_run(()));
-            toasts.show("CA imported");
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
+        let stored =
+            rpc::security::import_cluster_ca(id, certificate.get_untracked(), key, rotation.get_untracked()).await?;
+        let _ = (pki.value.try_set(Some(stored)), open.try_set(false), on_import.try_run(()));
+        toasts.show("CA imported");
+        Ok(())
     });
     let fields = view! {
         <p>"The console signs member and client certificates with this CA. The import changes no host."</p>
@@ -176,15 +170,13 @@ fn import_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>, on_import: Callba
 fn upload_form(pki: Fetched<ClusterPki>, open: RwSignal<bool>) -> AnyView {
     let [member, certificate, key] = [(); 3].map(|()| RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
-            let member = member.get_untracked().trim().to_owned();
-            let stored = rpc::security::supply_certificate(id, member, certificate.get_untracked(), key).await?;
-            let _ = (pki.value.try_set(Some(stored)), open.try_set(false));
-            toasts.show("Certificate stored");
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let (id, key) = (pki.cluster.get_value(), SecretInput::new(key.get_untracked()));
+        let member = member.get_untracked().trim().to_owned();
+        let stored = rpc::security::supply_certificate(id, member, certificate.get_untracked(), key).await?;
+        let _ = (pki.value.try_set(Some(stored)), open.try_set(false));
+        toasts.show("Certificate stored");
+        Ok(())
     });
     let fields = view! {
         <p>"Use this if the CA key stays elsewhere. The console installs the certificate when you add or replace the \

@@ -63,13 +63,10 @@ pub(super) fn panel(view: ClusterSignal, pki: RwSignal<Option<ClusterPki>>, admi
         let user = Some(user.get_untracked().trim().to_owned());
         let user = user.filter(|user| user_in_certificate.get_untracked() && !user.is_empty());
         let request = NewClientCertificate { name: name.get_untracked().trim().to_owned(), user };
-        task.run(move || {
-            let request = request.clone();
-            async move {
-                let certificate = rpc::security::issue_client_certificate(id.get_value(), request.clone()).await?;
-                let _ = issued.try_set(Some((request, certificate)));
-                Ok(())
-            }
+        task.run(move || async move {
+            let certificate = rpc::security::issue_client_certificate(id.get_value(), request.clone()).await?;
+            let _ = issued.try_set(Some((request, certificate)));
+            Ok(())
         });
     });
     let options: Vec<_> =

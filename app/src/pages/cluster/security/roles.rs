@@ -136,21 +136,17 @@ fn role_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) ->
         })
     };
     let all_keys = EtcdPermission { key: Key::default(), range_end: None, access: EtcdAccess::Read };
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
-            if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some()))
-            {
-                return Err(name_taken("role"));
-            }
-            let permissions: Result<Vec<_>, _> =
-                drafts.get_untracked().iter().map(PermissionDraft::permission).collect();
-            let permissions = permissions.map_err(|message| AppError(Problem::field("permissions", message)))?;
-            rpc::security::put_etcd_role(auth.cluster.get_value(), name, permissions).await?;
-            let _ = (open.try_set(false), auth.reload.try_run(()));
-            toasts.show("Role saved");
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
+        if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.role(&name).is_some())) {
+            return Err(name_taken("role"));
+        }
+        let permissions: Result<Vec<_>, _> = drafts.get_untracked().iter().map(PermissionDraft::permission).collect();
+        let permissions = permissions.map_err(|message| AppError(Problem::field("permissions", message)))?;
+        rpc::security::put_etcd_role(auth.cluster.get_value(), name, permissions).await?;
+        let _ = (open.try_set(false), auth.reload.try_run(()));
+        toasts.show("Role saved");
+        Ok(())
     });
     let error = task.field_error("permissions");
     let fields = view! {

@@ -141,21 +141,18 @@ fn user_form(auth: Fetched<EtcdAuth>, existing: String, open: RwSignal<bool>) ->
     };
     let (name, password) = (RwSignal::new(existing), RwSignal::new(String::new()));
     let (choices, task, toasts) = (StoredValue::new(choices), Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
-            if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some()))
-            {
-                return Err(name_taken("user"));
-            }
-            let password = Some(password.get_untracked()).filter(|text| !text.is_empty()).map(SecretInput::new);
-            let checked = choices.get_value().into_iter().filter(|(_, checked)| checked.get_untracked());
-            let roles = checked.map(|(role, _)| role).collect();
-            rpc::security::put_etcd_user(auth.cluster.get_value(), name, password, roles).await?;
-            let _ = (open.try_set(false), auth.reload.try_run(()));
-            toasts.show("User saved");
-            Ok(())
-        });
+    let submit = task.callback(move || async move {
+        let name = if is_new { name.get_untracked().trim().to_owned() } else { name.get_untracked() };
+        if is_new && auth.value.with_untracked(|auth| auth.as_ref().is_some_and(|auth| auth.user(&name).is_some())) {
+            return Err(name_taken("user"));
+        }
+        let password = Some(password.get_untracked()).filter(|text| !text.is_empty()).map(SecretInput::new);
+        let checked = choices.get_value().into_iter().filter(|(_, checked)| checked.get_untracked());
+        let roles = checked.map(|(role, _)| role).collect();
+        rpc::security::put_etcd_user(auth.cluster.get_value(), name, password, roles).await?;
+        let _ = (open.try_set(false), auth.reload.try_run(()));
+        toasts.show("User saved");
+        Ok(())
     });
     let roles_error = task.field_error("roles");
     let fields = view! {

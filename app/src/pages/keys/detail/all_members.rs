@@ -25,11 +25,7 @@ pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let response = RwSignal::new(None::<ReplicationCheck>);
     let task = Task::new();
     let refresh = Callback::new(move |()| {
-        task.run(move || async move {
-            let result = rpc::keys::read_from_members(selected.browser.cluster(), selected.name()).await?;
-            let _ = response.try_set(Some(result));
-            Ok(())
-        });
+        task.load(response, move || rpc::keys::read_from_members(selected.browser.cluster(), selected.name()))
     });
     Effect::new(move |_| {
         refresh.try_run(());

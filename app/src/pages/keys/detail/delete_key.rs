@@ -13,23 +13,20 @@ use quorate_domain::keys::{DeleteKey, EditOutcome};
 pub(crate) fn dialog(selected: SelectedKey, open: RwSignal<bool>, task: Task) -> AnyView {
     let delete = Callback::new(move |()| {
         let delete = DeleteKey { key: selected.name(), expected_revision: selected.expected_revision() };
-        task.run(move || {
-            let delete = delete.clone();
-            async move {
-                let response = rpc::keys::delete_key(selected.browser.cluster(), delete.clone()).await?;
-                let _ = open.try_set(false);
-                match response.outcome {
-                    EditOutcome::Done => {
-                        if selected.is_shown() {
-                            selected.browser.force_select(None);
-                        }
-                        selected.on_edited(&delete.key, format!("Deleted {}.", delete.key), &response);
-                        Ok(())
+        task.run(move || async move {
+            let response = rpc::keys::delete_key(selected.browser.cluster(), delete.clone()).await?;
+            let _ = open.try_set(false);
+            match response.outcome {
+                EditOutcome::Done => {
+                    if selected.is_shown() {
+                        selected.browser.force_select(None);
                     }
-                    EditOutcome::Conflict => {
-                        selected.browser.on_key_changed(&delete.key);
-                        Err(conflict_error("it was not deleted", "Review the current value before you delete the key."))
-                    }
+                    selected.on_edited(&delete.key, format!("Deleted {}.", delete.key), &response);
+                    Ok(())
+                }
+                EditOutcome::Conflict => {
+                    selected.browser.on_key_changed(&delete.key);
+                    Err(conflict_error("it was not deleted", "Review the current value before you delete the key."))
                 }
             }
         });

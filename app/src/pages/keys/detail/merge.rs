@@ -28,14 +28,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     if !deleted {
         let (from, to) = (draft.expected_revision.get_untracked(), Some(revision));
         let query = DiffQuery { key: selected.name(), from, to, reveal: selected.revealed() };
-        diff_task.run(move || {
-            let query = query.clone();
-            async move {
-                let difference = rpc::keys::value_diff(selected.browser.cluster(), query).await?;
-                let _ = diff.try_set(Some(difference));
-                Ok(())
-            }
-        });
+        diff_task.load(diff, move || rpc::keys::value_diff(selected.browser.cluster(), query));
     }
     let theirs = conflict.theirs.unwrap_or_default();
     // Binary values have no lines to merge, and a deleted key has no value to merge.
@@ -106,22 +99,19 @@ fn auto_merge(selected: SelectedKey, draft: ValueDraft, query: MergeQuery) -> An
     let merged = RwSignal::new(None::<MergeResult>);
     let filled = RwSignal::new(false);
     let merge_task = Task::new();
-    merge_task.run(move || {
-        let query = query.clone();
-        async move {
-            let response = rpc::keys::merge_values(selected.browser.cluster(), query).await?;
-            let text = response.text.clone();
-            if merged.try_set(Some(response)).is_some() {
-                // Another conflict occurred meanwhile, and a new merge view has replaced this one.
-                return Ok(());
-            }
-            let untouched = draft.text.try_with_untracked(|text| mine.with_value(|mine| text == mine));
-            if untouched == Some(true) {
-                draft.text.set(text);
-                filled.set(true);
-            }
-            Ok(())
+    merge_task.run(move || async move {
+        let response = rpc::keys::merge_values(selected.browser.cluster(), query).await?;
+        let text = response.text.clone();
+        if merged.try_set(Some(response)).is_some() {
+            // Another conflict occurred meanwhile, and a new merge view has replaced this one.
+            return Ok(());
         }
+        let untouched = draft.text.try_with_untracked(|text| mine.with_value(|mine| text == mine));
+        if untouched == Some(true) {
+            draft.text.set(text);
+            filled.set(true);
+        }
+        Ok(())
     });
     let remaining = memo(move || draft.text.with(|text| count_conflicts(text)));
     let status = memo(move || {

@@ -60,27 +60,22 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
 }
 
 fn send_move(selected: SelectedKey, request: MoveKey, open: RwSignal<bool>, task: Task) {
-    task.run(move || {
-        let request = request.clone();
-        async move {
-            let (from, to, keep) = (request.from.clone(), request.to.clone(), request.keep);
-            let response = rpc::keys::move_key(selected.browser.cluster(), request).await?;
-            if response.outcome == EditOutcome::Conflict {
-                let problem =
-                    Problem::new(ProblemKind::Conflict, "The new key already exists, or the original key was modified");
-                return Err(problem
-                    .with_detail("Nothing was written. Refresh the key, or enter a different name.")
-                    .into());
-            }
-            let browser = selected.browser;
-            let verb = if keep { "copied to" } else { "renamed to" };
-            let _ = open.try_set(false);
-            if selected.is_shown() {
-                browser.force_select(Some(to.clone()));
-            }
-            selected.on_edited(&from, format!("{from} was {verb} {to}."), &response);
-            browser.on_key_changed(&to);
-            Ok(())
+    task.run(move || async move {
+        let (from, to, keep) = (request.from.clone(), request.to.clone(), request.keep);
+        let response = rpc::keys::move_key(selected.browser.cluster(), request).await?;
+        if response.outcome == EditOutcome::Conflict {
+            let problem =
+                Problem::new(ProblemKind::Conflict, "The new key already exists, or the original key was modified");
+            return Err(problem.with_detail("Nothing was written. Refresh the key, or enter a different name.").into());
         }
+        let browser = selected.browser;
+        let verb = if keep { "copied to" } else { "renamed to" };
+        let _ = open.try_set(false);
+        if selected.is_shown() {
+            browser.force_select(Some(to.clone()));
+        }
+        selected.on_edited(&from, format!("{from} was {verb} {to}."), &response);
+        browser.on_key_changed(&to);
+        Ok(())
     });
 }

@@ -71,23 +71,20 @@ pub(crate) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax:
         Err(problem) => return task.problem.set(Some(problem)),
     };
     let sent_input = draft.input();
-    task.run(move || {
-        let (request, sent_input) = (request.clone(), sent_input.clone());
-        async move {
-            let key = request.key.clone();
-            let response = rpc::keys::put_key(selected.browser.cluster(), request).await?;
-            match response.outcome {
-                EditOutcome::Done => {
-                    let message = format!("Saved {key} at rev {}.", format::count(response.revision.0));
-                    on_saved(selected, draft, sent_input, response.revision);
-                    selected.on_edited(&key, message, &response);
-                }
-                EditOutcome::Conflict if selected.is_shown() => on_conflict(selected, draft, &response).await?,
-                // The user discarded the draft by selecting another key.
-                EditOutcome::Conflict => {}
+    task.run(move || async move {
+        let key = request.key.clone();
+        let response = rpc::keys::put_key(selected.browser.cluster(), request).await?;
+        match response.outcome {
+            EditOutcome::Done => {
+                let message = format!("Saved {key} at rev {}.", format::count(response.revision.0));
+                on_saved(selected, draft, sent_input, response.revision);
+                selected.on_edited(&key, message, &response);
             }
-            Ok(())
+            EditOutcome::Conflict if selected.is_shown() => on_conflict(selected, draft, &response).await?,
+            // The user discarded the draft by selecting another key.
+            EditOutcome::Conflict => {}
         }
+        Ok(())
     });
 }
 

@@ -114,20 +114,17 @@ impl SelectedKey {
             all: self.load_all.get_untracked(),
             reveal: self.reveal.get_untracked(),
         };
-        self.task.run(move || {
-            let query = query.clone();
-            async move {
-                let response = rpc::keys::value(self.browser.cluster(), query).await;
-                // Another key may have been selected during the request.
-                let missing = matches!(&response, Err(AppError(problem)) if is_missing(problem));
-                if self.is_missing.try_set(missing).is_some() || missing {
-                    return Ok(());
-                }
-                let (view, now) = (response?, self.clock);
-                let _ = self.read_at.try_set(untrack(move || now.now()));
-                let _ = self.view.try_set(Some(view));
-                Ok(())
+        self.task.run(move || async move {
+            let response = rpc::keys::value(self.browser.cluster(), query).await;
+            // Another key may have been selected during the request.
+            let missing = matches!(&response, Err(AppError(problem)) if is_missing(problem));
+            if self.is_missing.try_set(missing).is_some() || missing {
+                return Ok(());
             }
+            let (view, now) = (response?, self.clock);
+            let _ = self.read_at.try_set(untrack(move || now.now()));
+            let _ = self.view.try_set(Some(view));
+            Ok(())
         });
     }
 
@@ -135,18 +132,15 @@ impl SelectedKey {
     /// row.
     fn load_metadata(self) {
         let key = self.name();
-        self.task.run(move || {
-            let key = key.clone();
-            async move {
-                let page = rpc::keys::keys_page(self.browser.cluster(), single_key_query(key.clone())).await?;
-                let meta = entry_of(page, &key);
-                let missing = meta.is_none();
-                // Another key may have been selected during the request.
-                if self.listed_meta.try_set(meta).is_none() && missing {
-                    return Err(AppError(Problem::new(ProblemKind::NotFound, "Key not found")));
-                }
-                Ok(())
+        self.task.run(move || async move {
+            let page = rpc::keys::keys_page(self.browser.cluster(), single_key_query(key.clone())).await?;
+            let meta = entry_of(page, &key);
+            let missing = meta.is_none();
+            // Another key may have been selected during the request.
+            if self.listed_meta.try_set(meta).is_none() && missing {
+                return Err(AppError(Problem::new(ProblemKind::NotFound, "Key not found")));
             }
+            Ok(())
         });
     }
 

@@ -56,18 +56,14 @@ impl LeasesPageState {
     }
 
     pub(super) fn load(self, pager: LeasePager) {
-        self.task.run(move || {
-            let pager = pager.clone();
-            async move {
-                let page_changed =
-                    self.pager.try_with_untracked(|current| current.after() != pager.after()) == Some(true);
-                let page = rpc::keys::leases(self.cluster.get_value(), pager.after()).await?;
-                self.set_page(pager, page);
-                if let Some(panel) = self.panel.try_get_untracked().flatten().filter(|_| page_changed) {
-                    panel.scroll_into_view();
-                }
-                Ok(())
+        self.task.run(move || async move {
+            let page_changed = self.pager.try_with_untracked(|current| current.after() != pager.after()) == Some(true);
+            let page = rpc::keys::leases(self.cluster.get_value(), pager.after()).await?;
+            self.set_page(pager, page);
+            if let Some(panel) = self.panel.try_get_untracked().flatten().filter(|_| page_changed) {
+                panel.scroll_into_view();
             }
+            Ok(())
         });
     }
 }

@@ -95,24 +95,21 @@ fn parse_encoding(name: &str) -> Encoding {
 }
 
 fn create(browser: KeyBrowser, request: PutKey, open: RwSignal<bool>, task: Task) {
-    task.run(move || {
-        let request = request.clone();
-        async move {
-            let key = request.key.clone();
-            let response = rpc::keys::put_key(browser.cluster(), request).await?;
-            if response.outcome == EditOutcome::Conflict {
-                let problem = Problem::new(ProblemKind::Conflict, "The key already exists");
-                return Err(problem
-                    .with_detail("Nothing was written. Open the key to edit it, or enter a different name.")
-                    .into());
-            }
-            let message = format!("Created {key}. {}", response.note).trim().to_owned();
-            browser.last_change.set(Some(LastChange { message, undo: response.undo, key: key.clone() }));
-            browser.on_key_changed(&key);
-            let _ = open.try_set(false);
-            browser.select(Some(key));
-            Ok(())
+    task.run(move || async move {
+        let key = request.key.clone();
+        let response = rpc::keys::put_key(browser.cluster(), request).await?;
+        if response.outcome == EditOutcome::Conflict {
+            let problem = Problem::new(ProblemKind::Conflict, "The key already exists");
+            return Err(problem
+                .with_detail("Nothing was written. Open the key to edit it, or enter a different name.")
+                .into());
         }
+        let message = format!("Created {key}. {}", response.note).trim().to_owned();
+        browser.last_change.set(Some(LastChange { message, undo: response.undo, key: key.clone() }));
+        browser.on_key_changed(&key);
+        let _ = open.try_set(false);
+        browser.select(Some(key));
+        Ok(())
     });
 }
 

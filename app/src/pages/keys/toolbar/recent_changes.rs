@@ -22,11 +22,7 @@ pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let undos = RwSignal::new(None::<Vec<KeyUndo>>);
     let (load_task, task) = (Task::new(), Task::new());
-    load_task.run(move || async move {
-        let loaded = rpc::keys::key_undos(browser.cluster()).await?;
-        let _ = undos.try_set(Some(loaded));
-        Ok(())
-    });
+    load_task.load(undos, move || rpc::keys::key_undos(browser.cluster()));
     let status = move || {
         undos.with(|undos| match undos {
             None => "Loading…",
@@ -35,14 +31,11 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
         })
     };
     let on_undo = Callback::new(move |undo: KeyUndo| {
-        task.run(move || {
-            let undo = undo.clone();
-            async move {
-                let response = rpc::keys::undo_edit(browser.cluster(), undo.id).await?;
-                let _ = open.try_set(false);
-                browser.on_undo_response(&undo.key, &response);
-                Ok(())
-            }
+        task.run(move || async move {
+            let response = rpc::keys::undo_edit(browser.cluster(), undo.id).await?;
+            let _ = open.try_set(false);
+            browser.on_undo_response(&undo.key, &response);
+            Ok(())
         });
     });
     let close = Callback::new(move |()| open.set(false));

@@ -43,11 +43,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
         toasts: Toasts::get(),
     };
     let load_task = Task::new();
-    load_task.run(move || async move {
-        let files = rpc::keys::key_files(browser.cluster()).await?;
-        let _ = state.files.try_set(Some(files));
-        Ok(())
-    });
+    load_task.load(state.files, move || rpc::keys::key_files(browser.cluster()));
     let status = move || state.files.with(|files| list_status(files.as_deref(), load_task.busy.get()));
     let reveal = browser.permissions.can_read_values.then(|| {
         let label = "Include masked values in downloads (recorded in the audit log)";
@@ -103,22 +99,16 @@ impl SavedFilesState {
     }
 
     fn confirm(self, id: KeyFileId) -> AnyView {
-        let delete = Callback::new(move |()| {
-            let id = id.clone();
-            self.task.run(move || {
-                let id = id.clone();
-                async move {
-                    rpc::keys::delete_key_file(self.browser.cluster(), id.clone()).await?;
-                    self.toasts.show("File deleted");
-                    let _ = self.deleting.try_set(None);
-                    let _ = self.files.try_update(|files| {
-                        if let Some(files) = files {
-                            files.retain(|file| file.id != id);
-                        }
-                    });
-                    Ok(())
+        let delete = self.task.callback(move || async move {
+            rpc::keys::delete_key_file(self.browser.cluster(), id.clone()).await?;
+            self.toasts.show("File deleted");
+            let _ = self.deleting.try_set(None);
+            let _ = self.files.try_update(|files| {
+                if let Some(files) = files {
+                    files.retain(|file| file.id != id);
                 }
             });
+            Ok(())
         });
         let cancel = Callback::new(move |()| self.deleting.set(None));
         view! {

@@ -27,11 +27,7 @@ pub(crate) fn dialog(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
 fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     let stored = RwSignal::new(None::<KeySettings>);
     let load_task = Task::new();
-    load_task.run(move || async move {
-        let settings = rpc::keys::key_settings(browser.cluster()).await?;
-        let _ = stored.try_set(Some(settings));
-        Ok(())
-    });
+    load_task.load(stored, move || rpc::keys::key_settings(browser.cluster()));
     view! {
         <p class="muted" role="status">{move || load_task.busy.get().then_some("Loading…")}</p>
         <ProblemBox problem=load_task.problem/>
@@ -107,16 +103,13 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
             Ok(settings) => settings,
             Err(problem) => return task.problem.set(Some(problem)),
         };
-        task.run(move || {
-            let settings = settings.clone();
-            async move {
-                rpc::keys::set_key_settings(browser.cluster(), settings).await?;
-                toasts.show("Settings saved");
-                let _ = open.try_set(false);
-                // Reload the selected value, because its masking may have changed.
-                let _ = browser.edit_count.try_update(|n| *n += 1);
-                Ok(())
-            }
+        task.run(move || async move {
+            rpc::keys::set_key_settings(browser.cluster(), settings).await?;
+            toasts.show("Settings saved");
+            let _ = open.try_set(false);
+            // Reload the selected value, because its masking may have changed.
+            let _ = browser.edit_count.try_update(|n| *n += 1);
+            Ok(())
         });
     };
     let cancel = Callback::new(move |()| open.set(false));

@@ -191,14 +191,12 @@ fn freshness_note(page_state: ApprovalPageState) -> AnyView {
 fn decision_buttons(page_state: ApprovalPageState) -> AnyView {
     let (approving, rejecting, withdrawing) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let withdraw = Callback::new(move |()| {
-        task.run(move || async move {
-            rpc::approvals::withdraw(page_state.id.get_value()).await?;
-            toasts.show("Request withdrawn");
-            let _ = withdrawing.try_set(false);
-            page_state.reload();
-            Ok(())
-        });
+    let withdraw = task.callback(move || async move {
+        rpc::approvals::withdraw(page_state.id.get_value()).await?;
+        toasts.show("Request withdrawn");
+        let _ = withdrawing.try_set(false);
+        page_state.reload();
+        Ok(())
     });
     let open_dialog = |open: RwSignal<bool>| Callback::new(move |()| open.set(true));
     let plan_changed = Signal::derive(move || page_state.freshness.get() == PlanFreshness::Changed);
@@ -227,28 +225,26 @@ fn decision_buttons(page_state: ApprovalPageState) -> AnyView {
 fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: bool) -> AnyView {
     let (reason, task) = (RwSignal::new(String::new()), Task::new());
     let (navigator, toasts) = (Navigator::get(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        task.run(move || async move {
-            let (id, reason) = (page_state.id.get_value(), reason.get_untracked());
-            if approve {
-                let response = rpc::approvals::approve(id, reason).await?;
-                if let Some(operation) = response.operation {
-                    navigator.go(routes::operation(&operation));
-                    return Ok(());
-                }
-                if response.plan_changed {
-                    let _ = page_state.freshness.try_set(PlanFreshness::Changed);
-                } else {
-                    toasts.show("Two-person rule disabled");
-                }
-            } else {
-                rpc::approvals::reject(id, reason).await?;
-                toasts.show("Request rejected");
+    let submit = task.callback(move || async move {
+        let (id, reason) = (page_state.id.get_value(), reason.get_untracked());
+        if approve {
+            let response = rpc::approvals::approve(id, reason).await?;
+            if let Some(operation) = response.operation {
+                navigator.go(routes::operation(&operation));
+                return Ok(());
             }
-            let _ = open.try_set(false);
-            page_state.reload();
-            Ok(())
-        });
+            if response.plan_changed {
+                let _ = page_state.freshness.try_set(PlanFreshness::Changed);
+            } else {
+                toasts.show("Two-person rule disabled");
+            }
+        } else {
+            rpc::approvals::reject(id, reason).await?;
+            toasts.show("Request rejected");
+        }
+        let _ = open.try_set(false);
+        page_state.reload();
+        Ok(())
     });
     let (explanation, confirm_label, look) = if approve {
         (
