@@ -24,7 +24,7 @@ pub(crate) mod upgrade;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
+use crate::components::forms::field::{Field, Select, select_options};
 use crate::components::operations::plan_review::PlanReview;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
@@ -54,16 +54,16 @@ fn option(value: &str, label: &str) -> (String, String) {
 
 /// The options for the source of the etcd binaries.
 fn source_options() -> Vec<(String, String)> {
-    vec![
-        option("download", "Download on each host"),
-        option("push", "Download and verify on the console, then upload (for offline hosts)"),
-        option("package", "Install and pin with the package manager (apt, dnf)"),
-        option("installed", "Use the binaries that are already on the host"),
-    ]
+    select_options(&[
+        ("download", "Download on each host"),
+        ("push", "Download and verify on the console, then upload (for offline hosts)"),
+        ("package", "Install and pin with the package manager (apt, dnf)"),
+        ("installed", "Use the binaries that are already on the host"),
+    ])
 }
 
 fn connection_options() -> Vec<(String, String)> {
-    vec![option("direct", "Directly to the client port"), option("ssh", "Through each host's SSH connection")]
+    select_options(&[("direct", "Directly to the client port"), ("ssh", "Through each host's SSH connection")])
 }
 
 fn parse_connection_mode(value: &str) -> ConnectionMode {

@@ -13,6 +13,7 @@ use crate::components::display::table::{Cell, Column, DataTable, Row};
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::data::{Boxed, PageData};
 use crate::navigate::Navigator;
@@ -144,10 +145,7 @@ fn filter_form(query: Memo<String>) -> AnyView {
             aria-label="Filter the audit log"
             method="get"
             action=routes::AUDIT
-            on:submit=move |event| {
-                event.prevent_default();
-                navigator.go(form.to_query().page_url());
-            }
+            on:submit=prevent_default(move || navigator.go(form.to_query().page_url()))
         >
             <Field label="Text" name="text" kind="search" value=form.text/>
             <Field label="Actor" name="actor" value=form.actor/>

@@ -27,7 +27,7 @@ use crate::components::clusters::backup_status;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::empty::empty_state;
 use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::Button;
+use crate::components::forms::button::open_button;
 use crate::components::forms::field::Select;
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
@@ -86,10 +86,7 @@ fn content(page: BackupsPageData) -> AnyView {
     vaults::reload_on_snapshot_change(vaults);
     let list = SnapshotList::new(page.snapshots, None);
     let uploading = RwSignal::new(false);
-    let upload = Session::get().can(Action::ManageSnapshots).then(|| {
-        let on_press = Callback::new(move |()| uploading.set(true));
-        view! { <Button label="Upload…" on_press=on_press/> }.into_any()
-    });
+    let upload = Session::get().can(Action::ManageSnapshots).then(|| open_button("Upload…", uploading));
     let mut cluster_options = vec![(String::new(), "All clusters".to_owned())];
     cluster_options.extend(clusters.iter().map(|(id, name)| (id.to_string(), name.clone())));
     view! {

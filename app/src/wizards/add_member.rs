@@ -1,6 +1,7 @@
 //! The wizard for `add_member`.
 
 use crate::components::forms::field::CheckBox;
+use crate::components::forms::form::prevent_default;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -111,10 +112,7 @@ fn form_view(form: AddMemberForm, plan: RwSignal<Option<PlanView>>, cluster: &st
     view! {
         <form
             class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan);
-            }
+            on:submit=prevent_default(move || request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan))
         >
             <section class="panel" aria-label="Hosts">
                 <h2>{legend}</h2>

@@ -4,6 +4,7 @@
 //! ID.
 
 use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
@@ -135,13 +136,7 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
         task.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
     });
     view! {
-        <form
-            class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                form.submit(plan);
-            }
-        >
+        <form class="form wizard" on:submit=prevent_default(move || form.submit(plan))>
             <p class="muted">"Register an existing cluster with the console. Nothing is changed on the cluster. The plan shows \
              what was discovered and what the console cannot manage."</p>
             <section class="panel" aria-label="Cluster">

@@ -1,6 +1,7 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
 use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
@@ -128,13 +129,7 @@ fn form_view(
         targets.iter().map(|(target, name)| option(target.as_str(), &cluster_label(target, name))).collect::<Vec<_>>();
     let warning = format!("All keys in {} will be copied.", from.name);
     view! {
-        <form
-            class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, form.request(id.clone()), plan);
-            }
-        >
+        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(id.clone()), plan))>
             <section class="panel" aria-label="Source">
                 <h2>{format!("Source: {}", from.name)}</h2>
                 <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>

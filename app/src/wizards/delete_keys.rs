@@ -2,6 +2,7 @@
 //! step.
 
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -43,10 +44,7 @@ fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: 
     view! {
         <form
             class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan);
-            }
+            on:submit=prevent_default(move || request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan))
         >
             <section class="panel" aria-label="Keys">
                 <h2>{format!("Keys in {}", cluster.name)}</h2>

@@ -1,12 +1,13 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
-use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::field::{Field, Select, TextArea, select_options};
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::page_head;
 use crate::wizards::{
-    MIB, form_footer, load_cluster, option, plan_request, plan_signal, request_plan, running_versions, wizard_stages,
+    MIB, form_footer, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_stages,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -130,22 +131,16 @@ fn settings_reference(version: Version) -> AnyView {
 fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let (task, id) = (form.task, cluster.id.clone());
     let reference = running_versions(cluster).first().copied().map(settings_reference);
-    let levels = vec![
-        option("", "unchanged"),
-        option("debug", "debug"),
-        option("info", "info"),
-        option("warn", "warn"),
-        option("error", "error"),
-    ];
+    let levels = select_options(&[
+        ("", "unchanged"),
+        ("debug", "debug"),
+        ("info", "info"),
+        ("warn", "warn"),
+        ("error", "error"),
+    ]);
     let settings_error = task.field_error("settings");
     view! {
-        <form
-            class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, form.request(id.clone()), plan);
-            }
-        >
+        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(id.clone()), plan))>
             <section class="panel" aria-label="Settings">
                 <h2>"Settings for all members"</h2>
                 <p class="muted">"Leave a field empty to keep its value. Members restart one at a time, the leader last."</p>

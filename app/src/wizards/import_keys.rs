@@ -9,6 +9,7 @@ use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::Select;
+use crate::components::forms::form::prevent_default;
 use crate::components::forms::upload::Upload;
 use crate::components::keyed::keyed;
 use crate::components::load::load;
@@ -18,7 +19,6 @@ use crate::pages::keys::file_size_text;
 use crate::pages::{not_found_error, page_head, path_id};
 use crate::wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages};
 use crate::{format, routes, rpc};
-use leptos::ev;
 use leptos::prelude::*;
 use options::OptionFields;
 use preview::Preview;
@@ -110,13 +110,12 @@ impl ImportWizard {
         let file_error = plan_task.field_error("file");
         let has_file = memo(move || self.selected.with(Option::is_some));
         let heading = format!("File to import into {}", view.name);
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
+        let submit = prevent_default(move || {
             let Some((file, mode)) = self.selection() else { return };
             let params =
                 ImportKeysParams { cluster: self.cluster.get_value(), file, mode, revision: None, prefix: None };
             request_plan(plan_task, plan_request(OperationKind::ImportKeys, &params), self.plan);
-        };
+        });
         let file = move || match self.selected.get() {
             Some(file) => self.selected_file(&file),
             None => self.file_picker(),

@@ -1,6 +1,7 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
 use crate::components::display::problem::problem_page;
+use crate::components::forms::form::prevent_default;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -84,13 +85,7 @@ fn form_view(form: ReplaceForm, plan: RwSignal<Option<PlanView>>, name: &str) ->
     let task = form.task;
     let heading = format!("Host for the replacement of {name}");
     view! {
-        <form
-            class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, form.request(), plan);
-            }
-        >
+        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(), plan))>
             <section class="panel" aria-label="Host">
                 <h2>{heading}</h2>
                 <p class="muted">"The old member is removed first. The new member then joins as a learner and is promoted when \

@@ -17,6 +17,7 @@ use crate::components::display::table::DataTable;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
@@ -24,7 +25,6 @@ use crate::error::AppError;
 use crate::pages::page_head;
 use crate::wizards::{form_footer, load_cluster, plan_request, query_param, request_plan, wizard_stages};
 use crate::{routes, rpc};
-use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, SurvivorSummary};
@@ -195,10 +195,7 @@ impl RecoveryWizard {
     }
 
     fn form(self, refresh: Callback<()>) -> AnyView {
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
-            request_plan(self.task, self.request(), self.plan);
-        };
+        let submit = prevent_default(move || request_plan(self.task, self.request(), self.plan));
         let inspecting = self.inspect_task.busy;
         let token = self.task.field_error("token");
         let warnings = self.select(|report| report.membership.warnings().collect::<Vec<String>>());

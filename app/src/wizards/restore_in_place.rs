@@ -5,6 +5,7 @@
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
 use crate::components::display::icon::Icon;
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
@@ -12,7 +13,6 @@ use crate::live::Live;
 use crate::pages::{fleet, not_found_error, page_head, path_id};
 use crate::rpc;
 use crate::wizards::{form_footer, plan_request, query_param, request_plan, wizard_stages};
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterView;
@@ -94,10 +94,7 @@ impl RestoreForm {
     }
 
     fn view(self, view: &ClusterView) -> AnyView {
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
-            request_plan(self.task, self.request(), self.plan);
-        };
+        let submit = prevent_default(move || request_plan(self.task, self.request(), self.plan));
         let heading = format!("Snapshot to restore to {}", view.name);
         let outage = format!(
             "{}, and {} is unavailable until you open it to clients. Until then, you can roll back to the \

@@ -2,6 +2,7 @@
 //! removed and in which order.
 
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -49,10 +50,7 @@ fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: 
     view! {
         <form
             class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, shrink_request(id.clone(), &voters.read_untracked()), plan);
-            }
+            on:submit=prevent_default(move || request_plan(task, shrink_request(id.clone(), &voters.read_untracked()), plan))
         >
             <section class="panel" aria-label="Size">
                 <h2>"Target size"</h2>

@@ -3,6 +3,7 @@
 
 use crate::components::display::problem::problem_page;
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -76,13 +77,7 @@ fn form_view(form: MemberUrlsForm, plan: RwSignal<Option<PlanView>>, name: &str)
     // The member may have been removed since the page was loaded.
     let member_error = task.field_error("member");
     view! {
-        <form
-            class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                request_plan(task, form.request(), plan);
-            }
-        >
+        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(), plan))>
             <section class="panel" aria-label="Addresses">
                 <h2>{heading}</h2>
                 <p class="muted">"The member restarts once. Other members get the new peer URL from etcd. You must update \

@@ -2,6 +2,7 @@
 //! releases.
 
 use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
@@ -125,13 +126,7 @@ impl UpgradeForm {
         let (version_error, via_error) = (task.field_error("version"), task.field_error("via"));
         let error = Signal::derive(move || version_error.get().or_else(|| via_error.get()));
         view! {
-            <form
-                class="form wizard"
-                on:submit=move |event| {
-                    event.prevent_default();
-                    request_plan(task, self.request(id.clone()), plan);
-                }
-            >
+            <form class="form wizard" on:submit=prevent_default(move || request_plan(task, self.request(id.clone()), plan))>
                 <section class="panel" aria-label="Version">
                     <h2>"Version"</h2>
                     <p class="muted">{current}" The plan takes a snapshot, includes the required intermediate releases, and \

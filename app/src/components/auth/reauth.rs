@@ -8,8 +8,9 @@
 
 use super::enrolment::CODE_HINT;
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::dialog::Dialog;
 use crate::data::Boxed;
 use crate::session::{SecretInput, Session};
@@ -120,13 +121,7 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
     let has_inputs = move || session.has_password() || session.has_second_factor();
     view! {
         <Dialog open=reauth.open title=title>
-            <form
-                class="form"
-                on:submit=move |event| {
-                    event.prevent_default();
-                    submit();
-                }
-            >
+            <form class="form" on:submit=prevent_default(submit)>
                 <p>"This action requires reauthentication, which is valid for five minutes."</p>
                 <input type="hidden" name="username" autocomplete="username" value=session.name()/>
                 {move || session.has_password().then(|| view! {
@@ -139,7 +134,7 @@ pub(crate) fn ReauthDialog(reauth: Reauth) -> AnyView {
                 <ProblemBox problem=problem/>
                 <div class="form-actions">
                     {move || has_inputs().then(|| view! { <Button label="Continue" variant=ButtonVariant::Primary submit=true busy=busy/> })}
-                    <Button label="Cancel" on_press=Callback::new(move |()| reauth.open.set(false))/>
+                    {close_button("Cancel", reauth.open)}
                 </div>
             </form>
         </Dialog>

@@ -55,3 +55,13 @@ pub(crate) fn link_button(variant: ButtonVariant, href: impl Into<String>, label
     let href: String = href.into();
     view! { <a class=variant.class() href=href>{label}</a> }.boxed()
 }
+
+/// A button that opens a dialog.
+pub(crate) fn open_button(label: &'static str, open: RwSignal<bool>) -> AnyView {
+    view! { <Button label=label on_press=Callback::new(move |()| open.set(true))/> }.into_any()
+}
+
+/// A button that closes a dialog.
+pub(crate) fn close_button(label: &'static str, open: RwSignal<bool>) -> AnyView {
+    view! { <Button label=label on_press=Callback::new(move |()| open.set(false))/> }.into_any()
+}

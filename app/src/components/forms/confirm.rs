@@ -5,6 +5,7 @@
 
 use super::button::{Button, ButtonVariant};
 use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::close_button;
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -30,13 +31,12 @@ pub(crate) fn ConfirmDialog(
         }
     });
     let busy = Signal::derive(move || task.is_some_and(|task| task.busy.get()));
-    let close = Callback::new(move |()| open.set(false));
     view! {
         <Dialog open=open title=title>
             {children()}
             {task.map(|task| view! { <ProblemBox problem=task.problem/> })}
             <div class="form-actions">
-                <Button label=cancel_label on_press=close/>
+                {close_button(cancel_label, open)}
                 <Button label=confirm_label variant=variant busy=busy disabled=disabled on_press=on_confirm/>
             </div>
         </Dialog>

@@ -222,3 +222,8 @@ fn hint_and_error(id: &str, hint: &'static str, error: Signal<Option<String>>) -
     }
     .boxed()
 }
+
+/// Converts (value, label) pairs to the options of a [`Select`].
+pub(crate) fn select_options(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+    pairs.iter().map(|&(value, label)| (value.to_owned(), label.to_owned())).collect()
+}

@@ -5,20 +5,16 @@
 
 use super::button::{Button, ButtonVariant};
 use crate::components::display::problem::ProblemBox;
+use crate::components::forms::button::close_button;
 use crate::components::task::Task;
 use crate::data::Boxed;
+use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 
 /// Renders a form that shows the errors of `task`. `submit` starts the task.
 pub(crate) fn form(task: Task, submit: Callback<()>, fields: AnyView, buttons: AnyView) -> AnyView {
     view! {
-        <form
-            class="form"
-            on:submit=move |event| {
-                event.prevent_default();
-                submit.try_run(());
-            }
-        >
+        <form class="form" on:submit=prevent_default(move || _ = submit.try_run(()))>
             {fields}
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">{buttons}</div>
@@ -31,7 +27,24 @@ pub(crate) fn form(task: Task, submit: Callback<()>, fields: AnyView, buttons: A
 pub(crate) fn dialog_buttons(submit_label: &'static str, task: Task, open: RwSignal<bool>) -> AnyView {
     view! {
         <Button label=submit_label variant=ButtonVariant::Primary submit=true busy=task.busy/>
-        <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
+        {close_button("Cancel", open)}
     }
     .into_any()
+}
+
+/// The general error and the buttons at the end of a form in a dialog.
+pub(crate) fn dialog_footer(submit_label: &'static str, task: Task, open: RwSignal<bool>) -> AnyView {
+    view! {
+        <ProblemBox problem=task.general_error()/>
+        <div class="form-actions">{dialog_buttons(submit_label, task, open)}</div>
+    }
+    .into_any()
+}
+
+/// Returns a submit handler that calls `submit` instead of the browser's native submission.
+pub(crate) fn prevent_default(submit: impl Fn() + 'static) -> impl Fn(SubmitEvent) + 'static {
+    move |event: SubmitEvent| {
+        event.prevent_default();
+        submit();
+    }
 }

@@ -5,8 +5,8 @@
 
 use super::field::text_ref;
 use crate::components::display::icon::Icon;
+use crate::components::forms::form::prevent_default;
 use crate::data::{Boxed, memo};
-use leptos::ev;
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
 
@@ -33,10 +33,9 @@ pub(crate) fn search_field(
     placeholder: &'static str,
     on_commit: Callback<()>,
 ) -> AnyView {
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
+    let submit = prevent_default(move || {
         on_commit.try_run(());
-    };
+    });
     view! {
         <form class="table-filter" role="search" action=page on:submit=submit>
             {Icon::Search.view()}

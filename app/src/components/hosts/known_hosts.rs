@@ -2,7 +2,7 @@
 //!
 //! Only the server parses the entries. A certificate authority among them is trusted only if the user opts in.
 
-use crate::components::forms::button::Button;
+use crate::components::forms::button::open_button;
 use crate::components::forms::field::{CheckBox, TextArea};
 use crate::components::forms::form::{dialog_buttons, form};
 use crate::components::layout::dialog::Dialog;
@@ -70,7 +70,7 @@ pub(crate) fn paste_button() -> AnyView {
     let open = RwSignal::new(false);
     view! {
         <div class="above-notes">
-            <Button label="Verify with known_hosts…" on_press=Callback::new(move |()| open.set(true))/>
+            {open_button("Verify with known_hosts…", open)}
         </div>
         <Dialog open=open title="Verify host keys with known_hosts">{paste_form(open)}</Dialog>
     }

@@ -7,6 +7,7 @@ use crate::components::display::copy::CopyBox;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
@@ -39,13 +40,7 @@ pub(super) fn panel(head: &str) -> AnyView {
             <h2>"Audit log integrity"</h2>
             <p class="muted">"Each event includes the hash of the previous event. Events are kept permanently."</p>
             {head_box}
-            <form
-                class="form audit-verify"
-                on:submit=move |event| {
-                    event.prevent_default();
-                    verify();
-                }
-            >
+            <form class="form audit-verify" on:submit=prevent_default(move || verify())>
                 <Field label="Saved head (optional)" name="anchor" value=anchor mono=true error=task.field_error("anchor") placeholder="v1:…"/>
                 <div class="form-actions"><Button label="Verify" submit=true busy=task.busy/></div>
             </form>

@@ -10,6 +10,7 @@ pub(crate) use second_factor::{SecondFactorCode, SecondFactorEnrolment};
 use crate::components::display::problem::{ProblemBox, problem_view};
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
@@ -152,15 +153,7 @@ pub(crate) fn setup_progress(current: usize) -> AnyView {
 
 fn card(title: &'static str, action: &'static str, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {
     let form = view! {
-        <form
-            class="form"
-            method="post"
-            action=action
-            on:submit=move |event| {
-                event.prevent_default();
-                submit();
-            }
-        >
+        <form class="form" method="post" action=action on:submit=prevent_default(submit)>
             {fields}
         </form>
     };

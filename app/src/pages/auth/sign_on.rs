@@ -5,7 +5,8 @@
 use crate::components::display::copy::CopyBox;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select, TextArea};
+use crate::components::forms::field::{CheckBox, Field, Select, TextArea, select_options};
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -15,7 +16,6 @@ use crate::pages::auth::settings;
 use crate::pages::page_head;
 use crate::rpc;
 use crate::session::SecretInput;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::auth::oidc::{
     Oidc, OidcSettings, OidcTestResult, PasswordLoginPolicy, format_role_lines, parse_role_lines,
@@ -139,10 +139,7 @@ impl OidcForm {
     }
 
     fn view(self, oidc: Oidc, reload: Callback<()>) -> AnyView {
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
-            self.save(reload);
-        };
+        let submit = prevent_default(move || self.save(reload));
         let on_test = Callback::new(move |()| self.test_connection());
         view! {
             <p>"Register this redirect URI with the provider:"</p>
@@ -188,16 +185,13 @@ impl OidcForm {
         let error_at = |field| self.task.field_error(field);
         let default_roles = [("", "none (deny access)"), ("viewer", "viewer"), ("operator", "operator")];
         let passwords = [("everyone", "all users with a password"), ("admins", "admins only")];
-        let options = |pairs: &[(&str, &str)]| {
-            pairs.iter().map(|(value, label)| ((*value).to_owned(), (*label).to_owned())).collect::<Vec<_>>()
-        };
         view! {
             <Field label="Groups claim" name="oidc_groups_claim" value=self.groups_claim mono=true hint="Read from the ID token, or else from UserInfo. Use dots for nested claims: realm_access.roles." error=error_at("groups_claim")/>
             <TextArea label="Roles by group" name="oidc_roles" value=self.roles placeholder="etcd-admins = admin" hint="One per line: group = viewer, operator or admin. The highest matching role applies." error=error_at("roles")/>
-            <Select label="Default role" name="oidc_default_role" value=self.default_role options=options(&default_roles) error=error_at("default_role")/>
+            <Select label="Default role" name="oidc_default_role" value=self.default_role options=select_options(&default_roles) error=error_at("default_role")/>
             <Field label="User name claim" name="oidc_name_claim" value=self.name_claim mono=true hint="Used as the name of a new user. Login is denied if the name is already in use." error=error_at("name_claim")/>
             <Field label="Button text" name="oidc_label" value=self.label error=error_at("label")/>
-            <Select label="Allow password login for" name="oidc_passwords" value=self.passwords options=options(&passwords) hint="Admins can always log in with a password, in case the provider is unavailable."/>
+            <Select label="Allow password login for" name="oidc_passwords" value=self.passwords options=select_options(&passwords) hint="Admins can always log in with a password, in case the provider is unavailable."/>
         }
         .into_any()
     }

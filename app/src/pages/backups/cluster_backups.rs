@@ -9,7 +9,7 @@ use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button, open_button};
 use crate::components::forms::field::Select;
 use crate::components::keyed::keyed;
 use crate::components::layout::dialog::Dialog;
@@ -38,10 +38,8 @@ pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_
     reload_on_snapshot_change(cluster.clone(), drill_list, schedules);
     let reload_health = Callback::new(move |()| live.backups().refresh());
     let uploading = RwSignal::new(false);
-    let upload = Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| {
-        let on_press = Callback::new(move |()| uploading.set(true));
-        view! { <Button label="Upload…" on_press=on_press/> }.into_any()
-    });
+    let upload =
+        Session::get().can_in(Some(cluster), Action::ManageSnapshots).then(|| open_button("Upload…", uploading));
     view! {
         {status_panel(cluster, list, vaults)}
         {schedules::panel(cluster, schedules, vaults, reload_health)}
@@ -192,7 +190,7 @@ fn take_snapshot_button(cluster: StoredValue<ClusterId>, list: SnapshotList, vau
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
                 <Button label="Take snapshot" variant=ButtonVariant::Primary busy=task.busy on_press=start/>
-                <Button label="Cancel" on_press=Callback::new(move |()| dialog_open.set(false))/>
+                {close_button("Cancel", dialog_open)}
             </div>
         </Dialog>
     }

@@ -15,6 +15,7 @@ use crate::components::display::table::{Column, DataTable};
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -27,7 +28,6 @@ use crate::routes;
 use crate::rpc::console::ConsoleBackupsPage;
 use crate::rpc::{self};
 use crate::session::Session;
-use leptos::ev;
 use leptos::prelude::*;
 use presentation::{row, status_messages, storage_warning};
 use quorate_domain::backups::console_backup::{ConsoleBackups, NewConsoleSchedule};
@@ -234,8 +234,7 @@ impl ConsoleScheduleForm {
     }
 
     fn view(self) -> AnyView {
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
+        let submit = prevent_default(move || {
             self.task.run(move || async move {
                 let spec = self.to_request().map_err(AppError)?;
                 rpc::console::set_console_schedule(spec).await?;
@@ -243,7 +242,7 @@ impl ConsoleScheduleForm {
                 self.state.reload();
                 Ok(())
             });
-        };
+        });
         let options: Vec<(String, String)> = self
             .vaults
             .with_value(|vaults| vaults.iter().map(|vault| (vault.id.to_string(), vault.name.clone())).collect());

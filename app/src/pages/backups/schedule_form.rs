@@ -9,13 +9,13 @@ use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::dialog::{Dialog, open_while_some};
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::rpc;
-use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Vault};
@@ -157,8 +157,7 @@ impl ScheduleForm {
         editing: RwSignal<Option<EditedSchedule>>,
         on_saved: Callback<Schedule>,
     ) -> AnyView {
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
+        let submit = prevent_default(move || {
             self.task.run(move || async move {
                 let spec = self.to_request().map_err(AppError)?;
                 let stored = rpc::snapshots::save_schedule(self.cluster.get_value(), self.id.get_value(), spec).await?;
@@ -167,7 +166,7 @@ impl ScheduleForm {
                 on_saved.try_run(stored);
                 Ok(())
             });
-        };
+        });
         let undecryptable = vaults.with_untracked(|vaults| {
             let undecryptable = |vault: &&Vault| vault.recipient.is_some() && !vault.has_identity;
             vaults.iter().filter(undecryptable).map(|vault| vault.id.to_string()).collect::<Vec<_>>()

@@ -4,7 +4,7 @@
 //! upload leaves nothing behind.
 
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::Button;
+use crate::components::forms::button::close_button;
 use crate::components::forms::field::{Field, Select};
 use crate::components::forms::upload::Upload;
 use crate::components::layout::dialog::Dialog;
@@ -90,7 +90,6 @@ fn content(
         }
     };
     let file_error = task.field_error("file");
-    let close = Callback::new(move |()| open.set(false));
     view! {
         <p class="muted">
             "A snapshot saved by etcdctl, or a copy of a member's "<code>"member/snap/db"</code>", optionally as .gz, .tar.gz or .zip. The console verifies it during the upload."
@@ -100,7 +99,7 @@ fn content(
         {upload.view(on_file_selected, "verifying the file")}
         <p class="field-error" role="alert">{move || file_error.get()}</p>
         <ProblemBox problem=task.general_error()/>
-        <div class="form-actions"><Button label="Close" on_press=close/></div>
+        <div class="form-actions">{close_button("Close", open)}</div>
     }
     .into_any()
 }

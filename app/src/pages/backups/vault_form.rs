@@ -5,7 +5,8 @@
 
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select, TextArea};
+use crate::components::forms::field::{CheckBox, Field, Select, TextArea, select_options};
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::dialog::{Dialog, open_while_some};
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
@@ -13,7 +14,6 @@ use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::rpc;
 use crate::session::SecretInput;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{NewVault, S3Credentials, Vault, VaultLocation};
 use quorate_domain::json_u64::JsonU64;
@@ -239,15 +239,9 @@ impl VaultForm {
     }
 
     fn view(self, editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) -> AnyView {
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
-            self.save(editing, on_saved);
-        };
+        let submit = prevent_default(move || self.save(editing, on_saved));
         let s3 = memo(move || self.kind.with(|kind| kind == "s3"));
-        let kinds = vec![
-            ("local".to_owned(), "Directory on the console machine".to_owned()),
-            ("s3".to_owned(), "S3-compatible bucket".to_owned()),
-        ];
+        let kinds = select_options(&[("local", "Directory on the console machine"), ("s3", "S3-compatible bucket")]);
         view! {
             <form class="form" on:submit=submit>
                 <Field label="Name" name="vault_name" value=self.name error=self.task.field_error("name")/>
@@ -283,8 +277,7 @@ impl VaultForm {
 
     fn s3_fields(self) -> AnyView {
         let uses_key = memo(move || self.credentials.with(|source| source == ACCESS_KEY));
-        let sources = [(ACCESS_KEY, "Access key"), (AWS_CHAIN, "AWS credential chain")];
-        let sources = sources.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+        let sources = select_options(&[(ACCESS_KEY, "Access key"), (AWS_CHAIN, "AWS credential chain")]);
         let checksums_error = self.task.field_error("checksums");
         view! {
             <Field label="Endpoint" name="vault_endpoint" value=self.endpoint mono=true placeholder="https://s3.example.org" hint="Leave empty for the region's AWS endpoint" error=self.task.field_error("endpoint")/>

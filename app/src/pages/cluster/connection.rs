@@ -3,7 +3,7 @@
 use super::capabilities::Capabilities;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::Button;
-use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::field::{Field, Select, TextArea, select_options};
 use crate::components::forms::form::{dialog_buttons, form};
 use crate::components::layout::dialog::Dialog;
 use crate::components::layout::toast::Toasts;
@@ -94,8 +94,8 @@ fn settings(id: StoredValue<ClusterId>, connection_mode: ConnectionMode, open: R
         toasts.show("Connection verified and saved");
         Ok(())
     });
-    let modes = [("direct", "Directly to the client port"), ("ssh", "Through each host's SSH connection")];
-    let modes = modes.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+    let modes =
+        select_options(&[("direct", "Directly to the client port"), ("ssh", "Through each host's SSH connection")]);
     let fields = view! {
         <Select label="Connection mode" name="reach" value=mode options=modes/>
         <details>

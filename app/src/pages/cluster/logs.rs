@@ -8,7 +8,7 @@ use crate::components::display::badge::{Tone, badge};
 use crate::components::display::icon::Icon;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
+use crate::components::forms::field::{Field, Select, select_options};
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use crate::live::{ClusterSignal, Live, StreamState, Subscription};
@@ -182,8 +182,12 @@ fn filters(
 ) -> AnyView {
     let all_members = std::iter::once((String::new(), "All members".to_owned()));
     let names = all_members.chain(names.into_iter().filter(|n| !n.is_empty()).map(|n| (n.clone(), n))).collect();
-    let levels = [("", "All levels"), ("info", "Info and above"), ("warn", "Warnings and errors"), ("error", "Errors")];
-    let levels = levels.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+    let levels = select_options(&[
+        ("", "All levels"),
+        ("info", "Info and above"),
+        ("warn", "Warnings and errors"),
+        ("error", "Errors"),
+    ]);
     view! {
         <Select label="Member" name="log_member" value=member options=names/>
         <Select label="Level" name="log_level" value=min_level options=levels/>

@@ -5,7 +5,7 @@
 use crate::clock::Clock;
 use crate::components::display::icon::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{ButtonVariant, open_button};
 use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::forms::field::{Field, Select};
 use crate::components::forms::form::{dialog_buttons, form};
@@ -74,11 +74,8 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
         let (text, active) = message.get()?;
         let consequences =
             active.then_some("Alerts are silenced, and other users cannot start operations on this cluster.");
-        let button = can_configure.then(|| {
-            let on_press = Callback::new(move |()| open.set(true));
-            view! { <div class="form-actions"><Button label="End maintenance window…" on_press=on_press/></div> }
-                .boxed()
-        });
+        let button = can_configure
+            .then(|| view! { <div class="form-actions">{open_button("End maintenance window…", open)}</div> }.boxed());
         let body = view! { <div><p class="note-title">{text}</p><p>{consequences}</p>{button}</div> }.boxed();
         Some(view! { <div class="note tone-info">{Icon::Info.view()}{body}</div> })
     };

@@ -3,8 +3,9 @@
 //! The filter is stored in the URL, so that links can be shared. The form also works without WebAssembly.
 
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::forms::search::search_field;
 use crate::components::keyed::keyed;
 use crate::components::layout::dialog::Dialog;
@@ -13,7 +14,6 @@ use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::navigate::Navigator;
 use crate::{routes, rpc};
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::clusters::fleet::SavedFilter;
 
@@ -54,8 +54,7 @@ pub(super) fn bar(filter_text: RwSignal<String>, filters: Vec<SavedFilter>) -> A
 fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, open: RwSignal<bool>) -> AnyView {
     let (name, query) = (RwSignal::new(String::new()), RwSignal::new(filter_text.get_untracked()));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
+    let submit = prevent_default(move || {
         task.run(move || async move {
             let saved = rpc::fleet::save_filter(name.get_untracked(), query.get_untracked()).await?;
             let _ = filters.try_set(saved);
@@ -63,7 +62,7 @@ fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, o
             let _ = open.try_set(false);
             Ok(())
         });
-    };
+    });
     let delete = move |filter: SavedFilter| {
         task.run(move || async move {
             let remaining = rpc::fleet::delete_filter(filter.name.clone()).await?;
@@ -102,7 +101,7 @@ fn content(filter_text: RwSignal<String>, filters: RwSignal<Vec<SavedFilter>>, o
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">
                 <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-                <Button label="Close" on_press=Callback::new(move |()| open.set(false))/>
+                {close_button("Close", open)}
             </div>
         </form>
     }

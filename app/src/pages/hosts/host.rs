@@ -10,7 +10,7 @@ use crate::components::display::icon::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::Cell;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, open_button};
 use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::hosts::trust;
@@ -287,7 +287,7 @@ fn HostActions(host: Memo<HostSummary>, choices: Memo<ConnectionOptions>, refres
     view! {
         {session.can(Action::CheckHosts).then(|| view! { <Button label="Check now" variant=ButtonVariant::Primary busy=task.busy on_press=check/> })}
         {can_manage.then(|| view! {
-            <Button label="Edit" on_press=Callback::new(move |()| edit_open.set(true))/>
+            {open_button("Edit", edit_open)}
             <Button label="Labels…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| labels_open.set(true))/>
             {move || trusted.get().then(|| view! {
                 <Button label="Install SSH key…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| install_key_open.set(true))/>

@@ -1,7 +1,7 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
 //! it.
 
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::{Field, Select};
 use crate::components::forms::form::form;
 use crate::components::layout::dialog::Dialog;
@@ -109,7 +109,7 @@ fn edit_form(
     };
     let buttons = view! {
         <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-        <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
+        {close_button("Cancel", open)}
     };
     form(task, save, fields.into_any(), buttons.into_any())
 }

@@ -1,7 +1,7 @@
 //! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
 //! request is sent, and the password is never stored.
 
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::Field;
 use crate::components::forms::form::form;
 use crate::components::layout::dialog::Dialog;
@@ -42,7 +42,7 @@ pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on
         };
         let buttons = view! {
             <Button label="Install key" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-            <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
+            {close_button("Cancel", open)}
         };
         form(task, submit, fields.into_any(), buttons.into_any())
     };

@@ -12,6 +12,7 @@ use crate::components::display::empty::empty_state;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::keyed::keyed;
 use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_difference_item};
 use crate::components::keys::snapshot_opener::open_and_wait;
@@ -22,7 +23,6 @@ use crate::pages::{not_found_error, page_head, path_id};
 use crate::session::Session;
 use crate::wizards::prefix_from_query;
 use crate::{format, routes, rpc};
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::auth::access::allows;
 use quorate_domain::backups::snapshots::OpenedSnapshot;
@@ -189,10 +189,7 @@ impl CompareState {
         let task = self.task;
         let options = self.targets.get_value();
         let (name, keys) = self.source.with_value(|source| (source.name().to_owned(), source.keys_url()));
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
-            self.start();
-        };
+        let submit = prevent_default(move || self.start());
         let result = memo(move || self.results.with(Option::is_some));
         let result = move || result.get().then(|| self.result());
         let busy = Signal::derive(move || task.busy.get() || self.opening.busy.get());

@@ -21,7 +21,7 @@ use super::browser::KeyBrowser;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, open_button};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use draft::ValueDraft;
@@ -160,8 +160,7 @@ fn actions(selected: SelectedKey) -> AnyView {
         || view! { <Button label="Edit" variant=ButtonVariant::Primary busy=task.busy disabled=masked on_press=edit/> },
     );
     // The user may have write access to the new name even without write access to this key.
-    let copy = (readable && selected.browser.permissions.can_write)
-        .then(|| view! { <Button label="Rename or copy" on_press=Callback::new(move |()| moving.set(true))/> });
+    let copy = (readable && selected.browser.permissions.can_write).then(|| open_button("Rename or copy", moving));
     let refresh =
         view! { <Button label="Refresh" variant=ButtonVariant::Bare busy=selected.task.busy on_press=refresh/> };
     let has_no_metadata = memo(move || selected.meta().is_none());

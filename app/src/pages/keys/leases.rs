@@ -15,6 +15,7 @@ use crate::components::display::empty::empty_state;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::Field;
+use crate::components::forms::form::prevent_default;
 use crate::components::keyed::keyed;
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -23,7 +24,6 @@ use crate::pages::cluster::{cluster_header, cluster_not_found, seed_cluster};
 use crate::pages::{not_found_error, path_id};
 use crate::session::Session;
 use crate::{format, rpc};
-use leptos::ev;
 use leptos::prelude::*;
 use pager::LeasePager;
 use quorate_domain::keys::{GrantLease, Lease, LeasePage};
@@ -124,19 +124,16 @@ fn pagination(state: LeasesPageState) -> AnyView {
 fn grant_form(state: LeasesPageState) -> AnyView {
     let seconds = RwSignal::new(String::new());
     let task = Task::new();
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
-        match parse_ttl(&seconds.get_untracked()) {
-            Err(problem) => task.problem.set(Some(problem)),
-            Ok(ttl) => task.run(move || async move {
-                let lease = rpc::keys::grant_lease(state.cluster.get_value(), GrantLease { ttl }).await?;
-                let _ = seconds.try_set(String::new());
-                state.upsert(lease);
-                let _ = state.pager.try_update(|pager| pager.total += 1);
-                Ok(())
-            }),
-        }
-    };
+    let submit = prevent_default(move || match parse_ttl(&seconds.get_untracked()) {
+        Err(problem) => task.problem.set(Some(problem)),
+        Ok(ttl) => task.run(move || async move {
+            let lease = rpc::keys::grant_lease(state.cluster.get_value(), GrantLease { ttl }).await?;
+            let _ = seconds.try_set(String::new());
+            state.upsert(lease);
+            let _ = state.pager.try_update(|pager| pager.total += 1);
+            Ok(())
+        }),
+    });
     view! {
         <form on:submit=submit>
             <div class="watch-tools">
@@ -153,17 +150,14 @@ fn grant_form(state: LeasesPageState) -> AnyView {
 fn find_form(state: LeasesPageState) -> AnyView {
     let id = RwSignal::new(String::new());
     let task = Task::new();
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
-        match parse_lease_id(&id.get_untracked()) {
-            Err(problem) => task.problem.set(Some(problem)),
-            Ok(parsed_id) => task.run(move || async move {
-                state.upsert(rpc::keys::lease(state.cluster.get_value(), parsed_id).await?);
-                let _ = id.try_set(String::new());
-                Ok(())
-            }),
-        }
-    };
+    let submit = prevent_default(move || match parse_lease_id(&id.get_untracked()) {
+        Err(problem) => task.problem.set(Some(problem)),
+        Ok(parsed_id) => task.run(move || async move {
+            state.upsert(rpc::keys::lease(state.cluster.get_value(), parsed_id).await?);
+            let _ = id.try_set(String::new());
+            Ok(())
+        }),
+    });
     view! {
         <form on:submit=submit>
             <div class="watch-tools">

@@ -4,7 +4,7 @@
 //! changes.
 
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
 use crate::components::forms::field::Select;
 use crate::components::layout::dialog::{Dialog, open_while_some};
 use crate::components::task::Task;
@@ -85,7 +85,6 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         }
     };
     let no_target = Signal::derive(move || target.with(String::is_empty));
-    let close = Callback::new(move |()| open.set(false));
     view! {
         <p>{explanation}</p>
         {move || target_select()}
@@ -93,7 +92,7 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         <ProblemBox problem=task.general_error()/>
         <div class="form-actions">
             <Button label="Continue to import" variant=ButtonVariant::Primary busy=task.busy disabled=no_target on_press=submit/>
-            <Button label="Cancel" on_press=close/>
+            {close_button("Cancel", open)}
         </div>
     }
     .into_any()

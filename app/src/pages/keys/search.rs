@@ -14,7 +14,8 @@ use crate::clock::Clock;
 use crate::components::display::icon::Icon;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select, select_ref, text_ref};
+use crate::components::forms::field::{CheckBox, Field, Select, select_options, select_ref, text_ref};
+use crate::components::forms::form::prevent_default;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;
@@ -204,14 +205,13 @@ impl SearchState {
     /// Renders the search field, its options and its filters.
     pub(super) fn form(self) -> AnyView {
         let input = text_ref(self.pattern);
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
+        let submit = prevent_default(move || {
             self.start();
             // The submit button is disabled while busy and receives no keys, so move the focus to keep Esc working.
             if let Some(input) = input.get_untracked() {
                 let _ = input.focus();
             }
-        };
+        });
         let escape = move |event: ev::KeyboardEvent| {
             if event.key() == "Escape" {
                 event.prevent_default();
@@ -275,14 +275,13 @@ impl SearchState {
     }
 
     fn filters(self) -> AnyView {
-        let ages = [
+        let ages = select_options(&[
             ("", "Any time"),
             ("5", "In the last 5 min"),
             ("60", "In the last hour"),
             ("1440", "In the last 24 h"),
             ("10080", "In the last 7 days"),
-        ];
-        let ages = ages.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+        ]);
         let since = memo(move || self.browser.index.with(|index| index.since.map(Timestamp::to_utc_text)));
         let since = move || since.get().map(|since| format!("Modification times are tracked from {since}."));
         view! {

@@ -10,7 +10,7 @@ mod sizes;
 
 use super::browser::KeyBrowser;
 use super::search::SearchState;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, open_button};
 use crate::data::{Boxed, memo};
 use crate::format;
 use bulk_menu::BulkMenu;
@@ -41,18 +41,14 @@ pub(super) fn toolbar(browser: KeyBrowser, search: SearchState, bulk_menu: BulkM
     let (creating, undoing) = (RwSignal::new(false), RwSignal::new(false));
     let write_buttons = browser.permissions.can_write.then(|| {
         let create = Callback::new(move |()| creating.set(true));
-        let show_changes = Callback::new(move |()| undoing.set(true));
         view! {
             <Button label="New key" variant=ButtonVariant::Primary on_press=create/>
-            <Button label="Recent changes" on_press=show_changes/>
+            {open_button("Recent changes", undoing)}
         }
         .into_any()
     });
     let settings_open = RwSignal::new(false);
-    let settings_button = browser.permissions.can_manage.then(|| {
-        let on_press = Callback::new(move |()| settings_open.set(true));
-        view! { <Button label="Settings…" on_press=on_press/> }.into_any()
-    });
+    let settings_button = browser.permissions.can_manage.then(|| open_button("Settings…", settings_open));
     view! {
         <div class="keys-tools">
             {search.form()}

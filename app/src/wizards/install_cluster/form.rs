@@ -7,6 +7,7 @@ use crate::components::display::empty::empty_state;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::forms::form::prevent_default;
 use crate::components::hosts::host_choice::HostPicker;
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -99,13 +100,7 @@ pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callb
         task.problem.with(|p| p.as_ref().is_some_and(|p| ADVANCED_FIELDS.iter().any(|f| p.message_for(f).is_some())))
     });
     view! {
-        <form
-            class="form wizard"
-            on:submit=move |event| {
-                event.prevent_default();
-                submit.try_run(());
-            }
-        >
+        <form class="form wizard" on:submit=prevent_default(move || _ = submit.try_run(()))>
             {header}
             <section class="panel" aria-label="Name">
                 <h2>"Name"</h2>

@@ -4,14 +4,14 @@
 //! the roles mean.
 
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::Select;
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::dialog::Dialog;
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::auth::users::UserSummary;
 use quorate_domain::{ClusterId, ClusterRole, RoleAssignment};
@@ -89,8 +89,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
         .collect_view();
     let no_clusters = lines.is_empty();
     let (lines, id) = (StoredValue::new(lines), StoredValue::new(user.id.clone()));
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
+    let submit = prevent_default(move || {
         task.run(move || async move {
             let to_assignment = |(cluster, _, role): &(ClusterId, String, RwSignal<String>)| {
                 let role = role.get_untracked().parse().ok()?;
@@ -103,8 +102,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
             reload.try_run(());
             Ok(())
         });
-    };
-    let cancel = Callback::new(move |()| open.set(false));
+    });
     view! {
         <form class="form" on:submit=submit>
             {no_clusters.then(|| view! { <p class="muted">"No clusters yet."</p> })}
@@ -112,7 +110,7 @@ fn form(user: &UserSummary, clusters: &[(ClusterId, String)], open: RwSignal<boo
             <ProblemBox problem=task.problem/>
             <div class="form-actions">
                 <Button label="Save roles" variant=ButtonVariant::Primary submit=true busy=task.busy disabled=no_clusters/>
-                <Button label="Cancel" on_press=cancel/>
+                {close_button("Cancel", open)}
             </div>
         </form>
     }

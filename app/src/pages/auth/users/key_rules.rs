@@ -6,13 +6,13 @@
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, Select};
+use crate::components::forms::form::{dialog_footer, prevent_default};
 use crate::components::keyed::keyed;
 use crate::components::layout::dialog::Dialog;
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::auth::users::UserSummary;
 use quorate_domain::keys::{Key, KeyRule};
@@ -230,22 +230,14 @@ impl KeyRulesForm {
                 .then(|| view! { <p class="muted">"No rules. The user's role applies in all clusters."</p> }.boxed())
         };
         let rules_error = self.task.field_error("rules");
-        let submit = move |event: ev::SubmitEvent| {
-            event.prevent_default();
-            self.save();
-        };
-        let cancel = Callback::new(move |()| self.open.set(false));
+        let submit = prevent_default(move || self.save());
         view! {
             <form class="form" on:submit=submit>
                 {move || empty_note()}
                 {keyed(move || self.lines.get(), |line| line.id.to_string(), move |line| self.line(*line))}
                 <div class="form-actions"><Button label="Add a rule" on_press=add/></div>
                 <p class="field-error" aria-live="polite">{move || rules_error.get()}</p>
-                <ProblemBox problem=self.task.general_error()/>
-                <div class="form-actions">
-                    <Button label="Save rules" variant=ButtonVariant::Primary submit=true busy=self.task.busy/>
-                    <Button label="Cancel" on_press=cancel/>
-                </div>
+                {dialog_footer("Save rules", self.task, self.open)}
             </form>
         }
         .boxed()

@@ -5,7 +5,7 @@ use super::parse_number;
 use crate::components::display::facts::fact_list;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::Cell;
-use crate::components::forms::button::Button;
+use crate::components::forms::button::open_button;
 use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::forms::field::Field;
 use crate::components::forms::form::{dialog_buttons, form};
@@ -27,14 +27,11 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
         Fetched::new(&view.with_untracked(|v| v.id.clone()), rpc::maintenance::get_defrag_schedule);
     let exists = memo(move || stored.value.with(|value| value.as_ref().map(Option::is_some)));
     let (editing, deleting, task) = (RwSignal::new(false), RwSignal::new(false), Task::new());
-    let dialog_button = move |label: &'static str, dialog: RwSignal<bool>| {
-        view! { <Button label=label on_press=Callback::new(move |()| dialog.set(true))/> }.boxed()
-    };
     let buttons = move || {
         Some(if exists.get().filter(|_| operator)? {
-            view! { {dialog_button("Edit…", editing)}{dialog_button("Delete…", deleting)} }.into_any()
+            view! { {open_button("Edit…", editing)}{open_button("Delete…", deleting)} }.into_any()
         } else {
-            dialog_button("Add schedule…", editing)
+            open_button("Add schedule…", editing)
         })
     };
     let delete = task.callback(move || async move {

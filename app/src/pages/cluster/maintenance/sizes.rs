@@ -4,7 +4,7 @@ use super::{has_alarm, parse_number, start_button};
 use crate::components::display::badge::Tone;
 use crate::components::display::icon::Icon;
 use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{ButtonVariant, open_button};
 use crate::components::forms::field::Field;
 use crate::components::forms::form::{dialog_buttons, form};
 use crate::components::layout::dialog::Dialog;
@@ -41,8 +41,7 @@ pub(super) fn panel(view: ClusterSignal, operator: bool) -> AnyView {
         navigator.go(kinds::path(&id.get_value(), OperationKind::Defragment, member.parse().ok()));
     });
     let compacting = RwSignal::new(false);
-    let compact = operator
-        .then(|| view! { <Button label="Compact…" on_press=Callback::new(move |()| compacting.set(true))/> }.boxed());
+    let compact = operator.then(|| open_button("Compact…", compacting));
     view! {
         <section class="panel" aria-label="Database size">
             <div class="panel-head">

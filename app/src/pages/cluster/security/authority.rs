@@ -6,7 +6,7 @@ use crate::clock::Clock;
 use crate::components::display::facts::fact_list;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::button::{Button, ButtonVariant, link_button, open_button};
 use crate::components::forms::field::{CheckBox, Field, TextArea};
 use crate::components::forms::form::{dialog_buttons, form};
 use crate::components::layout::dialog::Dialog;
@@ -38,8 +38,8 @@ pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, on_import: Ca
     let rotate = kinds::path(&pki.cluster.get_value(), OperationKind::RotateCa, None);
     let actions = admin.then(|| {
         view! {
-            <Button label="Import CA…" on_press=Callback::new(move |()| importing.set(true))/>
-            <Button label="Upload member certificate…" on_press=Callback::new(move |()| uploading.set(true))/>
+            {open_button("Import CA…", importing)}
+            {open_button("Upload member certificate…", uploading)}
             {move || tls.get().then(|| link_button(ButtonVariant::Plain, rotate.clone(), "Rotate CA…"))}
         }
         .boxed()

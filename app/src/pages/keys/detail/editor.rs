@@ -9,7 +9,8 @@ use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::field::{Field, Select, TextArea, select_options};
+use crate::components::forms::form::prevent_default;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::format;
@@ -31,10 +32,7 @@ pub(crate) fn editor(selected: SelectedKey) -> AnyView {
 }
 
 fn form(selected: SelectedKey, draft: ValueDraft, task: Task) -> AnyView {
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
-        save(selected, draft, task, draft.selected_syntax());
-    };
+    let submit = prevent_default(move || save(selected, draft, task, draft.selected_syntax()));
     let keydown = move |event: ev::KeyboardEvent| {
         if (event.ctrl_key() || event.meta_key()) && event.key().eq_ignore_ascii_case("s") {
             event.prevent_default();
@@ -46,9 +44,7 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: Task) -> AnyView {
     let save_unvalidated = Callback::new(move |()| save(selected, draft, task, Syntax::Any));
     let save_anyway = move || save_anyway_button(draft, value_error, save_unvalidated);
     let cancel = Callback::new(move |()| selected.draft.set(None));
-    let syntax_options = [("any", "None"), ("json", "JSON"), ("yaml", "YAML")];
-    let syntax_options =
-        syntax_options.map(|(value, option_label)| (value.to_owned(), option_label.to_owned())).to_vec();
+    let syntax_options = select_options(&[("any", "None"), ("json", "JSON"), ("yaml", "YAML")]);
     let is_text = draft.encoding == Encoding::Text;
     let label = if is_text { "Value" } else { "Value (base64)" };
     let gzip_note = draft.gzip.then(|| {
@@ -78,8 +74,8 @@ fn form(selected: SelectedKey, draft: ValueDraft, task: Task) -> AnyView {
 }
 
 fn lease_fields(lease: RwSignal<String>, id: RwSignal<String>, task: Task) -> AnyView {
-    let choices = [("keep", "Keep current"), ("drop", "None (never expires)"), ("set", "Attach another lease…")];
-    let choices = choices.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+    let choices =
+        select_options(&[("keep", "Keep current"), ("drop", "None (never expires)"), ("set", "Attach another lease…")]);
     let needs_id = memo(move || lease.with(|lease| lease == "set"));
     view! {
         <Select label="Lease" name="lease" value=lease options=choices/>

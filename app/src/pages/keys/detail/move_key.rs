@@ -2,14 +2,14 @@
 
 use super::selected_key::SelectedKey;
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::{CheckBox, Field};
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::keys::{EditOutcome, MoveKey};
 use quorate_domain::{Action, Problem, ProblemKind};
@@ -26,8 +26,7 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
     let can_delete = selected.may(Action::DeleteKeys);
     let keep = RwSignal::new(!can_delete);
     let task = Task::new();
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
+    let submit = prevent_default(move || {
         let parsed = parse_key("to", &name.get_untracked());
         match parsed.and_then(|to| selected.browser.permissions.check(Action::WriteKeys, &to, "to").map(|()| to)) {
             Ok(to) => {
@@ -41,9 +40,8 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
             }
             Err(problem) => task.problem.set(Some(problem)),
         }
-    };
+    });
     let label = Signal::derive(move || if keep.get() { "Copy" } else { "Rename" }.to_owned());
-    let cancel = Callback::new(move |()| open.set(false));
     view! {
         <form class="form" on:submit=submit>
             <p>"Source: "<bdi><code>{source_name}</code></bdi>". The new key uses the same lease."</p>
@@ -52,7 +50,7 @@ fn form(selected: SelectedKey, open: RwSignal<bool>) -> AnyView {
             <ProblemBox problem=task.general_error()/>
             <div class="form-actions">
                 <Button label=label variant=ButtonVariant::Primary submit=true busy=task.busy/>
-                <Button label="Cancel" on_press=cancel/>
+                {close_button("Cancel", open)}
             </div>
         </form>
     }

@@ -3,7 +3,7 @@
 //! The download link appears only for valid input, and the dialog states beforehand which keys are excluded. The file
 //! is streamed from `/transfers` and never passes through this page.
 
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::forms::field::{CheckBox, Field, Select};
 use crate::components::layout::dialog::Dialog;
 use crate::data::{Boxed, memo};
@@ -61,7 +61,6 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
     };
     let description = move || format_description(&format.read());
     let options = FORMATS.map(|(value, label, _)| (value.to_owned(), label.to_owned())).to_vec();
-    let close = Callback::new(move |()| open.set(false));
     view! {
         <div class="form">
             <Field
@@ -86,7 +85,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             <p class="muted" role="status">{move || masked_keys_note(reveal.get())}</p>
             <div class="form-actions">
                 {move || download()}
-                <Button label="Close" on_press=close/>
+                {close_button("Close", open)}
             </div>
         </div>
     }

@@ -1,8 +1,9 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select, TextArea};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
+use crate::components::forms::field::{Field, Select, TextArea, select_options};
+use crate::components::forms::form::prevent_default;
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
@@ -10,7 +11,6 @@ use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::pages::keys::detail::draft::{normalize_value, parse_lease, parse_syntax, size_text};
 use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{EditOutcome, Encoding, LeaseChoice, PutKey, Syntax};
@@ -50,10 +50,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             Err(problem) => task.problem.set(Some(problem)),
         }
     };
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
-        create_key(parse_syntax(&syntax.get_untracked()));
-    };
+    let submit = prevent_default(move || create_key(parse_syntax(&syntax.get_untracked())));
     let save_anyway = Callback::new(move |()| create_key(Syntax::Any));
     let value_error = task.field_error("value");
     let save_anyway = move || {
@@ -61,16 +58,13 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             .then(|| view! { <Button label="Save anyway" busy=task.busy on_press=save_anyway/> })
     };
     let size = memo(move || value.with(|value| size_text(value, encoding.get())));
-    let syntax_options = [("any", "None"), ("json", "JSON"), ("yaml", "YAML")];
-    let syntax_options = syntax_options.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
-    let encoding_options = [("text", "Text"), ("base64", "Base64 (binary data)")];
-    let encoding_options = encoding_options.map(|(value, label)| (value.to_owned(), label.to_owned())).to_vec();
+    let syntax_options = select_options(&[("any", "None"), ("json", "JSON"), ("yaml", "YAML")]);
+    let encoding_options = select_options(&[("text", "Text"), ("base64", "Base64 (binary data)")]);
     let syntax_select = move || {
         let syntax_options = syntax_options.clone();
         (encoding.get() == Encoding::Text)
             .then(|| view! { <Select label="Validation" name="new_syntax" value=syntax options=syntax_options/> })
     };
-    let cancel = Callback::new(move |()| open.set(false));
     view! {
         <form class="form" on:submit=submit>
             <Field label="Key" name="new_key" value=name mono=true hint=KEY_HINT error=task.field_error("key")/>
@@ -83,7 +77,7 @@ fn form(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             <div class="form-actions">
                 <Button label="Create" variant=ButtonVariant::Primary submit=true busy=task.busy/>
                 {move || save_anyway()}
-                <Button label="Cancel" on_press=cancel/>
+                {close_button("Cancel", open)}
             </div>
         </form>
     }

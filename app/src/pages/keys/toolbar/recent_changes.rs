@@ -4,7 +4,7 @@
 
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::button::{Button, ButtonVariant, close_button};
 use crate::components::keyed::keyed;
 use crate::components::layout::dialog::Dialog;
 use crate::components::task::Task;
@@ -38,7 +38,6 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             Ok(())
         });
     });
-    let close = Callback::new(move |()| open.set(false));
     view! {
         <p class="muted">{move || status()}</p>
         <ProblemBox problem=load_task.problem/>
@@ -50,7 +49,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
                 move |undo| undo_row(undo, task, browser.permissions.may(Action::WriteKeys, &undo.key).then_some(on_undo)),
             )}
         </ul>
-        <div class="form-actions"><Button label="Close" on_press=close/></div>
+        <div class="form-actions">{close_button("Close", open)}</div>
     }
     .into_any()
 }

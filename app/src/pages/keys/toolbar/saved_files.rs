@@ -5,7 +5,7 @@
 
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
 use crate::components::forms::field::CheckBox;
 use crate::components::keyed::keyed;
 use crate::components::layout::dialog::Dialog;
@@ -49,7 +49,6 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
         let label = "Include masked values in downloads (recorded in the audit log)";
         view! { <CheckBox label=label name="kept_reveal" value=state.reveal/> }
     });
-    let close = Callback::new(move |()| open.set(false));
     view! {
         <p class="muted" role="status">{move || status()}</p>
         <ProblemBox problem=load_task.problem/>
@@ -62,7 +61,7 @@ fn content(browser: KeyBrowser, open: RwSignal<bool>) -> AnyView {
             )}
         </ul>
         {reveal}
-        <div class="form-actions"><Button label="Close" on_press=close/></div>
+        <div class="form-actions">{close_button("Close", open)}</div>
     }
     .into_any()
 }

@@ -3,15 +3,14 @@
 //! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
 use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, TextArea};
+use crate::components::forms::form::{dialog_footer, prevent_default};
 use crate::components::layout::dialog::Dialog;
 use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::rpc;
-use leptos::ev;
 use leptos::prelude::*;
 use quorate_domain::Problem;
 use quorate_domain::keys::{Key, KeySettings, MAX_UNDO_HOURS};
@@ -91,8 +90,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
     let (masked, hours) = (RwSignal::new(input.masked), RwSignal::new(input.hours));
     let (mask_all, hash_in_audit) = (RwSignal::new(input.mask_all), RwSignal::new(input.hash_in_audit));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = move |event: ev::SubmitEvent| {
-        event.prevent_default();
+    let submit = prevent_default(move || {
         let input = SettingsInput {
             masked: masked.get_untracked(),
             mask_all: mask_all.get_untracked(),
@@ -111,8 +109,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
             let _ = browser.edit_count.try_update(|n| *n += 1);
             Ok(())
         });
-    };
-    let cancel = Callback::new(move |()| open.set(false));
+    });
     view! {
         <form class="form" on:submit=submit>
             <TextArea
@@ -132,11 +129,7 @@ fn form(browser: KeyBrowser, settings: &KeySettings, open: RwSignal<bool>) -> An
                 hint="1 to 720. Applies to future changes only."
                 error=task.field_error("undo_hours")
             />
-            <ProblemBox problem=task.general_error()/>
-            <div class="form-actions">
-                <Button label="Save settings" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-                <Button label="Cancel" on_press=cancel/>
-            </div>
+            {dialog_footer("Save settings", task, open)}
         </form>
     }
     .boxed()

@@ -8,7 +8,7 @@ use crate::components::display::badge::badge;
 use crate::components::display::facts::fact_list;
 use crate::components::display::icon::Icon;
 use crate::components::display::table::Cell;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
 use crate::components::forms::confirm::ConfirmDialog;
 use crate::components::forms::field::Field;
 use crate::components::forms::form::form;
@@ -261,7 +261,7 @@ fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: boo
     };
     let buttons = view! {
         <Button label=confirm_label variant=look submit=true busy=task.busy/>
-        <Button label="Cancel" on_press=Callback::new(move |()| open.set(false))/>
+        {close_button("Cancel", open)}
     };
     form(task, submit, fields.into_any(), buttons.into_any())
 }
