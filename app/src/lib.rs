@@ -39,7 +39,7 @@ use leptos_router::{SsrMode, path};
 use pages::auth::login::{Invite, Login, Reauthentication, SecondFactorCode, SecondFactorEnrolment, Setup};
 use pages::fleet::Fleet;
 use pages::{NotFound, cluster};
-use parts::{AdminPage as A, ChangePage as C, KeyPage as K, Page};
+use parts::{AdminPage, ChangePage, KeyPage, Page};
 
 /// The HTML document around every page.
 pub fn shell(options: LeptosOptions) -> impl IntoView {
@@ -76,54 +76,54 @@ pub fn App() -> impl IntoView {
             <AppShell>
                 <FlatRoutes fallback=NotFound>
                     <Route path=path!("/") view=Page::Main(Fleet) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/adopt") view=Page::Changes(C::Adopt) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/install") view=Page::Changes(C::Install) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/adopt") view=Page::Changes(ChangePage::Adopt) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/install") view=Page::Changes(ChangePage::Install) ssr=SsrMode::Async/>
                     <Route path=path!("/clusters/:id") view=Page::Main(cluster::Overview) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/add-member") view=Page::Changes(C::AddMember) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/replace/:member") view=Page::Changes(C::ReplaceMember) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/addresses/:member") view=Page::Changes(C::MemberUrls) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/change/:kind/:member") view=Page::Changes(C::Member) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/shrink") view=Page::Changes(C::Shrink) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/upgrade") view=Page::Changes(C::Upgrade) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/downgrade") view=Page::Changes(C::Downgrade) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/restore") view=Page::Changes(C::Restore) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/rescue") view=Page::Changes(C::Rescue) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/settings") view=Page::Changes(C::Settings) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/config") view=Page::Admin(A::ClusterConfig) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/maintenance") view=Page::Admin(A::ClusterMaintenance) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/security") view=Page::Admin(A::ClusterSecurity) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/metrics") view=Page::Admin(A::ClusterMetrics) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/logs") view=Page::Admin(A::ClusterLogs) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/keys") view=Page::Keys(K::Browser) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/copy-keys") view=Page::Keys(K::Copy) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/delete-keys") view=Page::Keys(K::Delete) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/import-keys") view=Page::Keys(K::Import) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/compare-keys") view=Page::Keys(K::Compare) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/leases") view=Page::Keys(K::Leases) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/backups") view=Page::Admin(A::ClusterBackups) ssr=SsrMode::Async/>
-                    <Route path=path!("/clusters/:id/operations") view=Page::Changes(C::ClusterOperations) ssr=SsrMode::Async/>
-                    <Route path=path!("/hosts") view=Page::Admin(A::Hosts) ssr=SsrMode::Async/>
-                    <Route path=path!("/hosts/add") view=Page::Admin(A::AddHosts) ssr=SsrMode::Async/>
-                    <Route path=path!("/hosts/:id") view=Page::Admin(A::Host) ssr=SsrMode::Async/>
-                    <Route path=path!("/hosts/:id/change/:kind/:member") view=Page::Changes(C::Member) ssr=SsrMode::Async/>
-                    <Route path=path!("/operations") view=Page::Changes(C::Operations) ssr=SsrMode::Async/>
-                    <Route path=path!("/operations/:id") view=Page::Changes(C::Operation) ssr=SsrMode::Async/>
-                    <Route path=path!("/approvals") view=Page::Changes(C::Approvals) ssr=SsrMode::Async/>
-                    <Route path=path!("/approvals/:id") view=Page::Changes(C::Approval) ssr=SsrMode::Async/>
-                    <Route path=path!("/backups") view=Page::Admin(A::Backups) ssr=SsrMode::Async/>
-                    <Route path=path!("/snapshots/:id") view=Page::Admin(A::Snapshot) ssr=SsrMode::Async/>
-                    <Route path=path!("/snapshots/:id/keys") view=Page::Keys(K::SnapshotBrowser) ssr=SsrMode::Async/>
-                    <Route path=path!("/snapshots/:id/compare") view=Page::Keys(K::CompareSnapshot) ssr=SsrMode::Async/>
-                    <Route path=path!("/snapshots/:id/restore-new") view=Page::Changes(C::RestoreNew) ssr=SsrMode::Async/>
-                    <Route path=path!("/audit") view=Page::Admin(A::Audit) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings") view=Page::Admin(A::Account) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/users") view=Page::Admin(A::Users) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/notifications") view=Page::Admin(A::Notifications) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/single-sign-on") view=Page::Admin(A::SignOn) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/tokens") view=Page::Admin(A::Tokens) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/backups") view=Page::Admin(A::ConsoleBackups) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/ssh-key") view=Page::Admin(A::SshKeys) ssr=SsrMode::Async/>
-                    <Route path=path!("/settings/ssh-key/rotate") view=Page::Changes(C::RotateSshKey) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/add-member") view=Page::Changes(ChangePage::AddMember) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/replace/:member") view=Page::Changes(ChangePage::ReplaceMember) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/addresses/:member") view=Page::Changes(ChangePage::MemberUrls) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/change/:kind/:member") view=Page::Changes(ChangePage::Member) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/shrink") view=Page::Changes(ChangePage::Shrink) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/upgrade") view=Page::Changes(ChangePage::Upgrade) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/downgrade") view=Page::Changes(ChangePage::Downgrade) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/restore") view=Page::Changes(ChangePage::Restore) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/rescue") view=Page::Changes(ChangePage::Rescue) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/settings") view=Page::Changes(ChangePage::Settings) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/config") view=Page::Admin(AdminPage::ClusterConfig) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/maintenance") view=Page::Admin(AdminPage::ClusterMaintenance) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/security") view=Page::Admin(AdminPage::ClusterSecurity) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/metrics") view=Page::Admin(AdminPage::ClusterMetrics) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/logs") view=Page::Admin(AdminPage::ClusterLogs) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/keys") view=Page::Keys(KeyPage::Browser) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/copy-keys") view=Page::Keys(KeyPage::Copy) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/delete-keys") view=Page::Keys(KeyPage::Delete) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/import-keys") view=Page::Keys(KeyPage::Import) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/compare-keys") view=Page::Keys(KeyPage::Compare) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/leases") view=Page::Keys(KeyPage::Leases) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/backups") view=Page::Admin(AdminPage::ClusterBackups) ssr=SsrMode::Async/>
+                    <Route path=path!("/clusters/:id/operations") view=Page::Changes(ChangePage::ClusterOperations) ssr=SsrMode::Async/>
+                    <Route path=path!("/hosts") view=Page::Admin(AdminPage::Hosts) ssr=SsrMode::Async/>
+                    <Route path=path!("/hosts/add") view=Page::Admin(AdminPage::AddHosts) ssr=SsrMode::Async/>
+                    <Route path=path!("/hosts/:id") view=Page::Admin(AdminPage::Host) ssr=SsrMode::Async/>
+                    <Route path=path!("/hosts/:id/change/:kind/:member") view=Page::Changes(ChangePage::Member) ssr=SsrMode::Async/>
+                    <Route path=path!("/operations") view=Page::Changes(ChangePage::Operations) ssr=SsrMode::Async/>
+                    <Route path=path!("/operations/:id") view=Page::Changes(ChangePage::Operation) ssr=SsrMode::Async/>
+                    <Route path=path!("/approvals") view=Page::Changes(ChangePage::Approvals) ssr=SsrMode::Async/>
+                    <Route path=path!("/approvals/:id") view=Page::Changes(ChangePage::Approval) ssr=SsrMode::Async/>
+                    <Route path=path!("/backups") view=Page::Admin(AdminPage::Backups) ssr=SsrMode::Async/>
+                    <Route path=path!("/snapshots/:id") view=Page::Admin(AdminPage::Snapshot) ssr=SsrMode::Async/>
+                    <Route path=path!("/snapshots/:id/keys") view=Page::Keys(KeyPage::SnapshotBrowser) ssr=SsrMode::Async/>
+                    <Route path=path!("/snapshots/:id/compare") view=Page::Keys(KeyPage::CompareSnapshot) ssr=SsrMode::Async/>
+                    <Route path=path!("/snapshots/:id/restore-new") view=Page::Changes(ChangePage::RestoreNew) ssr=SsrMode::Async/>
+                    <Route path=path!("/audit") view=Page::Admin(AdminPage::Audit) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings") view=Page::Admin(AdminPage::Account) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/users") view=Page::Admin(AdminPage::Users) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/notifications") view=Page::Admin(AdminPage::Notifications) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/single-sign-on") view=Page::Admin(AdminPage::SignOn) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/tokens") view=Page::Admin(AdminPage::Tokens) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/backups") view=Page::Admin(AdminPage::ConsoleBackups) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/ssh-key") view=Page::Admin(AdminPage::SshKeys) ssr=SsrMode::Async/>
+                    <Route path=path!("/settings/ssh-key/rotate") view=Page::Changes(ChangePage::RotateSshKey) ssr=SsrMode::Async/>
                     <Route path=path!("/login") view=Page::Main(Login) ssr=SsrMode::Async/>
                     <Route path=path!("/login/code") view=Page::Main(SecondFactorCode) ssr=SsrMode::Async/>
                     <Route path=path!("/login/enrol") view=Page::Main(SecondFactorEnrolment) ssr=SsrMode::Async/>

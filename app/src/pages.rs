@@ -13,10 +13,14 @@ pub(crate) mod keys;
 pub(crate) mod notifications;
 pub(crate) mod operations;
 
-use crate::data::{Boxed, memo};
+use crate::data::{Boxed, PageData, memo};
+use crate::error::AppError;
 use leptos::prelude::*;
 use leptos_meta::Title;
 use leptos_router::hooks::use_params_map;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::str::FromStr;
 
 /// Navigates with a full page load. Use this after a session change, when no client state may be kept.
 pub(crate) fn navigate_with_reload(path: &str) {
@@ -35,6 +39,11 @@ pub(crate) fn page_head(title: &'static str, actions: AnyView) -> AnyView {
     .boxed()
 }
 
+/// Renders a page whose heading has no action buttons.
+pub(crate) fn titled_page(title: &'static str, content: AnyView) -> AnyView {
+    view! { {page_head(title, ().into_any())}{content} }.boxed()
+}
+
 /// Binds the browser tab's title to `text`.
 ///
 /// The server evaluates `text` immediately. Leptos reads the title again during rendering, possibly on another thread,
@@ -50,6 +59,22 @@ pub(crate) fn path_id() -> Memo<String> {
     path_param("id")
 }
 
+/// Fetches the data for the ID in the current route. An invalid ID is reported as a missing `resource`.
+pub(crate) fn path_data<Id, T, F>(
+    resource: &'static str,
+    fetch: impl Fn(Id) -> F + Send + Sync + 'static,
+) -> PageData<T>
+where
+    Id: FromStr,
+    T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
+    F: Future<Output = Result<T, AppError>> + Send + 'static,
+{
+    PageData::keyed(path_id(), move |id| {
+        let request = id.parse::<Id>().map(&fetch).map_err(|_| not_found_error(resource));
+        async move { request?.await }
+    })
+}
+
 /// A named parameter of the current route.
 pub(crate) fn path_param(name: &'static str) -> Memo<String> {
     let params = use_params_map();
@@ -57,7 +82,7 @@ pub(crate) fn path_param(name: &'static str) -> Memo<String> {
 }
 
 /// The error for a route parameter that is not a valid ID.
-pub(crate) fn not_found_error(resource: &str) -> crate::error::AppError {
+pub(crate) fn not_found_error(resource: &str) -> AppError {
     quorate_domain::Problem::new(quorate_domain::ProblemKind::NotFound, format!("No such {resource}")).into()
 }
 

@@ -202,7 +202,7 @@ async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
         let href = format!("/pkg/{file}");
         let _ = view! { <Link rel="preload" href=href as_="fetch" type_="application/wasm" crossorigin=""/> }.to_html();
     }
-    loading.await.unwrap_or_else(|e| e.to_string().into_any())
+    loading.await.unwrap_or_else(|error| error.to_string().into_any())
 }
 
 /// Returns the files under `/pkg/` that a part needs. The server provides it as context.
@@ -237,10 +237,10 @@ async fn await_part(_: &'static str, loading: PartFuture) -> AnyView {
 /// Returns the router's destination. The address bar is updated only later.
 #[cfg(not(feature = "ssr"))]
 fn target_url() -> String {
-    let to = leptos_router::hooks::use_location();
-    let search = to.search.get_untracked();
+    let location = leptos_router::hooks::use_location();
+    let search = location.search.get_untracked();
     let separator = if search.is_empty() { "" } else { "?" };
-    [&to.pathname.get_untracked(), separator, &search, &to.hash.get_untracked()].concat()
+    [&location.pathname.get_untracked(), separator, &search, &location.hash.get_untracked()].concat()
 }
 
 #[cfg(not(feature = "ssr"))]

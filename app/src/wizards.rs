@@ -29,7 +29,7 @@ use crate::components::operations::plan_review::PlanReview;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::error::AppError;
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::pages::{not_found_error, page_head, path_data, path_id};
 use crate::rpc;
 use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
@@ -151,10 +151,7 @@ fn running_versions(cluster: &ClusterView) -> Vec<Version> {
 
 /// Loads the cluster in the URL path.
 fn load_cluster() -> PageData<ClusterView> {
-    PageData::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
-        Ok(rpc::clusters::cluster(id).await?.view)
-    })
+    path_data("cluster", |id: ClusterId| async move { Ok(rpc::clusters::cluster(id).await?.view) })
 }
 
 /// Returns the signal for a wizard's plan, and reloads the page when a path parameter changes.

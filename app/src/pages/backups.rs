@@ -26,13 +26,14 @@ use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::empty::empty_state;
+use crate::components::display::panel::panel_head;
 use crate::components::display::table::{Cell, Column, DataTable, Row};
 use crate::components::forms::button::open_button;
 use crate::components::forms::field::Select;
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::routes;
 use crate::rpc::console::ConsoleBackupsPage;
 use crate::rpc::{self};
@@ -70,11 +71,7 @@ pub(crate) fn Backups() -> AnyView {
             console: rpc::console::console_backups().await?,
         })
     });
-    view! {
-        {page_head("Backups", ().into_any())}
-        {load(data, content)}
-    }
-    .boxed()
+    titled_page("Backups", load(data, content))
 }
 
 fn content(page: BackupsPageData) -> AnyView {
@@ -92,7 +89,7 @@ fn content(page: BackupsPageData) -> AnyView {
     view! {
         {status_table()}
         <section class="panel" aria-label="Snapshots">
-            <div class="panel-head"><h2>"Snapshots"</h2><div class="page-actions">{upload}</div></div>
+            {panel_head("Snapshots", upload)}
             <div class="backup-filters">
                 <Select label="Cluster" name="filter_cluster" value=list.cluster options=cluster_options/>
                 <Select label="State" name="filter_state" value=list.state options=state_options()/>

@@ -29,8 +29,11 @@ pub(crate) use security::Security;
 use crate::clock::Clock;
 use crate::components::clusters::timeline::{Timeline, merge};
 use crate::components::clusters::{backup_status, fleet_rows};
+use crate::components::display::badge::Tone;
 use crate::components::display::facts::fact_list;
 use crate::components::display::icon::Icon;
+use crate::components::display::note::text_note;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::problem_page;
 use crate::components::display::table::{Cell, Column, DataTable};
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -40,12 +43,12 @@ use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo, refresh_signal};
+use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live, StreamState, stale_since};
 use crate::navigate::Navigator;
 use crate::pages::operations::approvals::pending_panel;
 use crate::pages::operations::operation_rows;
-use crate::pages::{not_found_error, path_id, tab_title};
+use crate::pages::{not_found_error, path_data, tab_title};
 use crate::rpc::clusters::ClusterPage;
 use crate::rpc::{self};
 use crate::session::Session;
@@ -67,53 +70,40 @@ const REMOVED_MESSAGE: &str = "Cluster removed from the console. Its members wer
 
 #[component]
 pub(crate) fn Overview() -> AnyView {
-    let id = path_id();
-    let data = PageData::keyed(id, |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
-        rpc::clusters::cluster(id).await
-    });
+    let data = path_data("cluster", rpc::clusters::cluster);
     load(data, overview)
 }
 
 /// The cluster's Operations tab.
 #[component]
 pub(crate) fn Operations() -> AnyView {
-    let id = path_id();
-    let data = PageData::keyed(id, |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
+    let data = path_data("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         let requests = rpc::approvals::approvals(Some(id.clone())).await?;
         Ok((page, requests, rpc::operations::operations(Some(id)).await?))
     });
     load(data, |(page, requests, operations)| {
-        let id = page.view.id.clone();
-        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
-        view! {
-            {cluster_header(view)}
-            {pending_panel(requests, Some(id.clone()))}
-            {operation_rows(operations, Some(id))}
-        }
-        .boxed()
+        cluster_tab(page, |id, _| {
+            view! { {pending_panel(requests, Some(id.clone()))}{operation_rows(operations, Some(id))} }.boxed()
+        })
     })
 }
 
 /// Renders a cluster tab: the header, followed by `content`.
 fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
-    let data = PageData::keyed(path_id(), |id| async move {
-        rpc::clusters::cluster(id.parse().map_err(|_| not_found_error("cluster"))?).await
-    });
-    load(data, move |page| {
-        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
-        view! {
-            {cluster_header(view.clone())}
-            {content(view)}
-        }
-        .boxed()
-    })
+    let data = path_data("cluster", rpc::clusters::cluster);
+    load(data, move |page| cluster_tab(page, |_, view| content(view)))
+}
+
+/// Renders the header of a loaded cluster, followed by `content`.
+pub(super) fn cluster_tab(page: ClusterPage, content: impl FnOnce(ClusterId, ClusterSignal) -> AnyView) -> AnyView {
+    let id = page.view.id.clone();
+    let Some(view) = seed_cluster(page) else { return cluster_not_found() };
+    view! { {cluster_header(view.clone())}{content(id, view)} }.boxed()
 }
 
 /// Seeds the live store and the page context with the loaded cluster data, and returns the cluster's signal.
-pub(super) fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
+fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
     let live = Live::get();
     let id = page.view.id.clone();
     capabilities::Capabilities::provide(&id, page.capabilities);
@@ -123,7 +113,7 @@ pub(super) fn seed_cluster(page: ClusterPage) -> Option<ClusterSignal> {
     live.cluster(&id)
 }
 
-pub(super) fn cluster_not_found() -> AnyView {
+fn cluster_not_found() -> AnyView {
     problem_page(&not_found_error("cluster").0)
 }
 
@@ -183,10 +173,7 @@ fn overview(page: ClusterPage) -> AnyView {
         {findings::panel(view.clone(), tasks)}
         {host_tasks(cleanups, reload_tasks)}
         <section class="panel" aria-label="Members">
-            <div class="panel-head">
-                <h2>"Members"</h2>
-                <div class="page-actions">{buttons}</div>
-            </div>
+            {panel_head("Members", buttons)}
             <DataTable caption="Members" columns=columns rows=rows on_action=on_action/>
             {ready_hosts}
         </section>
@@ -232,18 +219,15 @@ fn load_missed_events(events: RwSignal<Vec<ClusterEvent>>, id: ClusterId) {
 }
 
 fn http_note() -> AnyView {
-    view! {
-        <div class="note tone-risk">
-            {Icon::Risk.view()}
-            <p>"TLS is not enabled. Anyone who can reach the client or peer ports has full control of this \
-             cluster. Restrict access to these ports."</p>
-        </div>
-    }
-    .boxed()
+    text_note(
+        Tone::Risk,
+        "TLS is not enabled. Anyone who can reach the client or peer ports has full control of this \
+             cluster. Restrict access to these ports.",
+    )
 }
 
 /// Renders the cluster header: name, health, key facts and tabs.
-pub(super) fn cluster_header(view: ClusterSignal) -> AnyView {
+fn cluster_header(view: ClusterSignal) -> AnyView {
     let live = Live::get();
     let clock = Clock::get();
     let id = view.with_untracked(|v| v.id.clone());

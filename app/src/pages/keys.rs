@@ -28,9 +28,9 @@ pub(crate) use snapshot_keys::SnapshotKeys;
 pub(crate) use toolbar::saved_files::file_size_text;
 
 use crate::components::load::load;
-use crate::data::{Boxed, PageData};
+use crate::data::PageData;
 use crate::error::AppError;
-use crate::pages::cluster::{cluster_header, cluster_not_found, seed_cluster};
+use crate::pages::cluster::cluster_tab;
 use crate::pages::{not_found_error, path_id};
 use crate::rpc;
 use browser::KeyBrowser;
@@ -55,13 +55,8 @@ pub(crate) fn Keys() -> AnyView {
         }
     });
     load(data, move |(page, first_page)| {
-        let id = page.view.id.clone();
-        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
-        let browser = KeyBrowser::new(id, location.clone(), first_page.map_err(|AppError(problem)| problem));
-        view! {
-            {cluster_header(view)}
-            {browser_view(browser)}
-        }
-        .boxed()
+        cluster_tab(page, |id, _| {
+            browser_view(KeyBrowser::new(id, location.clone(), first_page.map_err(|AppError(problem)| problem)))
+        })
     })
 }

@@ -4,7 +4,8 @@ mod editor;
 
 use crate::components::display::badge::Tone;
 use crate::components::display::empty::empty_state;
-use crate::components::display::icon::Icon;
+use crate::components::display::note::text_note;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -15,7 +16,6 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::pages::auth::settings;
-use crate::pages::page_head;
 use crate::rpc;
 use editor::EditedChannel;
 use leptos::prelude::*;
@@ -42,8 +42,7 @@ const COLUMNS: [Column; 8] = [
 pub(crate) fn NotificationChannels() -> AnyView {
     let data = PageData::new(rpc::notifications::channels);
     view! {
-        {page_head("Settings", ().into_any())}
-        {settings::tabs()}
+        {settings::header()}
         {load(data, panel)}
     }
     .boxed()
@@ -123,7 +122,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     });
     let rows = memo(move || channels.with(|loaded| loaded.iter().map(row).collect::<Vec<_>>()));
     let errors = memo(move || channels.with(|loaded| loaded.iter().filter_map(last_error).collect::<Vec<_>>()));
-    let error_note = |text: String| view! { <div class="note tone-bad">{Icon::Bad.view()}<p>{text}</p></div> }.boxed();
+    let error_note = |text: String| text_note(Tone::Bad, text);
     let is_empty = memo(move || channels.with(Vec::is_empty));
     let list = move || {
         if is_empty.get() {
@@ -135,10 +134,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     let add = Callback::new(move |()| editing.set(Some(EditedChannel(None))));
     view! {
         <section class="panel" aria-label="Notification channels">
-            <div class="panel-head">
-                <h2>"Notification channels"</h2>
-                <div class="page-actions"><Button label="Add channel" variant=ButtonVariant::Primary on_press=add/></div>
-            </div>
+            {panel_head("Notification channels", view! { <Button label="Add channel" variant=ButtonVariant::Primary on_press=add/> })}
             <ProblemBox problem=task.problem/>
             {move || errors.get().into_iter().map(error_note).collect_view()}
             {list}

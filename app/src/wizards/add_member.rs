@@ -7,7 +7,7 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::format;
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::wizards::{
     SourceFields, cluster_and_hosts, form_footer, plan_request, query_param, request_plan, trim_member, wizard_stages,
 };
@@ -23,11 +23,7 @@ use quorate_domain::operations::plan::PlanView;
 #[component]
 pub(crate) fn AddMember() -> AnyView {
     let host = query_param("host");
-    view! {
-        {page_head("Add members", ().into_any())}
-        {load(cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host))}
-    }
-    .boxed()
+    titled_page("Add members", load(cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host)))
 }
 
 #[derive(Clone, Copy)]

@@ -9,7 +9,7 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
 use crate::error::AppError;
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::rpc;
 use crate::session::SecretInput;
 use leptos::prelude::*;
@@ -22,11 +22,7 @@ use quorate_domain::operations::plan::PlanView;
 #[component]
 pub(crate) fn AdoptCluster() -> AnyView {
     let hosts = PageData::new(rpc::hosts::hosts);
-    view! {
-        {page_head("Adopt a cluster", ().into_any())}
-        {load(hosts, wizard)}
-    }
-    .boxed()
+    titled_page("Adopt a cluster", load(hosts, wizard))
 }
 
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {

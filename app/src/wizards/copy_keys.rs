@@ -4,9 +4,9 @@ use crate::components::forms::field::{Field, Select};
 use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData};
+use crate::data::Boxed;
 use crate::pages::keys::{KEY_HINT, parse_prefix};
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::pages::{path_data, titled_page};
 use crate::rpc;
 use crate::wizards::{
     empty_prefix_warning, form_footer, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan,
@@ -23,19 +23,17 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn CopyKeys() -> AnyView {
     let (plan, prefix, to) = (plan_signal(), prefix_from_query(), query_param("to"));
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
+    let data = path_data("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::keys::copy_targets().await?))
     });
-    view! {
-        {page_head("Copy keys", ().into_any())}
-        {load(data, move |(from, targets)| {
+    titled_page(
+        "Copy keys",
+        load(data, move |(from, targets)| {
             let form = CopyForm::new(&from.id, prefix, &targets, &to);
             wizard_stages(plan, "Copy", move || form_view(form, &from, &targets, plan))
-        })}
-    }
-    .boxed()
+        }),
+    )
 }
 
 #[derive(Clone, Copy)]

@@ -7,7 +7,7 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::{KEY_HINT, parse_prefix};
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::wizards::{
     empty_prefix_warning, form_footer, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan,
     wizard_stages,
@@ -23,14 +23,13 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn DeleteKeys() -> AnyView {
     let (plan, prefix) = (plan_signal(), prefix_from_query());
-    view! {
-        {page_head("Delete keys by prefix", ().into_any())}
-        {load(load_cluster(), move |cluster| {
+    titled_page(
+        "Delete keys by prefix",
+        load(load_cluster(), move |cluster| {
             let task = Task::new();
             wizard_stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
-        })}
-    }
-    .boxed()
+        }),
+    )
 }
 
 fn delete_request(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<FieldError>> {

@@ -5,7 +5,7 @@ use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::wizards::{
     MIB, form_footer, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_stages,
 };
@@ -24,11 +24,10 @@ use std::str::FromStr;
 #[component]
 pub(crate) fn EditSettings() -> AnyView {
     let (plan, form) = (plan_signal(), SettingsForm::new());
-    view! {
-        {page_head("Change settings", ().into_any())}
-        {load(load_cluster(), move |cluster| wizard_stages(plan, "Change", move || form_view(form, &cluster, plan)))}
-    }
-    .boxed()
+    titled_page(
+        "Change settings",
+        load(load_cluster(), move |cluster| wizard_stages(plan, "Change", move || form_view(form, &cluster, plan))),
+    )
 }
 
 #[derive(Clone, Copy)]

@@ -14,9 +14,9 @@ use crate::components::forms::upload::Upload;
 use crate::components::keyed::keyed;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, memo};
 use crate::pages::keys::file_size_text;
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::pages::{path_data, titled_page};
 use crate::wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -31,19 +31,17 @@ use quorate_domain::{ClusterId, KeyFileId, Problem, ProblemKind};
 #[component]
 pub(crate) fn ImportKeys() -> AnyView {
     let requested = query_param("file").parse::<KeyFileId>().ok();
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
+    let data = path_data("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page.view, rpc::keys::key_files(id).await?))
     });
-    view! {
-        {page_head("Import keys", ().into_any())}
-        {load(data, move |(view, files)| {
+    titled_page(
+        "Import keys",
+        load(data, move |(view, files)| {
             let wizard = ImportWizard::new(&view, files, requested.as_ref());
             wizard_stages(wizard.plan, "Import", move || wizard.form(&view))
-        })}
-    }
-    .boxed()
+        }),
+    )
 }
 
 #[derive(Clone, Copy)]

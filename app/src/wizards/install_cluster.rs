@@ -9,8 +9,8 @@ mod offer;
 mod pickers;
 
 use crate::components::load::load;
-use crate::data::{Boxed, PageData};
-use crate::pages::page_head;
+use crate::data::PageData;
+use crate::pages::titled_page;
 use crate::rpc;
 pub(super) use form::{InstallForm, view};
 use leptos::prelude::*;
@@ -20,11 +20,7 @@ use quorate_domain::hosts::HostSummary;
 #[component]
 pub(crate) fn InstallCluster() -> AnyView {
     let hosts = PageData::new(rpc::hosts::hosts);
-    view! {
-        {page_head("Install a cluster", ().into_any())}
-        {load(hosts, wizard)}
-    }
-    .boxed()
+    titled_page("Install a cluster", load(hosts, wizard))
 }
 
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {

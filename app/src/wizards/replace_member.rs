@@ -6,7 +6,7 @@ use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
-use crate::pages::{not_found_error, page_head, path_param};
+use crate::pages::{not_found_error, path_param, titled_page};
 use crate::wizards::{
     SourceFields, cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, trim_member, wizard_stages,
 };
@@ -29,11 +29,7 @@ pub(crate) fn ReplaceMember() -> AnyView {
             None => problem_page(&not_found_error("member").0),
         }
     };
-    view! {
-        {page_head("Replace a member", ().into_any())}
-        {load(cluster_and_hosts(), wizard)}
-    }
-    .boxed()
+    titled_page("Replace a member", load(cluster_and_hosts(), wizard))
 }
 
 #[derive(Clone, Copy)]

@@ -11,7 +11,8 @@ mod unreachable_hosts;
 
 use super::restore_fields::BumpFields;
 use crate::clock::{Clock, browser_now, sleep};
-use crate::components::display::icon::Icon;
+use crate::components::display::badge::Tone;
+use crate::components::display::note::{Note, text_note};
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::DataTable;
 use crate::components::display::time;
@@ -22,7 +23,7 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::wizards::{form_footer, load_cluster, plan_request, query_param, request_plan, wizard_stages};
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -44,11 +45,10 @@ const INTERVAL_FACTOR: u32 = 3;
 #[component]
 pub(crate) fn RescueCluster() -> AnyView {
     let requested = query_param("snapshot").parse::<SnapshotId>().ok();
-    view! {
-        {page_head("Recover cluster", ().into_any())}
-        {load(load_cluster(), move |view| RecoveryWizard::new(&view, requested.clone()).view())}
-    }
-    .boxed()
+    titled_page(
+        "Recover cluster",
+        load(load_cluster(), move |view| RecoveryWizard::new(&view, requested.clone()).view()),
+    )
 }
 
 #[derive(Clone, Copy)]
@@ -199,8 +199,7 @@ impl RecoveryWizard {
         let inspecting = self.inspect_task.busy;
         let token = self.task.field_error("token");
         let warnings = self.select(|report| report.membership.warnings().collect::<Vec<String>>());
-        let warning_note =
-            |text: String| view! { <div class="note tone-risk">{Icon::Risk.view()}<p>{text}</p></div> }.boxed();
+        let warning_note = |text: String| text_note(Tone::Risk, text);
         let inspected_ago = move || self.inspected_at.get().map(time::ago);
         view! {
             <form class="form wizard" on:submit=submit>
@@ -257,29 +256,21 @@ impl RecoveryWizard {
             Some(message) => {
                 let page = self.cluster.with_value(routes::cluster);
                 view! {
-                    <div class="note tone-info">
-                        {Icon::Info.view()}
-                        <div>
-                            <p class="note-title">"Quorum can be restored without data loss"</p>
-                            <p>{message}"."</p>
-                            <p>"Quorum recovery would discard writes committed by the missing members, so it is \
-                             not allowed while a majority can be restarted."</p>
-                            {link_button(ButtonVariant::Plain, page, "View cluster")}
-                        </div>
-                    </div>
+                    <Note tone=Tone::Info title="Quorum can be restored without data loss">
+                        <p>{message}"."</p>
+                        <p>"Quorum recovery would discard writes committed by the missing members, so it is \
+                         not allowed while a majority can be restarted."</p>
+                        {link_button(ButtonVariant::Plain, page, "View cluster")}
+                    </Note>
                 }
                 .boxed()
             }
             None => view! {
-                <div class="note tone-bad">
-                    {Icon::Bad.view()}
-                    <div>
-                        <p class="note-title">"The reachable members cannot form a quorum"</p>
-                        <p>"If you can repair a failed host with its disk intact, do that instead: no data is \
-                         lost, and this page updates when the host is back. Quorum recovery creates a new \
-                         cluster from the surviving data."</p>
-                    </div>
-                </div>
+                <Note tone=Tone::Bad title="The reachable members cannot form a quorum">
+                    <p>"If you can repair a failed host with its disk intact, do that instead: no data is \
+                     lost, and this page updates when the host is back. Quorum recovery creates a new \
+                     cluster from the surviving data."</p>
+                </Note>
             }
             .boxed(),
         };

@@ -3,14 +3,16 @@
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
+use crate::components::display::badge::Tone;
 use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::forms::field::Field;
 use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
-use crate::pages::{fleet, not_found_error, page_head, path_id};
+use crate::pages::{fleet, not_found_error, path_id, titled_page};
 use crate::rpc;
 use crate::wizards::{form_footer, plan_request, query_param, request_plan, wizard_stages};
 use leptos::prelude::*;
@@ -38,11 +40,7 @@ pub(crate) fn RestoreInPlace() -> AnyView {
             Ok((view, snapshots, requested))
         }
     });
-    view! {
-        {page_head("Restore in place", ().into_any())}
-        {load(data, |(view, snapshots, requested)| wizard(view, snapshots, requested))}
-    }
-    .boxed()
+    titled_page("Restore in place", load(data, |(view, snapshots, requested)| wizard(view, snapshots, requested)))
 }
 
 fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> AnyView {
@@ -105,15 +103,11 @@ impl RestoreForm {
         let token = self.task.field_error("token");
         view! {
             <form class="form wizard" on:submit=submit>
-                <div class="note tone-risk">
-                    {Icon::Risk.view()}
-                    <div>
-                        <p class="note-title">"This restore causes an outage"</p>
-                        <p>{outage}</p>
-                        <p>"Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and \
-                         restart them afterwards. Leases and locks revert to their state in the snapshot."</p>
-                    </div>
-                </div>
+                <Note tone=Tone::Risk title="This restore causes an outage">
+                    <p>{outage}</p>
+                    <p>"Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and \
+                     restart them afterwards. Leases and locks revert to their state in the snapshot."</p>
+                </Note>
                 <section class="panel" aria-label="Snapshot">
                     <h2>{heading}</h2>
                     {self.picker.view(self.task)}

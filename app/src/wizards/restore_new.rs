@@ -5,13 +5,13 @@
 
 use super::install_cluster;
 use super::restore_fields::BumpFields;
-use crate::components::display::icon::Icon;
+use crate::components::display::badge::Tone;
+use crate::components::display::note::text_note;
 use crate::components::display::problem::problem_view;
 use crate::components::display::time;
 use crate::components::load::load;
-use crate::data::{Boxed, PageData};
 use crate::error::AppError;
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::pages::{path_data, titled_page};
 use crate::wizards::{plan_request, wizard_stages};
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -27,16 +27,11 @@ const INSTALL_FIELD_PREFIX: &str = "install.";
 
 #[component]
 pub(crate) fn RestoreNew() -> AnyView {
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
+    let data = path_data("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         Ok((snapshot, rpc::hosts::hosts().await?))
     });
-    view! {
-        {page_head("Restore to a new cluster", ().into_any())}
-        {load(data, |(snapshot, hosts)| wizard(snapshot, hosts))}
-    }
-    .boxed()
+    titled_page("Restore to a new cluster", load(data, |(snapshot, hosts)| wizard(snapshot, hosts)))
 }
 
 fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
@@ -115,7 +110,7 @@ fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
             <p>{format!("The new cluster does not contain data written {}.", snapshot.lost_after())}</p>
-            {original_note.map(|text| view! { <div class="note tone-info">{Icon::Info.view()}<p>{text}</p></div> })}
+            {original_note.map(|text| view! { {text_note(Tone::Info, text)} })}
         </section>
         {bump.view(form.task)}
     }

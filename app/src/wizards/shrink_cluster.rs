@@ -7,7 +7,7 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::format;
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -20,14 +20,13 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn ShrinkCluster() -> AnyView {
     let plan = plan_signal();
-    view! {
-        {page_head("Shrink the cluster", ().into_any())}
-        {load(cluster_and_hosts(), move |(cluster, _)| {
+    titled_page(
+        "Shrink the cluster",
+        load(cluster_and_hosts(), move |(cluster, _)| {
             let (voters, task) = (RwSignal::new(suggested_size(&cluster)), Task::new());
             wizard_stages(plan, "Shrink", move || form_view(&cluster, voters, task, plan))
-        })}
-    }
-    .boxed()
+        }),
+    )
 }
 
 /// Returns the next lower odd number of voters as text, or an empty string if there is none.

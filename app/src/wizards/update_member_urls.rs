@@ -7,7 +7,7 @@ use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
-use crate::pages::{not_found_error, page_head, path_param};
+use crate::pages::{not_found_error, path_param, titled_page};
 use crate::wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::clusters::{ClusterView, MemberView};
@@ -28,11 +28,7 @@ pub(crate) fn UpdateMemberUrls() -> AnyView {
             None => problem_page(&not_found_error("member").0),
         }
     };
-    view! {
-        {page_head("Change member URLs", ().into_any())}
-        {load(cluster_and_hosts(), wizard)}
-    }
-    .boxed()
+    titled_page("Change member URLs", load(cluster_and_hosts(), wizard))
 }
 
 #[derive(Clone, Copy)]

@@ -6,7 +6,7 @@ use crate::components::forms::form::prevent_default;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
-use crate::pages::page_head;
+use crate::pages::titled_page;
 use crate::wizards::install_cluster::known_issues;
 use crate::wizards::{
     SourceFields, form_footer, load_cluster, option, plan_request, plan_signal, query_param, request_plan,
@@ -35,14 +35,13 @@ pub(crate) fn DowngradeCluster() -> AnyView {
 
 fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> AnyView {
     let (plan, linked) = (plan_signal(), query_param("version"));
-    view! {
-        {page_head(heading, ().into_any())}
-        {load(load_cluster(), move |cluster| {
+    titled_page(
+        heading,
+        load(load_cluster(), move |cluster| {
             let form = UpgradeForm::new(kind, &cluster, &linked);
             wizard_stages(plan, run_label, move || form.view(&cluster, plan))
-        })}
-    }
-    .boxed()
+        }),
+    )
 }
 
 /// Returns the known releases in the direction of `kind`, newest first.

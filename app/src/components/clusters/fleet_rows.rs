@@ -60,7 +60,7 @@ fn db_cell(view: &ClusterView) -> Cell {
             let text = format!("{} / {}", format::bytes(value), format::bytes(quota.0));
             Cell::Meter { value, max: quota.0, text }
         }
-        (Some(value), None) => Cell::Number { value, text: format::bytes(value) },
+        (Some(value), None) => Cell::bytes(value),
         (None, _) => Cell::Empty,
     }
 }

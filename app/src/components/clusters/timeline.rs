@@ -48,7 +48,7 @@ fn entry(event: &ClusterEvent) -> AnyView {
 pub(crate) fn timeline_item(tone: Tone, text: AnyView, at: Timestamp) -> AnyView {
     view! {
         <li class="timeline-event">
-            <span class=tone.class()>{tone.icon().view()}</span>
+            <span class=format!("badge {}", tone.class())>{tone.icon().view()}</span>
             <span class="timeline-text">{text}</span>
             <span class="timeline-at">{time::ago(at)}</span>
         </li>

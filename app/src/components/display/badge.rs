@@ -32,12 +32,12 @@ impl Tone {
 
     pub(crate) fn class(self) -> &'static str {
         match self {
-            Self::Ok => "badge tone-ok",
-            Self::Quiet => "badge tone-quiet",
-            Self::Info => "badge tone-info",
-            Self::Busy => "badge tone-busy",
-            Self::Risk => "badge tone-risk",
-            Self::Bad => "badge tone-bad",
+            Self::Ok => "tone-ok",
+            Self::Quiet => "tone-quiet",
+            Self::Info => "tone-info",
+            Self::Busy => "tone-busy",
+            Self::Risk => "tone-risk",
+            Self::Bad => "tone-bad",
         }
     }
 }
@@ -76,5 +76,5 @@ impl From<OperationState> for Tone {
 }
 
 pub(crate) fn badge(tone: Tone, text: String) -> AnyView {
-    view! { <span class=tone.class()>{tone.icon().view()}<span>{text}</span></span> }.boxed()
+    view! { <span class=format!("badge {}", tone.class())>{tone.icon().view()}<span>{text}</span></span> }.boxed()
 }

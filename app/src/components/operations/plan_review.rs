@@ -6,6 +6,7 @@ use super::steps::step_list;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::copy::copy_text;
 use crate::components::display::icon::Icon;
+use crate::components::display::note::{Note, text_note};
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::Field;
@@ -151,25 +152,15 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
 }
 
 fn changed_note() -> AnyView {
-    view! {
-        <div class="note tone-risk">
-            {Icon::Risk.view()}
-            <p>"The operation did not start because the plan has changed. Review the updated plan."</p>
-        </div>
-    }
-    .boxed()
+    text_note(Tone::Risk, "The operation did not start because the plan has changed. Review the updated plan.")
 }
 
 fn approval_fields(reason: RwSignal<String>, task: Task) -> AnyView {
     view! {
-        <div class="note tone-info">
-            {Icon::Info.view()}
-            <div>
-                <p class="note-title">"Approval required"</p>
-                <p>"The two-person rule applies to this cluster. The operation starts when another authorized \
-                 user approves this plan. The request expires after 24 hours."</p>
-            </div>
-        </div>
+        <Note tone=Tone::Info title="Approval required">
+            <p>"The two-person rule applies to this cluster. The operation starts when another authorized \
+             user approves this plan. The request expires after 24 hours."</p>
+        </Note>
         <Field label="Reason" name="reason" value=reason error=task.field_error("reason") hint="Shown to the approver"/>
     }
     .boxed()

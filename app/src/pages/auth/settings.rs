@@ -24,7 +24,8 @@ use leptos_router::hooks::use_location;
 use quorate_domain::auth::serving::{ServedCertificate, ServingInfo};
 use quorate_domain::auth::users::LoginStep;
 
-pub(crate) fn tabs() -> AnyView {
+/// The heading and tabs that all Settings pages share.
+pub(crate) fn header() -> AnyView {
     let (path, session) = (use_location().pathname, Session::get());
     let tab = move |href: &'static str, label: &'static str| {
         let aria_current = move || path.with(|path| path == href).then_some("page");
@@ -34,6 +35,7 @@ pub(crate) fn tabs() -> AnyView {
         routes::SETTINGS_PAGES.into_iter().filter(|(.., action)| action.is_none_or(|action| session.can(action)));
     let tabs = permitted.map(|(href, label, _)| tab(href, label)).collect_view();
     view! {
+        {page_head("Settings", ().into_any())}
         <nav aria-label="Settings"><ul class="tabs">
             {tabs}
         </ul></nav>
@@ -47,8 +49,7 @@ pub(crate) fn Account() -> AnyView {
     let sessions = PageData::new(rpc::account::own_sessions);
     let reload = Callback::new(move |()| sessions.refetch());
     view! {
-        {page_head("Settings", ().into_any())}
-        {tabs()}
+        {header()}
         {password_panel(reload)}
         {second_factor::panel()}
         <section class="panel" aria-label="Your sessions">

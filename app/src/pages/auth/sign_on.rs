@@ -13,7 +13,6 @@ use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
 use crate::error::AppError;
 use crate::pages::auth::settings;
-use crate::pages::page_head;
 use crate::rpc;
 use crate::session::SecretInput;
 use leptos::prelude::*;
@@ -37,8 +36,7 @@ pub(crate) fn SignOn() -> AnyView {
     let data = PageData::new(rpc::oidc::single_sign_on);
     let reload = Callback::new(move |()| data.refetch());
     view! {
-        {page_head("Settings", ().into_any())}
-        {settings::tabs()}
+        {settings::header()}
         <section class="panel panel-narrow" aria-label="Single sign-on">
             <h2>"Single sign-on"</h2>
             <p>{INTRO}</p>

@@ -16,7 +16,6 @@ use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
 use crate::format;
 use crate::pages::auth::settings;
-use crate::pages::page_head;
 use crate::rpc::tokens::TokensPage;
 use crate::rpc::{self};
 use crate::session::Session;
@@ -98,8 +97,7 @@ pub(crate) fn Tokens() -> AnyView {
     let data = PageData::new(rpc::tokens::tokens);
     let reload = Callback::new(move |()| data.refetch());
     view! {
-        {page_head("Settings", ().into_any())}
-        {settings::tabs()}
+        {settings::header()}
         {load(data, move |page: TokensPage| {
             let choices = create::TokenFormOptions { clusters: page.clusters.clone(), service_users: page.service_users.clone() };
             view! {

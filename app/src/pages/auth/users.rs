@@ -18,7 +18,6 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
 use crate::pages::auth::settings;
-use crate::pages::page_head;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::auth::users::{OneTimeCode, UserState, UserSummary};
@@ -90,8 +89,7 @@ pub(crate) fn Users() -> AnyView {
     let reload = Callback::new(move |()| data.refetch());
     let invite_link = RwSignal::new(None::<InviteLink>);
     view! {
-        {page_head("Settings", ().into_any())}
-        {settings::tabs()}
+        {settings::header()}
         {load(data, move |page: rpc::users::UsersPage| view! {
             {list(page.users, reload, invite_link)}
             <section class="panel" aria-label="Active sessions">

@@ -8,6 +8,7 @@ use super::{drills, schedules, status_list, vaults};
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::icon::Icon;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant, close_button, open_button};
 use crate::components::forms::field::Select;
@@ -44,7 +45,7 @@ pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_
         {status_panel(cluster, list, vaults)}
         {schedules::panel(cluster, schedules, vaults, reload_health)}
         <section class="panel" aria-label="Snapshots">
-            <div class="panel-head"><h2>"Snapshots"</h2><div class="page-actions">{upload}</div></div>
+            {panel_head("Snapshots", upload)}
             {list.view(vaults, false)}
         </section>
         {upload_dialog(uploading, UploadTarget::Fixed(cluster.clone()), vaults, Callback::new(move |snapshot| list.upsert(snapshot)))}
@@ -96,10 +97,7 @@ fn status_panel(cluster: &ClusterId, list: SnapshotList, vaults: RwSignal<Vec<Va
     let can_take = Session::get().can_in(Some(cluster), Action::TakeSnapshots);
     view! {
         <section class="panel" aria-label="Backups">
-            <div class="panel-head">
-                <h2>"Backups"</h2>
-                <div class="page-actions">{can_take.then(|| take_snapshot_button(id, list, vaults))}</div>
-            </div>
+            {panel_head("Backups", can_take.then(|| take_snapshot_button(id, list, vaults)))}
             {move || messages.with(|messages| messages.as_ref().map(|messages| status_list(messages)))}
             <ProblemBox problem=cancel_task.problem/>
             {keyed(

@@ -10,6 +10,7 @@ use super::{cron, status_list};
 use crate::clock::Clock;
 use crate::components::display::copy::CopyBox;
 use crate::components::display::empty::empty_state;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Column, DataTable};
 use crate::components::display::time;
@@ -23,7 +24,6 @@ use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::Live;
 use crate::pages::auth::settings;
-use crate::pages::page_head;
 use crate::routes;
 use crate::rpc::console::ConsoleBackupsPage;
 use crate::rpc::{self};
@@ -78,10 +78,7 @@ pub(super) fn panel(page: ConsoleBackupsPage) -> AnyView {
     let state = LiveConsoleBackups::new(page.backups);
     view! {
         <section class="panel" aria-label="Console backups">
-            <div class="panel-head">
-                <h2>"Console backups"</h2>
-                <div class="page-actions">{link_button(ButtonVariant::Plain, routes::CONSOLE_BACKUPS, "View console backups")}</div>
-            </div>
+            {panel_head("Console backups", link_button(ButtonVariant::Plain, routes::CONSOLE_BACKUPS, "View console backups"))}
             {state.status_view()}
         </section>
     }
@@ -93,8 +90,7 @@ pub(super) fn panel(page: ConsoleBackupsPage) -> AnyView {
 pub(crate) fn ConsoleBackupsPage() -> AnyView {
     let data = PageData::new(rpc::console::console_backups);
     view! {
-        {page_head("Settings", ().into_any())}
-        {settings::tabs()}
+        {settings::header()}
         {load(data, content)}
     }
     .boxed()
@@ -108,7 +104,7 @@ fn content(page: ConsoleBackupsPage) -> AnyView {
     let backup_button = can_manage.then(|| back_up_now_button(state));
     view! {
         <section class="panel" aria-label="Console backups">
-            <div class="panel-head"><h2>"Console backups"</h2><div class="page-actions">{backup_button}</div></div>
+            {panel_head("Console backups", backup_button)}
             {state.status_view()}
             {restored_note(state)}
             <p class="muted">

@@ -12,7 +12,7 @@ use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::session::Session;
-use crate::{format, routes, rpc};
+use crate::{routes, rpc};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState, Vault};
 use quorate_domain::clusters::live::LiveMessage;
@@ -98,7 +98,7 @@ fn row(snapshot: &Snapshot, vaults: Option<&[Vault]>, buttons: Cell) -> Row {
     let protected = snapshot.protected.then(|| "protected".to_owned());
     let note = source.into_iter().chain(protected).collect::<Vec<_>>().join(", ");
     let number = |value: Option<u64>| value.map_or(Cell::Empty, Cell::count);
-    let size = Cell::Number { value: snapshot.bytes.0, text: format::bytes(snapshot.bytes.0) };
+    let size = Cell::bytes(snapshot.bytes.0);
     let mut cells = vec![
         Cell::LinkNote { href: routes::snapshot(&snapshot.id), text: snapshot.name.clone(), note },
         Cell::Ago(snapshot.at),

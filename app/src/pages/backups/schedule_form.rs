@@ -5,7 +5,8 @@
 
 use super::cron;
 use super::drill_host::DrillHostSelect;
-use crate::components::display::icon::Icon;
+use crate::components::display::badge::Tone;
+use crate::components::display::note::text_note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{CheckBox, Field, Select};
@@ -224,14 +225,11 @@ fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, 
     });
     let note = move || {
         drills_blocked.get().then(|| {
-            view! {
-                <div class="note tone-risk">
-                    {Icon::Risk.view()}
-                    <p>"This storage is encrypted and has no age identity. Restore drills do not run until you \
-                     add one."</p>
-                </div>
-            }
-            .boxed()
+            text_note(
+                Tone::Risk,
+                "This storage is encrypted and has no age identity. Restore drills do not run until you \
+                     add one.",
+            )
         })
     };
     view! { <div role="status">{move || note()}</div> }.boxed()

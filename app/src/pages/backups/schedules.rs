@@ -5,6 +5,7 @@ use super::cron;
 use super::schedule_form::{self, EditedSchedule};
 use crate::components::display::badge::Tone;
 use crate::components::display::empty::empty_state;
+use crate::components::display::panel::panel_head;
 use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
 use crate::components::forms::button::Button;
 use crate::components::forms::confirm::ConfirmDialog;
@@ -128,7 +129,7 @@ pub(crate) fn panel(
     });
     view! {
         <section class="panel" aria-label="Schedules">
-            <div class="panel-head"><h2>"Schedules"</h2><div class="page-actions">{add}</div></div>
+            {panel_head("Schedules", add)}
             {move || table()}
         </section>
         {schedule_form::dialog(cluster, vaults, editing, on_saved)}

@@ -9,10 +9,10 @@ use super::drills;
 use super::list::state_cell;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::load::load;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
-use crate::pages::{not_found_error, path_id, tab_title};
+use crate::pages::{path_data, tab_title};
 use crate::session::Session;
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -24,8 +24,7 @@ use quorate_domain::{Action, SnapshotId};
 
 #[component]
 pub(crate) fn SnapshotPage() -> AnyView {
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
+    let data = path_data("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         let drills = rpc::opened_snapshots::drills(snapshot.cluster.clone()).await?;
         Ok((snapshot, rpc::vaults::vaults().await?, drills))

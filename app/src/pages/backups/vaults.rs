@@ -4,7 +4,8 @@
 
 use super::vault_form::{self, EditedVault};
 use crate::components::display::badge::Tone;
-use crate::components::display::icon::Icon;
+use crate::components::display::note::text_note;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -51,7 +52,7 @@ fn used_cell(vault: &Vault) -> Cell {
             let text = format!("{} of {}", format::bytes(used), format::bytes(budget.0));
             Cell::Meter { value: used, max: budget.0, text }
         }
-        None => Cell::Number { value: used, text: format::bytes(used) },
+        None => Cell::bytes(used),
     }
 }
 
@@ -140,12 +141,9 @@ pub(super) fn panel(vaults: RwSignal<Vec<Vault>>) -> AnyView {
     });
     view! {
         <section class="panel" aria-label="Backup storage">
-            <div class="panel-head"><h2>"Backup storage"</h2><div class="page-actions">{add}</div></div>
-            <div class="note tone-info">
-                {Icon::Info.view()}
-                <p>"A snapshot contains every key, password and certificate stored in its cluster. Restrict \
-                 access to backup storage as strictly as access to the clusters, or encrypt it."</p>
-            </div>
+            {panel_head("Backup storage", add)}
+            {text_note(Tone::Info, "A snapshot contains every key, password and certificate stored in its cluster. Restrict \
+                 access to backup storage as strictly as access to the clusters, or encrypt it.")}
             <ProblemBox problem=task.problem/>
             <DataTable caption="Backup storage" columns=&COLUMNS rows=rows on_action=on_action/>
         </section>

@@ -5,7 +5,7 @@
 
 use super::tab_page;
 use crate::components::display::badge::{Tone, badge};
-use crate::components::display::icon::Icon;
+use crate::components::display::note::text_note;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::{Field, Select, select_options};
@@ -219,13 +219,7 @@ fn status_text(link: StreamState, total: usize, matching: usize, received_while_
 }
 
 fn problem_note(member: &str, reason: &str) -> AnyView {
-    view! {
-        <div class="note tone-risk">
-            {Icon::Risk.view()}
-            <p>{format!("{member}: {reason}")}</p>
-        </div>
-    }
-    .boxed()
+    text_note(Tone::Risk, format!("{member}: {reason}"))
 }
 
 fn line_view(entry: &LogEntry, view: &ClusterSignal) -> AnyView {

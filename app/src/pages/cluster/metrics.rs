@@ -1,6 +1,6 @@
 //! The Metrics tab. `public/charts.js` draws the charts from the JSON in the `<metric-charts>` element.
 
-use super::{cluster_header, cluster_not_found, seed_cluster};
+use super::cluster_tab;
 use crate::clock::sleep;
 use crate::components::clusters::timeline::timeline_item;
 use crate::components::display::badge::Tone;
@@ -40,15 +40,7 @@ pub(crate) fn Metrics() -> AnyView {
         let range = RANGES.iter().find(|(_, name, _)| *name == range).map_or(MetricRange::Hour, |entry| entry.0);
         Ok((rpc::clusters::cluster(id.clone()).await?, range, rpc::fleet::cluster_charts(id, range).await?))
     });
-    load(data, |(page, range, charts)| {
-        let id = page.view.id.clone();
-        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
-        view! {
-            {cluster_header(view)}
-            {content(id, range, charts)}
-        }
-        .boxed()
-    })
+    load(data, |(page, range, charts)| cluster_tab(page, |id, _| content(id, range, charts)))
 }
 
 fn content(id: ClusterId, range: MetricRange, charts: Charts) -> AnyView {

@@ -14,7 +14,6 @@ use crate::data::{Boxed, PageData};
 use crate::pages::auth::settings;
 use crate::pages::hosts::add_hosts::key_box;
 use crate::pages::hosts::host_cas;
-use crate::pages::page_head;
 use crate::session::{SecretInput, Session};
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -28,8 +27,7 @@ pub(crate) fn SshKeys() -> AnyView {
     let reload = Callback::new(move |()| others.refetch());
     let can_manage = Session::get().can(Action::ManageHosts);
     view! {
-        {page_head("Settings", ().into_any())}
-        {settings::tabs()}
+        {settings::header()}
         <section class="panel" aria-label="SSH key">
             <h2>"Console SSH key"</h2>
             <p>"Run this command on each host as the SSH user that the console will use:"</p>

@@ -18,8 +18,8 @@ use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_diffe
 use crate::components::keys::snapshot_opener::open_and_wait;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::data::{Boxed, memo};
+use crate::pages::{path_data, titled_page};
 use crate::session::Session;
 use crate::wizards::prefix_from_query;
 use crate::{format, routes, rpc};
@@ -67,24 +67,29 @@ impl CompareSource {
 #[component]
 pub(crate) fn CompareKeys() -> AnyView {
     let prefix = prefix_from_query();
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
+    let data = path_data("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id).await?;
         let clusters = rpc::clusters::fleet().await?;
         Ok((page.view, clusters.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>()))
     });
-    view! {
-        {page_head("Compare keys", ().into_any())}
-        {load(data, move |(source, clusters)| {
-            let default_target = clusters.iter().find(|(id, _)| *id != source.id).map_or(&source.id, |(id, _)| id).to_string();
+    titled_page(
+        "Compare keys",
+        load(data, move |(source, clusters)| {
+            let default_target =
+                clusters.iter().find(|(id, _)| *id != source.id).map_or(&source.id, |(id, _)| id).to_string();
             let others = clusters.into_iter().map(|(id, name)| {
                 let label = if id == source.id { format!("{name} (this cluster, at another revision)") } else { name };
                 (id.to_string(), label)
             });
-            CompareState::new(CompareSource::Cluster(source.id.clone(), source.name), prefix, default_target, others.collect()).view()
-        })}
-    }
-    .boxed()
+            CompareState::new(
+                CompareSource::Cluster(source.id.clone(), source.name),
+                prefix,
+                default_target,
+                others.collect(),
+            )
+            .view()
+        }),
+    )
 }
 
 #[derive(Clone, Copy)]

@@ -4,8 +4,7 @@
 use super::compare::{CompareSource, CompareState};
 use crate::components::keys::snapshot_opener::SnapshotOpener;
 use crate::components::load::load;
-use crate::data::{Boxed, PageData};
-use crate::pages::{not_found_error, page_head, path_id};
+use crate::pages::{path_data, titled_page};
 use crate::rpc;
 use crate::wizards::prefix_from_query;
 use leptos::prelude::*;
@@ -15,18 +14,16 @@ use quorate_domain::{ClusterId, SnapshotId};
 #[component]
 pub(crate) fn CompareSnapshot() -> AnyView {
     let prefix = prefix_from_query();
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
+    let data = path_data("snapshot", |id: SnapshotId| async move {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         let clusters = rpc::clusters::fleet().await?.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>();
         let others = rpc::snapshots::list_snapshots(snapshot.cluster.clone(), Some(SnapshotState::Good), None).await?;
         Ok((snapshot, clusters, others))
     });
-    view! {
-        {page_head("Compare keys", ().into_any())}
-        {load(data, move |(snapshot, clusters, others)| page(&snapshot, prefix, choices(&snapshot, clusters, &others)))}
-    }
-    .boxed()
+    titled_page(
+        "Compare keys",
+        load(data, move |(snapshot, clusters, others)| page(&snapshot, prefix, choices(&snapshot, clusters, &others))),
+    )
 }
 
 /// The comparison targets: the snapshot's own cluster, then other clusters, then other snapshots, newest first.

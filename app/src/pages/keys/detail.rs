@@ -19,7 +19,7 @@ mod value;
 
 use super::browser::KeyBrowser;
 use crate::components::display::badge::{Tone, badge};
-use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant, open_button};
 use crate::components::task::Task;
@@ -88,13 +88,9 @@ fn no_read_permission(selected: SelectedKey) -> AnyView {
             .to_owned()
     };
     view! {
-        <div class="note tone-info">
-            {Icon::Info.view()}
-            <div>
-                <p class="note-title">"No permission to read this value"</p>
-                <p>{explanation}</p>
-            </div>
-        </div>
+        <Note tone=Tone::Info title="No permission to read this value">
+            <p>{explanation}</p>
+        </Note>
         <ProblemBox problem=selected.task.problem/>
         {selected.may(Action::DeleteKeys).then(|| actions(selected))}
     }

@@ -19,9 +19,9 @@ use crate::components::forms::form::prevent_default;
 use crate::components::keyed::keyed;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
-use crate::pages::cluster::{cluster_header, cluster_not_found, seed_cluster};
-use crate::pages::{not_found_error, path_id};
+use crate::data::{Boxed, memo};
+use crate::pages::cluster::cluster_tab;
+use crate::pages::path_data;
 use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -35,20 +35,11 @@ const MAX_TTL: i64 = 9_000_000_000;
 
 #[component]
 pub(crate) fn Leases() -> AnyView {
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: ClusterId = id.parse().map_err(|_| not_found_error("cluster"))?;
+    let data = path_data("cluster", |id: ClusterId| async move {
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page, rpc::keys::leases(id, None).await))
     });
-    load(data, |(page, leases)| {
-        let id = page.view.id.clone();
-        let Some(view) = seed_cluster(page) else { return cluster_not_found() };
-        view! {
-            {cluster_header(view)}
-            {panel(id, leases.map_err(|error| error.0))}
-        }
-        .boxed()
-    })
+    load(data, |(page, leases)| cluster_tab(page, |id, _| panel(id, leases.map_err(|error| error.0))))
 }
 
 fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView {

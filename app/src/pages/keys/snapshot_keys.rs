@@ -5,24 +5,25 @@ use super::browser;
 use super::browser::KeyBrowser;
 use super::browser_view::browser_view;
 use super::location::BrowserLocation;
-use crate::components::display::icon::Icon;
+use crate::components::display::badge::Tone;
+use crate::components::display::note::Note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
 use crate::components::keys::snapshot_opener::SnapshotOpener;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData};
+use crate::data::Boxed;
 use crate::error::AppError;
 use crate::navigate::Navigator;
-use crate::pages::{not_found_error, path_id, tab_title};
+use crate::pages::{path_data, tab_title};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::hooks::use_location;
+use quorate_domain::Problem;
 use quorate_domain::backups::snapshots::{OpenedSnapshot, Snapshot};
 use quorate_domain::keys::{Key, KeyPage};
-use quorate_domain::{Problem, SnapshotId};
 
 /// The opened snapshot and its first page of keys.
 type LoadedSnapshot = (OpenedSnapshot, Result<KeyPage, Problem>);
@@ -30,10 +31,7 @@ type LoadedSnapshot = (OpenedSnapshot, Result<KeyPage, Problem>);
 #[component]
 pub(crate) fn SnapshotKeys() -> AnyView {
     let location = use_location().search.with_untracked(|query| BrowserLocation::parse(query.trim_start_matches('?')));
-    let data = PageData::keyed(path_id(), |id| async move {
-        let id: SnapshotId = id.parse().map_err(|_| not_found_error("snapshot"))?;
-        rpc::snapshots::snapshot(id).await
-    });
+    let data = path_data("snapshot", rpc::snapshots::snapshot);
     load(data, move |snapshot| page(&snapshot, location.clone()))
 }
 
@@ -107,27 +105,19 @@ fn banner(opened: &OpenedSnapshot, closed: RwSignal<bool>, reopen: Callback<()>)
     let content = move || {
         if closed.get() {
             view! {
-                <div class="note tone-risk">
-                    {Icon::Risk.view()}
-                    <div>
-                        <p class="note-title">"Snapshot closed"</p>
-                        <p>"A user closed the snapshot, or the console restarted. Reopen it to continue browsing."</p>
-                        <Button label="Reopen snapshot" on_press=reopen/>
-                    </div>
-                </div>
+                <Note tone=Tone::Risk title="Snapshot closed">
+                    <p>"A user closed the snapshot, or the console restarted. Reopen it to continue browsing."</p>
+                    <Button label="Reopen snapshot" on_press=reopen/>
+                </Note>
             }
             .boxed()
         } else {
             view! {
-                <div class="note tone-info">
-                    {Icon::Info.view()}
-                    <div>
-                        <p class="note-title">"You are viewing a snapshot, not the live cluster"</p>
-                        <p>"The keys are read-only. The snapshot closes ten minutes after you leave this page."</p>
-                        <Button label="Close snapshot" busy=task.busy on_press=close/>
-                        <ProblemBox problem=task.problem/>
-                    </div>
-                </div>
+                <Note tone=Tone::Info title="You are viewing a snapshot, not the live cluster">
+                    <p>"The keys are read-only. The snapshot closes ten minutes after you leave this page."</p>
+                    <Button label="Close snapshot" busy=task.busy on_press=close/>
+                    <ProblemBox problem=task.problem/>
+                </Note>
             }
             .boxed()
         }

@@ -7,6 +7,7 @@ use crate::clock::Clock;
 use crate::components::display::badge::{Tone, badge};
 use crate::components::display::copy::copy_text;
 use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::time;
 use crate::components::forms::button::{Button, ButtonVariant, link_button};
@@ -174,37 +175,25 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
                 </div>
             }.boxed()),
             OperationState::Stuck => Some(view! {
-                <div class="note tone-bad" role="alert">
-                    {Icon::Bad.view()}
-                    <div>
-                        <p class="note-title">{if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }}</p>
-                        <p>"The operation is paused until you choose an action. The step's output is below."</p>
-                    </div>
-                </div>
+                <Note tone=Tone::Bad title={if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }} role="alert">
+                    <p>"The operation is paused until you choose an action. The step's output is below."</p>
+                </Note>
             }.boxed()),
             OperationState::Done if is_key_operation => {
                 let link = cluster.map(|id| link_button(ButtonVariant::Primary, routes::cluster_keys(&id), "View keys"));
                 Some(view! {
-                    <div class="note tone-ok">
-                        {Icon::Ok.view()}
-                        <div>
-                            <p class="note-title">"Done"</p>
-                            <p>"The last line of each step's output shows the number of keys. The previous values \
-                             are kept in the cluster's saved files for 7 days."</p>
-                            {link}
-                        </div>
-                    </div>
+                    <Note tone=Tone::Ok title="Done">
+                        <p>"The last line of each step's output shows the number of keys. The previous values \
+                         are kept in the cluster's saved files for 7 days."</p>
+                        {link}
+                    </Note>
                 }.boxed())
             }
             OperationState::Done if keys.is_some() => Some(view! {
-                <div class="note tone-ok">
-                    {Icon::Ok.view()}
-                    <div>
-                        <p class="note-title">"Done"</p>
-                        <p>"Each step's output shows the result for each host."</p>
-                        {link_button(ButtonVariant::Primary, routes::SSH_KEY, "View SSH keys")}
-                    </div>
-                </div>
+                <Note tone=Tone::Ok title="Done">
+                    <p>"Each step's output shows the result for each host."</p>
+                    {link_button(ButtonVariant::Primary, routes::SSH_KEY, "View SSH keys")}
+                </Note>
                 {keys.map(|keys| load(keys, |keys| previous_key_notice(&keys)))}
             }.boxed()),
             OperationState::Done => {

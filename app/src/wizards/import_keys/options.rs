@@ -1,6 +1,7 @@
 //! The parsing options of an upload, and the report on how a file was parsed.
 
-use crate::components::display::icon::Icon;
+use crate::components::display::badge::Tone;
+use crate::components::display::note::Note;
 use crate::components::forms::field::{CheckBox, Select};
 use crate::data::Boxed;
 use crate::wizards::option;
@@ -61,13 +62,9 @@ pub(super) fn report(report: &ParseReport) -> AnyView {
     let warnings = (!report.warnings.is_empty()).then(|| {
         let items = report.warnings.iter().map(|warning| view! { <li>{warning.message.clone()}</li> }).collect_view();
         view! {
-            <div class="note tone-risk" role="group" aria-label="Warnings">
-                {Icon::Risk.view()}
-                <div>
-                    <p class="note-title">"Check the preview before you import"</p>
-                    <ul class="import-problems">{items}</ul>
-                </div>
-            </div>
+            <Note tone=Tone::Risk title="Check the preview before you import" role="group" label="Warnings">
+                <ul class="import-problems">{items}</ul>
+            </Note>
         }
     });
     view! {

@@ -6,7 +6,7 @@
 use super::ImportWizard;
 use crate::components::display::badge::Tone;
 use crate::components::display::empty::empty_state;
-use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::keyed::keyed;
@@ -230,13 +230,9 @@ fn problem_list(problems: &[(JsonU64, String)]) -> AnyView {
         .map(|(line, reason)| view! { <li>{format!("Line {}: {reason}", line.0)}</li> }.boxed())
         .collect_view();
     view! {
-        <div class="note tone-bad" role="group" aria-label="Problems">
-            {Icon::Bad.view()}
-            <div>
-                <p class="note-title">"These lines cannot be imported. Fix or remove them, then upload the file again."</p>
-                <ul class="import-problems">{lines}</ul>
-            </div>
-        </div>
+        <Note tone=Tone::Bad title="These lines cannot be imported. Fix or remove them, then upload the file again." role="group" label="Problems">
+            <ul class="import-problems">{lines}</ul>
+        </Note>
     }
     .boxed()
 }

@@ -42,7 +42,7 @@ fn row(member: &Survivor, quorum_lost: bool) -> Row {
             number(data.and_then(SurvivingData::committed)),
             number(data.and_then(|data| data.consistent_index)),
             number(data.and_then(|data| data.revision)),
-            data.map_or(Cell::Empty, |r| Cell::Number { value: r.bytes.0, text: format::bytes(r.bytes.0) }),
+            data.map_or(Cell::Empty, |r| Cell::bytes(r.bytes.0)),
         ],
     }
 }

@@ -85,6 +85,11 @@ impl Cell {
         Self::Number { value, text: crate::format::count(value) }
     }
 
+    /// A size displayed with its unit.
+    pub(crate) fn bytes(value: u64) -> Self {
+        Self::Number { value, text: crate::format::bytes(value) }
+    }
+
     /// Returns a text cell, or `Empty` if the text is empty.
     pub(crate) fn text_or_dash(text: impl Into<String>) -> Self {
         let text = text.into();

@@ -52,11 +52,7 @@ pub(super) fn row(backup: &ConsoleBackup, vaults: &[Vault]) -> Row {
         (None, Some(_)) => Cell::Empty,
         (None, None) => Cell::Muted("command line".into()),
     };
-    let size = if backup.state == SnapshotState::Good {
-        Cell::Number { value: backup.bytes.0, text: format::bytes(backup.bytes.0) }
-    } else {
-        Cell::Empty
-    };
+    let size = if backup.state == SnapshotState::Good { Cell::bytes(backup.bytes.0) } else { Cell::Empty };
     Row {
         key: backup.id.to_string(),
         cells: vec![

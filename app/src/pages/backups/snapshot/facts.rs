@@ -1,10 +1,10 @@
 //! The details and verification panels of a snapshot. Unknown values are shown as unknown.
 
 use super::super::list::origin_cell;
+use crate::components::display::badge::Tone;
 use crate::components::display::facts::fact_list;
-use crate::components::display::icon::Icon;
+use crate::components::display::note::text_note;
 use crate::components::display::table::Cell;
-use crate::data::Boxed;
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};
@@ -90,14 +90,9 @@ pub(super) fn verification(snapshot: &Snapshot) -> AnyView {
         ("Live keys", content.map_or(Cell::Muted("not verified yet".into()), |c| Cell::count(c.keys.0))),
         ("Key checksum", content.map_or(Cell::Empty, |c| id(&c.digest))),
     ];
-    let problem = (!snapshot.problem.is_empty()).then(|| {
-        let (class, icon) =
-            if snapshot.is_good() { ("note tone-risk", Icon::Risk) } else { ("note tone-bad", Icon::Bad) };
-        view! { <div class=class>{icon.view()}<p>{snapshot.problem.clone()}</p></div> }.boxed()
-    });
-    let caveats = caveats(snapshot)
-        .map(|text| view! { <div class="note tone-risk">{Icon::Risk.view()}<p>{text}</p></div> }.boxed())
-        .collect_view();
+    let problem = (!snapshot.problem.is_empty())
+        .then(|| text_note(if snapshot.is_good() { Tone::Risk } else { Tone::Bad }, snapshot.problem.clone()));
+    let caveats = caveats(snapshot).map(|text| text_note(Tone::Risk, text)).collect_view();
     view! {
         {problem}
         {caveats}

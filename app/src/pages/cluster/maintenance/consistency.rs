@@ -2,6 +2,7 @@
 
 use super::{has_alarm, start_button};
 use crate::components::display::badge::{Tone, badge};
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row};
 use crate::components::forms::button::{Button, ButtonVariant};
@@ -39,10 +40,7 @@ pub(super) fn panel(view: ClusterSignal) -> AnyView {
     };
     view! {
         <section class="panel" aria-label="Consistency">
-            <div class="panel-head">
-                <h2>"Consistency"</h2>
-                <div class="page-actions"><Button label="Check consistency" busy=task.busy on_press=check/></div>
-            </div>
+            {panel_head("Consistency", view! { <Button label="Check consistency" busy=task.busy on_press=check/> })}
             <ProblemBox problem=task.problem/>
             <div role="status">{move || report.with(|report| result(report.as_ref()))}</div>
             {move || repairable.get().then(&repair)}

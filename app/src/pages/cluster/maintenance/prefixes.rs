@@ -1,6 +1,7 @@
 //! The largest and the most written prefixes.
 
 use super::has_alarm;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row};
 use crate::components::forms::button::Button;
@@ -47,10 +48,7 @@ pub(super) fn panel(view: &ClusterSignal) -> AnyView {
     };
     view! {
         <section class="panel" aria-label="Prefixes">
-            <div class="panel-head">
-                <h2>"Prefixes"</h2>
-                <div class="page-actions"><Button label="Scan keys" busy=task.busy on_press=scan/></div>
-            </div>
+            {panel_head("Prefixes", view! { <Button label="Scan keys" busy=task.busy on_press=scan/> })}
             <ProblemBox problem=task.problem/>
             <p class="muted" role="status">{move || usage.with(|usage| summary(usage.as_ref()))}</p>
             {move || has_keys.get().then(&tables)}
@@ -82,7 +80,7 @@ fn row(id: &ClusterId, usage: &PrefixUsage) -> Row {
     let cells = vec![
         Cell::Link { href: format!("{}?{}", routes::cluster_keys(id), open.join("&")), text },
         Cell::count(usage.keys.0),
-        Cell::Number { value: usage.bytes.0, text: format::bytes(usage.bytes.0) },
+        Cell::bytes(usage.bytes.0),
         Cell::count(usage.writes.0),
     ];
     // A leading character keeps the key nonempty.

@@ -3,6 +3,7 @@
 use super::super::security::Fetched;
 use super::parse_number;
 use crate::components::display::facts::fact_list;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::Cell;
 use crate::components::forms::button::open_button;
@@ -49,10 +50,7 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
     };
     view! {
         <section class="panel" aria-label="Scheduled defragmentation">
-            <div class="panel-head">
-                <h2>"Scheduled defragmentation"</h2>
-                <div class="page-actions">{move || buttons()}</div>
-            </div>
+            {panel_head("Scheduled defragmentation", move || buttons())}
             <ProblemBox problem=stored.task.problem/>
             {move || stored.value.get().map(facts)}
             {move || warning()}

@@ -91,7 +91,6 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
     // Hide the last status of an unreachable member, because it would look current.
     if let Some(status) = member.status.as_ref().filter(|_| !member.poll_failed()) {
         let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);
-        let bytes = |value| Cell::Number { value, text: format::bytes(value) };
         let percent = fragmentation(size, in_use);
         let against_quota = match view.quota {
             Some(quota) => {
@@ -101,7 +100,7 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
             None => Cell::Number { value: size, text: format!("{} / unknown", format::bytes(size)) },
         };
         let share = Cell::Number { value: percent.into(), text: format!("{percent}%") };
-        cells.extend([against_quota, bytes(in_use), bytes(size.saturating_sub(in_use)), share]);
+        cells.extend([against_quota, Cell::bytes(in_use), Cell::bytes(size.saturating_sub(in_use)), share]);
     }
     cells.resize(COLUMNS.len() - 1, Cell::Empty);
     let possible = operator && member.is_healthy() && member.role != MemberRole::Learner;

@@ -4,6 +4,7 @@ use super::certificates::{date, status_cell};
 use super::{Fetched, confirm_deletion};
 use crate::clock::Clock;
 use crate::components::display::facts::fact_list;
+use crate::components::display::panel::panel_head;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
 use crate::components::forms::button::{Button, ButtonVariant, link_button, open_button};
@@ -47,10 +48,7 @@ pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, on_import: Ca
     let summary = move || pki.value.with(|stored| stored.as_ref().map(|stored| summary(stored, tls.get())));
     view! {
         <section class="panel" aria-label="Certificate authority">
-            <div class="panel-head">
-                <h2>"Certificate authority"</h2>
-                <div class="page-actions">{actions}</div>
-            </div>
+            {panel_head("Certificate authority", actions)}
             <ProblemBox problem=pki.task.problem/>
             {move || summary()}
             {admin.then(|| renewal_switch(pki))}

@@ -1,5 +1,6 @@
 //! The certificates that members serve and the console uses, with their expiry.
 
+use crate::components::display::note::text_note;
 use super::Fetched;
 use crate::clock::Clock;
 use crate::components::display::badge::Tone;
@@ -59,8 +60,8 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
                 </div>
             </div>
             <ProblemBox problem=served.task.problem/>
-            {move || unencrypted().map(|text| note(Tone::Risk, text.to_owned()))}
-            {move || warning.get().map(|(tone, text)| note(tone, text))}
+            {move || unencrypted().map(|text| text_note(Tone::Risk, text))}
+            {move || warning.get().map(|(tone, text)| text_note(tone, text))}
             <p class="muted" role="status">{move || served.task.busy.get().then_some("Reading certificates from the members…")}</p>
             {move || has_rows.get().then(|| view! { <DataTable caption="Certificates" columns=&COLUMNS rows=rows/> }.boxed())}
         </section>
@@ -72,11 +73,6 @@ pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>
 fn plain_ports(view: &ClusterView) -> (bool, bool) {
     let mut peer_urls = view.members.iter().flat_map(|member| &member.peer_urls);
     (view.scheme == Scheme::Http, peer_urls.any(|url| url.starts_with("http:")))
-}
-
-fn note(tone: Tone, text: String) -> AnyView {
-    let class = if tone == Tone::Bad { "note tone-bad" } else { "note tone-risk" };
-    view! { <div class=class>{tone.icon().view()}<p>{text}</p></div> }.boxed()
 }
 
 /// Names the certificate that expires first, if it has expired or expires within 30 days.

@@ -9,7 +9,7 @@ use crate::components::display::time;
 use crate::components::forms::button::Button;
 use crate::components::task::Task;
 use crate::data::memo;
-use crate::{format, rpc};
+use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{MemberReading, ReplicationCheck};
 
@@ -66,14 +66,13 @@ fn row(reading: &MemberReading) -> Row {
         (true, None) => Cell::Muted("key not found".into()),
         (true, Some(_)) => Cell::Mono(reading.digest.clone()),
     };
-    let size = |size: u64| Cell::Number { value: size, text: format::bytes(size) };
     Row {
         key: reading.member.to_string(),
         cells: vec![
             Cell::Text(reading.name.clone()),
             if responded { Cell::count(reading.revision.0) } else { Cell::Empty },
             reading.mod_revision.map_or(Cell::Empty, |revision| Cell::count(revision.0)),
-            reading.size.map_or(Cell::Empty, |bytes| size(bytes.0)),
+            reading.size.map_or(Cell::Empty, |bytes| Cell::bytes(bytes.0)),
             checksum,
         ],
     }

@@ -5,7 +5,8 @@
 
 use super::history::restore;
 use super::selected_key::{KeyTab, SelectedKey, conflict_error};
-use crate::components::display::icon::Icon;
+use crate::components::display::badge::Tone;
+use crate::components::display::note::Note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::task::Task;
@@ -39,18 +40,14 @@ pub(crate) fn deleted_key_banner(selected: SelectedKey) -> AnyView {
     });
     let history = Callback::new(move |()| selected.tab.set(KeyTab::History));
     view! {
-        <div class="note tone-risk" role="alert">
-            {Icon::Risk.view()}
-            <div>
-                <p class="note-title">{title(last_viewed)}</p>
-                <p>{explanation(last_viewed, can_write)}</p>
-                <div class="form-actions">
-                    {restore}
-                    <Button label="View history" on_press=history/>
-                </div>
-                <ProblemBox problem=task.problem/>
+        <Note tone=Tone::Risk title=title(last_viewed) role="alert">
+            <p>{explanation(last_viewed, can_write)}</p>
+            <div class="form-actions">
+                {restore}
+                <Button label="View history" on_press=history/>
             </div>
-        </div>
+            <ProblemBox problem=task.problem/>
+        </Note>
     }
     .boxed()
 }

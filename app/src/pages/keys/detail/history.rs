@@ -153,7 +153,7 @@ fn row(change: &KeyChange, can_write: bool) -> Row {
         cells: vec![
             Cell::count(change.revision.0),
             Cell::Text(description),
-            size.map_or(Cell::Empty, |size| Cell::Number { value: size.0, text: format::bytes(size.0) }),
+            size.map_or(Cell::Empty, |size| Cell::bytes(size.0)),
             if change.deleted { Cell::Empty } else { preview_cell(&change.text) },
             Cell::Actions(actions),
         ],

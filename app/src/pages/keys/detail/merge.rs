@@ -6,8 +6,9 @@
 use super::draft::{ValueDraft, WriteConflict};
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
+use crate::components::display::badge::Tone;
 use crate::components::display::diff::diff_view;
-use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::forms::field::TextArea;
@@ -60,13 +61,9 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     let label =
         if deleted { "Recreate key".to_owned() } else { format!("Overwrite rev {}", format::count(revision.0)) };
     view! {
-        <div class="note tone-risk" role="alert">
-            {Icon::Risk.view()}
-            <div>
-                <p class="note-title">{conflict_title(deleted)}</p>
-                <p>"Your changes were not saved. Review the merged value below, then save it."</p>
-            </div>
-        </div>
+        <Note tone=Tone::Risk title=conflict_title(deleted) role="alert">
+            <p>"Your changes were not saved. Review the merged value below, then save it."</p>
+        </Note>
         <div class="merge">
             {pane("Your version", mine)}
             {pane(if same_encoding { "Their version" } else { "Their version (base64)" }, theirs)}

@@ -4,7 +4,9 @@
 //! reveals it, which is recorded in the audit log.
 
 use super::selected_key::SelectedKey;
+use crate::components::display::badge::Tone;
 use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::forms::button::{Button, ButtonVariant};
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
@@ -38,14 +40,10 @@ pub(crate) fn masked_note(selected: SelectedKey) -> AnyView {
         selected.reload();
     });
     view! {
-        <div class="note tone-info">
-            {Icon::Info.view()}
-            <div>
-                <p class="note-title">"This value is masked"</p>
-                <p>"It may contain secrets. Revealing it is recorded in the audit log with your name and the key."</p>
-                <Button label="Reveal" busy=selected.task.busy on_press=reveal/>
-            </div>
-        </div>
+        <Note tone=Tone::Info title="This value is masked">
+            <p>"It may contain secrets. Revealing it is recorded in the audit log with your name and the key."</p>
+            <Button label="Reveal" busy=selected.task.busy on_press=reveal/>
+        </Note>
     }
     .boxed()
 }

@@ -4,9 +4,9 @@
 //! the user decides.
 
 use super::status;
-use crate::components::display::badge::badge;
+use crate::components::display::badge::{Tone, badge};
 use crate::components::display::facts::fact_list;
-use crate::components::display::icon::Icon;
+use crate::components::display::note::Note;
 use crate::components::display::table::Cell;
 use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
 use crate::components::forms::confirm::ConfirmDialog;
@@ -17,10 +17,10 @@ use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::operations::plan_review::review_body;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
-use crate::pages::{not_found_error, path_id, tab_title};
+use crate::pages::{path_data, tab_title};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -92,9 +92,7 @@ impl ApprovalPageState {
 
 #[component]
 pub(crate) fn Approval() -> AnyView {
-    let data = PageData::keyed(path_id(), |id| async move {
-        rpc::approvals::approval(id.parse().map_err(|_| not_found_error("request"))?).await
-    });
+    let data = path_data("request", rpc::approvals::approval);
     load(data, page)
 }
 
@@ -170,14 +168,10 @@ fn freshness_note(page_state: ApprovalPageState) -> AnyView {
             }
             PlanFreshness::Changed if is_open => Some(
                 view! {
-                    <div class="note tone-risk">
-                        {Icon::Risk.view()}
-                        <div>
-                            <p class="note-title">"The plan has changed since the request was submitted"</p>
-                            <p>"This request cannot be approved. The requester must review the new plan and submit a \
-                             new request."</p>
-                        </div>
-                    </div>
+                    <Note tone=Tone::Risk title="The plan has changed since the request was submitted">
+                        <p>"This request cannot be approved. The requester must review the new plan and submit a \
+                         new request."</p>
+                    </Note>
                 }
                 .boxed(),
             ),
