@@ -3,6 +3,7 @@
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
+use crate::components::clusters::fleet_rows;
 use crate::components::display::badge::Tone;
 use crate::components::display::icon::Icon;
 use crate::components::display::note::Note;
@@ -12,7 +13,7 @@ use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
-use crate::pages::{fleet, not_found_error, path_id, titled_page};
+use crate::pages::{not_found_error, path_id, titled_page};
 use crate::rpc;
 use crate::wizards::{form_footer, plan_request, query_param, request_plan, wizard_stages};
 use leptos::prelude::*;
@@ -132,7 +133,8 @@ impl RestoreForm {
         let texts = memo(move || {
             let snapshot = self.picker.snapshot()?;
             let foreign_note = foreign_snapshot_warning(&snapshot, &id, &name);
-            let live = live.as_ref().and_then(|view| view.with(crate::components::clusters::fleet_rows::revision)).filter(|_| foreign_note.is_none());
+            let live =
+                live.as_ref().and_then(|view| view.with(fleet_rows::revision)).filter(|_| foreign_note.is_none());
             let lossless = live.is_some() && live == snapshot.revision.map(|revision| revision.0);
             Some((foreign_note, data_loss_message(&snapshot, live), lossless))
         });

@@ -1,6 +1,5 @@
 //! Parses the keys, prefixes, revisions and lease IDs that a user enters.
 
-use leptos::prelude::*;
 use quorate_domain::keys::{Key, MAX_KEY_BYTES};
 use quorate_domain::{LeaseId, Problem};
 

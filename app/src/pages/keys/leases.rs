@@ -26,7 +26,7 @@ use crate::session::Session;
 use crate::{format, rpc};
 use leptos::prelude::*;
 use pager::LeasePager;
-use quorate_domain::keys::{GrantLease, Lease, LeasePage};
+use quorate_domain::keys::{GrantLease, LeasePage};
 use quorate_domain::{Action, ClusterId, LeaseId, Problem, Timestamp};
 use state::{LeasesPageState, TimedLease, key_count_text, key_links};
 
@@ -238,6 +238,7 @@ fn load_lease_details(state: LeasesPageState, id: LeaseId, task: Task, revoke: b
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_domain::keys::Lease;
 
     #[test]
     fn remaining_ttl_counts_down_to_expiry() {

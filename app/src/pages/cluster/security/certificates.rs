@@ -1,9 +1,9 @@
 //! The certificates that members serve and the console uses, with their expiry.
 
-use crate::components::display::note::text_note;
 use super::Fetched;
 use crate::clock::Clock;
 use crate::components::display::badge::Tone;
+use crate::components::display::note::text_note;
 use crate::components::display::problem::ProblemBox;
 use crate::components::display::table::{Cell, Column, DataTable, Row};
 use crate::components::forms::button::{Button, ButtonVariant, link_button};

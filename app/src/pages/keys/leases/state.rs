@@ -2,7 +2,6 @@
 
 use super::pager::LeasePager;
 use crate::clock::Clock;
-use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::{format, routes, rpc};
