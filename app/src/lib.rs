@@ -30,8 +30,8 @@ pub use parts::PartFiles;
 pub use parts::hydrate;
 pub use routes::{after_login, safe_next};
 
+use components::layout::Toasts;
 use components::layout::shell::AppShell;
-use components::layout::toast::Toasts;
 use leptos::prelude::*;
 use leptos_meta::{MetaTags, Title, provide_meta_context};
 use leptos_router::components::{FlatRoutes, Route, Router};

@@ -92,7 +92,7 @@ pub(crate) fn NotFound() -> AnyView {
     let problem = not_found_error("page").0;
     view! {
         <Title text="Not found"/>
-        {crate::components::display::problem::problem_page(&problem)}
+        {crate::components::display::problem_page(&problem)}
         <p><a href=crate::routes::FLEET>"View clusters"</a></p>
     }
     .boxed()

@@ -21,10 +21,8 @@ pub(crate) mod shrink_cluster;
 pub(crate) mod update_member_urls;
 pub(crate) mod upgrade;
 
-use crate::components::display::icon::Icon;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select, select_options};
+use crate::components::display::{Icon, ProblemBox};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
 use crate::components::operations::plan_review::PlanReview;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};

@@ -1,14 +1,24 @@
 //! Components that only display data.
 
-pub(crate) mod badge;
-pub(crate) mod copy;
+mod badge;
+mod copy;
 pub(crate) mod diff;
-pub(crate) mod empty;
-pub(crate) mod facts;
-pub(crate) mod icon;
+mod empty;
+mod facts;
+mod icon;
 pub(crate) mod labels;
-pub(crate) mod note;
-pub(crate) mod panel;
-pub(crate) mod problem;
-pub(crate) mod table;
+mod note;
+mod panel;
+mod problem;
+mod table;
 pub(crate) mod time;
+
+pub(crate) use badge::{Tone, badge};
+pub(crate) use copy::{CopyBox, copy_id, copy_text};
+pub(crate) use empty::empty_state;
+pub(crate) use facts::fact_list;
+pub(crate) use icon::Icon;
+pub(crate) use note::{Note, text_note};
+pub(crate) use panel::panel_head;
+pub(crate) use problem::{ProblemBox, problem_page, problem_view};
+pub(crate) use table::{Cell, Column, DataTable, Groups, Row, RowAction, Sort};

@@ -1,9 +1,17 @@
 //! Buttons, fields and other form controls.
 
-pub(crate) mod button;
-pub(crate) mod confirm;
-pub(crate) mod field;
-pub(crate) mod form;
-pub(crate) mod radio;
-pub(crate) mod search;
-pub(crate) mod upload;
+mod button;
+mod confirm;
+mod field;
+mod form;
+mod radio;
+mod search;
+mod upload;
+
+pub(crate) use button::{Button, ButtonVariant, close_button, link_button, open_button};
+pub(crate) use confirm::ConfirmDialog;
+pub(crate) use field::{CheckBox, Field, Select, TextArea, checked_ref, select_options, select_ref, text_ref};
+pub(crate) use form::{dialog_buttons, dialog_footer, form, prevent_default};
+pub(crate) use radio::{RadioOption, radio_group};
+pub(crate) use search::{filter_field, query_param_signal, search_field};
+pub(crate) use upload::Upload;

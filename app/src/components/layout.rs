@@ -1,9 +1,13 @@
 //! The page frame, menus, dialogs and keyboard navigation.
 
-pub(crate) mod dialog;
-pub(crate) mod menu;
+mod dialog;
+mod menu;
 pub(crate) mod palette;
 pub(crate) mod print;
 pub(crate) mod shell;
 pub(crate) mod shortcuts;
-pub(crate) mod toast;
+mod toast;
+
+pub(crate) use dialog::{Dialog, open_while_some};
+pub(crate) use menu::{MenuAction, MenuEntry, menu};
+pub(crate) use toast::Toasts;

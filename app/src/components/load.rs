@@ -3,7 +3,7 @@
 //! Each resource is read under one suspense boundary. The future is boxed so that all pages share one compiled
 //! boundary, which keeps the wasm small. With `SsrMode::Async`, the initial HTML already contains the content.
 
-use super::display::problem::problem_page;
+use crate::components::display::problem_page;
 use crate::data::{Boxed, PageData, ViewLoader};
 use crate::error::AppError;
 use leptos::prelude::*;

@@ -6,14 +6,8 @@
 mod filter;
 mod integrity;
 
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::icon::Icon;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{Cell, Column, DataTable, Icon, Row, Tone, empty_state, time};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, link_button, prevent_default};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData};
 use crate::navigate::Navigator;

@@ -2,16 +2,11 @@
 
 mod editor;
 
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::note::text_note;
-use crate::components::display::panel::panel_head;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::layout::dialog::open_while_some;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{
+    Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, empty_state, panel_head, text_note,
+};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
+use crate::components::layout::{Toasts, open_while_some};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo, refresh_signal};

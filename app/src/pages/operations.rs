@@ -3,10 +3,8 @@
 pub(crate) mod approvals;
 pub(crate) mod operation;
 
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state};
+use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;

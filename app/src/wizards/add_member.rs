@@ -1,7 +1,6 @@
 //! The wizard for `add_member`.
 
-use crate::components::forms::field::CheckBox;
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{CheckBox, prevent_default};
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;

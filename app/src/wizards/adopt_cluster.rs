@@ -3,8 +3,7 @@
 //! Credentials are sent once and stored encrypted before planning. The plan and the start request contain only their
 //! ID.
 
-use crate::components::forms::field::{Field, Select, TextArea};
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{Field, Select, TextArea, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};

@@ -16,7 +16,7 @@ pub(crate) fn ChangeMember() -> AnyView {
     let plan = plan_signal();
     let kind = OperationKind::parse(&kind.get_untracked());
     let Some((kind, EntryPoint::Review(label))) = kind.map(|kind| (kind, kinds::entry_point(kind).0)) else {
-        return crate::components::display::problem::problem_page(&not_found_error("page").0);
+        return crate::components::display::problem_page(&not_found_error("page").0);
     };
     let task = Task::new();
     Effect::new(move |_| {

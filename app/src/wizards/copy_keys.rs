@@ -1,7 +1,6 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{Field, Select, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;

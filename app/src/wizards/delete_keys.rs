@@ -1,8 +1,7 @@
 //! The wizard for `delete_keys`. It asks only for a prefix; the plan shows the key count, sample keys and the backup
 //! step.
 
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{Field, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;

@@ -1,7 +1,6 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
-use crate::components::forms::field::{Field, Select, TextArea, select_options};
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{Field, Select, TextArea, prevent_default, select_options};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;

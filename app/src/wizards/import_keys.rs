@@ -5,12 +5,8 @@
 mod options;
 mod preview;
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Select;
-use crate::components::forms::form::prevent_default;
-use crate::components::forms::upload::Upload;
+use crate::components::display::{ProblemBox, time};
+use crate::components::forms::{Button, ButtonVariant, Select, Upload, prevent_default};
 use crate::components::keyed::keyed;
 use crate::components::load::load;
 use crate::components::task::Task;

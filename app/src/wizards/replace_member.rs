@@ -1,7 +1,7 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
-use crate::components::display::problem::problem_page;
-use crate::components::forms::form::prevent_default;
+use crate::components::display::problem_page;
+use crate::components::forms::prevent_default;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;

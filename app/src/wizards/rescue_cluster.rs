@@ -11,14 +11,8 @@ mod unreachable_hosts;
 
 use super::restore_fields::BumpFields;
 use crate::clock::{Clock, browser_now, sleep};
-use crate::components::display::badge::Tone;
-use crate::components::display::note::{Note, text_note};
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::DataTable;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{DataTable, Note, ProblemBox, Tone, text_note, time};
+use crate::components::forms::{Button, ButtonVariant, Field, link_button, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};

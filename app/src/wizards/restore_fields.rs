@@ -2,11 +2,8 @@
 //!
 //! Each option states its consequences before a plan is created. Invalid input is reported at its field.
 
-use crate::components::display::empty::empty_state;
-use crate::components::display::time;
-use crate::components::forms::button::{ButtonVariant, link_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::radio::{RadioOption, radio_group};
+use crate::components::display::{empty_state, time};
+use crate::components::forms::{ButtonVariant, Field, RadioOption, link_button, radio_group};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::{format, routes};

@@ -4,11 +4,8 @@
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
 use crate::components::clusters::fleet_rows;
-use crate::components::display::badge::Tone;
-use crate::components::display::icon::Icon;
-use crate::components::display::note::Note;
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{Icon, Note, Tone};
+use crate::components::forms::{Field, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};

@@ -5,10 +5,7 @@
 
 use super::install_cluster;
 use super::restore_fields::BumpFields;
-use crate::components::display::badge::Tone;
-use crate::components::display::note::text_note;
-use crate::components::display::problem::problem_view;
-use crate::components::display::time;
+use crate::components::display::{Tone, problem_view, text_note, time};
 use crate::components::load::load;
 use crate::error::AppError;
 use crate::pages::{path_data, titled_page};

@@ -1,8 +1,7 @@
 //! The wizard for `shrink_cluster`. It asks for the number of voters to keep; the plan decides which members are
 //! removed and in which order.
 
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{Field, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;

@@ -1,9 +1,8 @@
 //! The wizard for `update_member_urls`. The fields start with the member's current URLs, and the planner validates
 //! them.
 
-use crate::components::display::problem::problem_page;
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::display::problem_page;
+use crate::components::forms::{Field, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;

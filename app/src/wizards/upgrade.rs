@@ -1,8 +1,7 @@
 //! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate
 //! releases.
 
-use crate::components::forms::field::{CheckBox, Field, Select};
-use crate::components::forms::form::prevent_default;
+use crate::components::forms::{CheckBox, Field, Select, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};

@@ -3,10 +3,8 @@
 //! Both are secrets that are shown once. The browser fetches them, so they never appear in server-rendered HTML, and
 //! they are dropped with the view.
 
-use crate::components::display::copy::CopyBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::form;
+use crate::components::display::CopyBox;
+use crate::components::forms::{Button, ButtonVariant, Field, form};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;

@@ -7,11 +7,9 @@
 //! retry and clears the fields.
 
 use super::enrolment::CODE_HINT;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, Field, close_button, prevent_default};
+use crate::components::layout::Dialog;
 use crate::data::Boxed;
 use crate::session::{SecretInput, Session};
 use crate::{routes, rpc};

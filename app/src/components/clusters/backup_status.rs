@@ -1,8 +1,7 @@
 //! Backup status messages, shared by the fleet page, the cluster header and the backup pages. The domain crate decides
 //! which conditions are alarms.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::table::Cell;
+use crate::components::display::{Cell, Tone};
 use crate::format;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::BackupHealth;

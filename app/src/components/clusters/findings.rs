@@ -1,6 +1,6 @@
 //! The findings at the top of the cluster list, and the parts that a cluster's pages share with them.
 
-use crate::components::display::badge::{Tone, badge};
+use crate::components::display::{Tone, badge};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::live::Live;

@@ -1,7 +1,6 @@
 //! The rows of the cluster list. A stale view is never shown as healthy, and a silenced alarm keeps its message.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::table::{Cell, Column, Row};
+use crate::components::display::{Cell, Column, Row, Tone};
 use crate::{format, routes, sorting};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::fleet::MaintenancePhase;

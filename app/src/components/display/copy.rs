@@ -1,7 +1,7 @@
 //! Copy-to-clipboard controls. They copy the full text even if it is displayed truncated.
 
 use super::icon::Icon;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::Toasts;
 use crate::data::Boxed;
 use crate::format;
 use leptos::prelude::*;

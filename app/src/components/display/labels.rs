@@ -1,8 +1,7 @@
 //! Displays and edits the labels of clusters and hosts. The server's validation errors appear at the field.
 
-use crate::components::forms::field::Field;
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{Field, dialog_buttons, form};
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::error::AppError;
 use leptos::prelude::*;

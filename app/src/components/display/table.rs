@@ -8,7 +8,7 @@ mod cell;
 pub(crate) use cell::{Cell, RowAction};
 
 use super::icon::Icon;
-use crate::components::forms::search::filter_field;
+use crate::components::forms::filter_field;
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use leptos::prelude::*;

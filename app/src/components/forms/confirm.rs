@@ -4,9 +4,9 @@
 //! dialog is reopened.
 
 use super::button::{Button, ButtonVariant};
-use crate::components::display::problem::ProblemBox;
+use crate::components::display::ProblemBox;
 use crate::components::forms::button::close_button;
-use crate::components::layout::dialog::Dialog;
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;

@@ -4,7 +4,7 @@
 //! `AnyView`s rather than generics so that it is compiled only once.
 
 use super::button::{Button, ButtonVariant};
-use crate::components::display::problem::ProblemBox;
+use crate::components::display::ProblemBox;
 use crate::components::forms::button::close_button;
 use crate::components::task::Task;
 use crate::data::Boxed;

@@ -4,7 +4,7 @@
 //! normally. Each page decides which items match.
 
 use super::field::text_ref;
-use crate::components::display::icon::Icon;
+use crate::components::display::Icon;
 use crate::components::forms::form::prevent_default;
 use crate::data::{Boxed, memo};
 use leptos::prelude::*;

@@ -3,9 +3,8 @@
 //! An unavailable host shows the reason. The caller validates the selection. The filter never hides a selected host,
 //! and live host updates do not disturb text that is being typed.
 
-use crate::components::display::badge::{Tone, badge};
-use crate::components::forms::field::checked_ref;
-use crate::components::forms::search::filter_field;
+use crate::components::display::{Tone, badge};
+use crate::components::forms::{checked_ref, filter_field};
 use crate::components::keyed::keyed;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};

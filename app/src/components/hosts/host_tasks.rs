@@ -3,12 +3,11 @@
 //! They appear on the host page and the cluster page. Each note says what the console will do automatically and why it
 //! has not happened yet.
 
-use crate::components::display::icon::Icon;
+use crate::components::display::Icon;
 use crate::components::display::time::ago;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::keyed::keyed;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;

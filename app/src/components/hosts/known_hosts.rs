@@ -2,11 +2,8 @@
 //!
 //! Only the server parses the entries. A certificate authority among them is trusted only if the user opts in.
 
-use crate::components::forms::button::open_button;
-use crate::components::forms::field::{CheckBox, TextArea};
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{CheckBox, TextArea, dialog_buttons, form, open_button};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;

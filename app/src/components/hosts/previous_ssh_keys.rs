@@ -1,8 +1,8 @@
 //! A notice about hosts that still use the previous SSH key after a rotation. It shows the current state, not the state
 //! at the end of the operation.
 
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::display::Icon;
+use crate::components::forms::{ButtonVariant, link_button};
 use crate::data::Boxed;
 use crate::routes;
 use crate::session::Session;

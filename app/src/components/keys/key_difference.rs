@@ -3,9 +3,8 @@
 //! Values are fetched for one key at a time, when it is expanded. The console refuses to compare masked values, and
 //! that error is shown here.
 
-use crate::components::display::badge::{Tone, badge};
 use crate::components::display::diff::{diff_view, summary};
-use crate::components::display::problem::ProblemBox;
+use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;

@@ -4,8 +4,8 @@
 //! unmounted. A snapshot that was closed in the meantime is reported and not reopened automatically.
 
 use crate::clock::sleep;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;

@@ -4,7 +4,7 @@
 //! information elsewhere.
 
 use crate::clock::Clock;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::data::Boxed;
 use crate::session::Session;
 use leptos::prelude::*;

@@ -8,7 +8,7 @@ use super::print::expand_details_on_print;
 use super::shortcuts::{Shortcuts, ShortcutsDialog};
 use super::toast::ToastList;
 use crate::components::auth::reauth::{Reauth, ReauthDialog};
-use crate::components::display::icon::Icon;
+use crate::components::display::Icon;
 use crate::data::{Boxed, memo};
 use crate::live::{Live, StreamState};
 use crate::navigate::Navigator;

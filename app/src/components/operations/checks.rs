@@ -1,6 +1,6 @@
 //! A list of check results, worst first, with advice for those that did not pass.
 
-use crate::components::display::badge::{Tone, badge};
+use crate::components::display::{Tone, badge};
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::operations::plan::{Check, Verdict};

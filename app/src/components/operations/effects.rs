@@ -1,7 +1,7 @@
 //! The effects of a plan step. Every effect is shown, in execution order.
 
+use crate::components::display::Icon;
 use crate::components::display::diff::{diff_view, summary};
-use crate::components::display::icon::Icon;
 use crate::data::Boxed;
 use crate::format;
 use leptos::prelude::*;

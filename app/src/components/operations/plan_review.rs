@@ -3,15 +3,10 @@
 
 use super::checks;
 use super::steps::step_list;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::copy::copy_text;
-use crate::components::display::icon::Icon;
-use crate::components::display::note::{Note, text_note};
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
+use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text, text_note};
+use crate::components::forms::{Button, ButtonVariant, Field};
+use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
-use crate::components::layout::toast::Toasts;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::Live;

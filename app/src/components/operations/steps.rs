@@ -7,7 +7,7 @@ mod list;
 
 pub(crate) use list::step_list;
 
-use crate::components::display::badge::Tone;
+use crate::components::display::Tone;
 use leptos::prelude::*;
 use quorate_domain::auth::access;
 use quorate_domain::clusters::live::LiveMessage;

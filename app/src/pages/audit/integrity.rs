@@ -2,12 +2,8 @@
 //! server's verdict is shown unchanged.
 
 use super::filter::AuditUrlQuery;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::copy::CopyBox;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{CopyBox, ProblemBox, Tone, badge};
+use crate::components::forms::{Button, ButtonVariant, Field, link_button, prevent_default};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;

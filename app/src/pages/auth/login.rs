@@ -7,10 +7,8 @@ mod second_factor;
 
 pub(crate) use second_factor::{SecondFactorCode, SecondFactorEnrolment};
 
-use crate::components::display::problem::{ProblemBox, problem_view};
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{ProblemBox, problem_view};
+use crate::components::forms::{Button, ButtonVariant, Field, prevent_default};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};

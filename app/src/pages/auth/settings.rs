@@ -6,13 +6,9 @@ pub(crate) mod sessions;
 
 use crate::clock::Clock;
 use crate::components::auth::enrolment::CODE_HINT;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::copy::CopyBox;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::form;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{CopyBox, Tone, badge, time};
+use crate::components::forms::{Button, ButtonVariant, Field, form};
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};

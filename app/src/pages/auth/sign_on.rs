@@ -2,12 +2,11 @@
 //!
 //! The client secret is write-only. The connection test uses the form's current values, even if they are not saved.
 
-use crate::components::display::copy::CopyBox;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select, TextArea, select_options};
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{CopyBox, ProblemBox};
+use crate::components::forms::{
+    Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
+};
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};

@@ -5,20 +5,16 @@
 mod create;
 
 use crate::clock::Clock;
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::ButtonVariant;
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, empty_state};
+use crate::components::forms::{ButtonVariant, ConfirmDialog};
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};
-use crate::format;
 use crate::pages::auth::settings;
 use crate::rpc::tokens::TokensPage;
-use crate::rpc::{self};
 use crate::session::Session;
+use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::auth::tokens::{TokenStatus, TokenSummary};
 use quorate_domain::{Action, ClusterId, Timestamp};

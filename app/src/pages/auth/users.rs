@@ -7,13 +7,9 @@ mod key_rules;
 mod policy;
 mod service_accounts;
 
-use crate::components::display::badge::Tone;
-use crate::components::display::copy::CopyBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::form;
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
+use crate::components::layout::Dialog;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};

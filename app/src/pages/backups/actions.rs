@@ -3,14 +3,9 @@
 //! Irreversible actions need confirmation. Actions that the user is not permitted to run are hidden.
 
 use super::drill_host::DrillHostSelect;
-use crate::components::display::icon::Icon;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::RowAction;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::CheckBox;
-use crate::components::layout::dialog::{Dialog, open_while_some};
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Icon, ProblemBox, RowAction};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, ConfirmDialog};
+use crate::components::layout::{Dialog, Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;

@@ -3,7 +3,7 @@
 //! Only trusted hosts are offered. The server checks the other requirements when the drill starts, and its error
 //! appears at this field.
 
-use crate::components::forms::field::Select;
+use crate::components::forms::Select;
 use crate::data::{Boxed, refresh_signal};
 use crate::rpc;
 use leptos::prelude::*;

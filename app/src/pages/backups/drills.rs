@@ -2,10 +2,8 @@
 //!
 //! The drills are reloaded whenever a snapshot of the cluster changes, because every drill ends with a snapshot update.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone};
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;

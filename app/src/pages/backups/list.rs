@@ -2,11 +2,8 @@
 //! the event stream.
 
 use super::actions::{self, SnapshotDialogs};
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, empty_state};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::Live;

@@ -5,14 +5,9 @@
 
 use super::cron;
 use super::drill_host::DrillHostSelect;
-use crate::components::display::badge::Tone;
-use crate::components::display::note::text_note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select};
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::dialog::{Dialog, open_while_some};
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{ProblemBox, Tone, text_note};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, prevent_default};
+use crate::components::layout::{Dialog, Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;

@@ -3,14 +3,9 @@
 
 use super::cron;
 use super::schedule_form::{self, EditedSchedule};
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::panel::panel_head;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::Button;
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::layout::dialog::open_while_some;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, empty_state, panel_head};
+use crate::components::forms::{Button, ConfirmDialog};
+use crate::components::layout::{Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;

@@ -7,7 +7,7 @@ mod facts;
 use super::actions::{self, SnapshotDialogs};
 use super::drills;
 use super::list::state_cell;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::load::load;
 use crate::data::{Boxed, memo};
 use crate::live::Live;

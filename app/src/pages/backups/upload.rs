@@ -3,12 +3,9 @@
 //! The snapshot becomes good only if the upload completes and the database is intact. An interrupted or cancelled
 //! upload leaves nothing behind.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::close_button;
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::upload::Upload;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Field, Select, Upload, close_button};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::routes;

@@ -3,12 +3,11 @@
 //! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
 //! the vault.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select, TextArea, select_options};
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::dialog::{Dialog, open_while_some};
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{
+    Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
+};
+use crate::components::layout::{Dialog, Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;

@@ -2,11 +2,10 @@
 
 use super::capabilities::Capabilities;
 use super::{RemoveClusterDialog, connection, notes, two_person_rule};
-use crate::components::display::badge::Tone;
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::display::{Icon, Tone};
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::hosts::host_choice::unavailable_reason;
-use crate::components::layout::menu::{MenuAction, MenuEntry, menu};
+use crate::components::layout::{MenuAction, MenuEntry, menu};
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::pages::hosts::{host_state, reachable_hosts};

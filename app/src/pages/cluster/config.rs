@@ -5,10 +5,9 @@
 
 use super::capabilities::Capabilities;
 use super::tab_page;
-use crate::components::display::badge::{Tone, badge};
 use crate::components::display::diff::{diff_view, summary};
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::display::{ProblemBox, Tone, badge};
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::live::ClusterSignal;

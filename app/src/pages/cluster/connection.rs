@@ -1,12 +1,9 @@
 //! The dialog that changes how the console connects to a cluster: the members' hosts, the mode and the credentials.
 
 use super::capabilities::Capabilities;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::Button;
-use crate::components::forms::field::{Field, Select, TextArea, select_options};
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, Field, Select, TextArea, dialog_buttons, form, select_options};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::live::ClusterSignal;

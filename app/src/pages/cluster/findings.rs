@@ -4,11 +4,10 @@ mod thresholds;
 
 use super::capabilities::Capabilities;
 use crate::components::clusters::findings::{details, reload_on_findings, status_label, title};
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::display::{ProblemBox, Tone, badge};
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::keyed::keyed;
-use crate::components::layout::dialog::Dialog;
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

@@ -4,11 +4,8 @@
 //! rendered as plain text only. No journal is read during server-side rendering.
 
 use super::tab_page;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::note::text_note;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select, select_options};
+use crate::components::display::{Tone, badge, text_note, time};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use crate::live::{ClusterSignal, Live, StreamState, Subscription};

@@ -7,7 +7,7 @@ mod sizes;
 
 use super::capabilities::Capabilities;
 use super::tab_page;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::kinds;

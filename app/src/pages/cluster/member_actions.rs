@@ -4,9 +4,9 @@
 //! again.
 
 use super::capabilities::Capabilities;
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::ButtonVariant;
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::Icon;
+use crate::components::forms::ButtonVariant;
+use crate::components::layout::Dialog;
 use crate::data::{Boxed, memo};
 use crate::kinds;
 use crate::live::ClusterSignal;

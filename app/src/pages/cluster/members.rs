@@ -2,8 +2,7 @@
 //! state.
 
 use super::actions::blocked_reason;
-use crate::components::display::badge::Tone;
-use crate::components::display::table::{Cell, Column, Row, RowAction};
+use crate::components::display::{Cell, Column, Row, RowAction, Tone};
 use crate::{format, routes};
 use quorate_domain::clusters::{ClusterView, MemberRole, MemberView, Reachability};
 

@@ -3,15 +3,14 @@
 use super::cluster_tab;
 use crate::clock::sleep;
 use crate::components::clusters::timeline::timeline_item;
-use crate::components::display::badge::Tone;
+use crate::components::display::Tone;
 use crate::components::keyed::keyed;
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
 use crate::pages::{not_found_error, path_id};
-use crate::routes;
 use crate::rpc::fleet::Charts;
-use crate::rpc::{self};
+use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::hooks::use_query_map;

@@ -3,14 +3,10 @@
 //! The banner tells blocked users who set the window, why and until when, and that alerts are silenced.
 
 use crate::clock::Clock;
-use crate::components::display::icon::Icon;
+use crate::components::display::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
-use crate::components::forms::button::{ButtonVariant, open_button};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{ButtonVariant, ConfirmDialog, Field, Select, dialog_buttons, form, open_button};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

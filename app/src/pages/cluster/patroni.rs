@@ -2,7 +2,7 @@
 //!
 //! The browser requests the data after the page has loaded, so that rendering never waits for etcd.
 
-use crate::components::display::table::{Cell, Column, DataTable, Row};
+use crate::components::display::{Cell, Column, DataTable, Row};
 use crate::data::{Boxed, memo, refresh_signal};
 use crate::rpc;
 use leptos::prelude::*;

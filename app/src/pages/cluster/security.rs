@@ -8,9 +8,8 @@ mod roles;
 mod users;
 
 use super::tab_page;
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::layout::dialog::open_while_some;
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::ConfirmDialog;
+use crate::components::layout::{Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;

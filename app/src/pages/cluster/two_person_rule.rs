@@ -1,11 +1,9 @@
 //! A cluster's two-person rule: the notice about pending requests, and the dialog that enables or disables the rule.
 //! The dialog explains what the rule does and does not cover.
 
-use crate::components::display::icon::Icon;
-use crate::components::forms::field::Field;
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::Icon;
+use crate::components::forms::{Field, dialog_buttons, form};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

@@ -2,14 +2,10 @@
 //!
 //! The filter is stored in the URL, so that links can be shared. The form also works without WebAssembly.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::prevent_default;
-use crate::components::forms::search::search_field;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, Field, close_button, prevent_default, search_field};
 use crate::components::keyed::keyed;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::navigate::Navigator;

@@ -2,12 +2,10 @@
 //!
 //! Invalid lines are reported by line number before the form is submitted. The server applies the same validation.
 
-use crate::components::display::copy::CopyBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select, TextArea};
-use crate::components::forms::form::form;
+use crate::components::display::CopyBox;
+use crate::components::forms::{Button, ButtonVariant, Field, Select, TextArea, form};
 use crate::components::hosts::known_hosts::KnownHostsInput;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
@@ -16,9 +14,8 @@ use crate::pages::auth::login;
 use crate::pages::hosts::host_edit;
 use crate::pages::page_head;
 use crate::rpc::hosts::ConnectionOptions;
-use crate::rpc::{self};
 use crate::session::SecretInput;
-use crate::{format, routes};
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos_router::hooks::use_query_map;
 use quorate_domain::Problem;

@@ -5,13 +5,10 @@
 
 use super::filter::HostListParams;
 use super::rows::EvaluatedHost;
+use crate::components::display::ProblemBox;
 use crate::components::display::labels::parse_labels;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::Live;

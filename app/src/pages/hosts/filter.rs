@@ -4,8 +4,8 @@
 //! filter instead of replacing it.
 
 use super::rows::EvaluatedHost;
-use crate::components::display::table::{Cell, Groups};
-use crate::components::forms::search::{query_param_signal, search_field};
+use crate::components::display::{Cell, Groups};
+use crate::components::forms::{query_param_signal, search_field};
 use crate::data::{Boxed, memo};
 use crate::navigate::Navigator;
 use crate::{format, routes};

@@ -4,18 +4,12 @@
 
 mod history;
 
-use crate::components::display::badge::badge;
-use crate::components::display::facts::fact_list;
-use crate::components::display::icon::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::Cell;
-use crate::components::forms::button::{Button, ButtonVariant, open_button};
-use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::display::{Cell, Icon, ProblemBox, badge, fact_list};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, open_button};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::hosts::trust;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::load::load;
 use crate::components::operations::checks;
 use crate::components::task::Task;
@@ -27,9 +21,8 @@ use crate::pages::hosts::host_state;
 use crate::pages::hosts::install_key::InstallKeyDialog;
 use crate::pages::{not_found_error, path_id, tab_title};
 use crate::rpc::hosts::{ConnectionOptions, HostPage};
-use crate::rpc::{self};
 use crate::session::Session;
-use crate::{format, routes};
+use crate::{format, routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::clusters::live::LiveMessage;

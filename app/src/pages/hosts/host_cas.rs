@@ -1,12 +1,9 @@
 //! The host certificate authorities on the SSH keys page. Before a CA is removed, the dialog explains the effect on the
 //! hosts that it signed.
 
-use crate::components::display::copy::CopyBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::{Field, TextArea};
-use crate::components::forms::form::form;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::CopyBox;
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form};
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};

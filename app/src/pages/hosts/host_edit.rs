@@ -1,14 +1,12 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
 //! it.
 
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::form;
-use crate::components::layout::dialog::Dialog;
+use crate::components::forms::{Button, ButtonVariant, Field, Select, close_button, form};
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
+use crate::rpc;
 use crate::rpc::hosts::ConnectionOptions;
-use crate::rpc::{self};
 use crate::session::SecretInput;
 use leptos::prelude::*;
 use quorate_domain::hosts::{Elevation, HostSummary};

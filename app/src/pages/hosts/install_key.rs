@@ -1,11 +1,8 @@
 //! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
 //! request is sent, and the password is never stored.
 
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::form;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{Button, ButtonVariant, Field, close_button, form};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;

@@ -1,8 +1,7 @@
 //! The rows of the host list. Each host is evaluated once, and the result determines its state, sort position, failed
 //! checks and filter matches.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::table::{Cell, Column, Row};
+use crate::components::display::{Cell, Column, Row, Tone};
 use crate::{format, routes};
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::fleet::host_problems;

@@ -1,13 +1,10 @@
 //! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent once and
 //! never returned.
 
-use crate::components::display::copy::CopyBox;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::{Field, TextArea};
-use crate::components::forms::form::form;
+use crate::components::display::CopyBox;
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, link_button};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};

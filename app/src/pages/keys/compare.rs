@@ -7,12 +7,8 @@ mod results;
 
 use super::input::KEY_HINT;
 use super::restore_from_snapshot;
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{ProblemBox, Tone, empty_state};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default};
 use crate::components::keyed::keyed;
 use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_difference_item};
 use crate::components::keys::snapshot_opener::open_and_wait;

@@ -18,10 +18,8 @@ mod selected_key;
 mod value;
 
 use super::browser::KeyBrowser;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::note::Note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, open_button};
+use crate::components::display::{Note, ProblemBox, Tone, badge};
+use crate::components::forms::{Button, ButtonVariant, open_button};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use draft::ValueDraft;

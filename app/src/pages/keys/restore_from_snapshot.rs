@@ -3,10 +3,9 @@
 //! It writes no keys. It copies them into a saved key file of the cluster, and the import wizard then previews the
 //! changes.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
-use crate::components::forms::field::Select;
-use crate::components::layout::dialog::{Dialog, open_while_some};
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, Select, close_button, link_button};
+use crate::components::layout::{Dialog, open_while_some};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::navigate::Navigator;

@@ -5,7 +5,7 @@
 //! (`aria-activedescendant`), because the active row may not be rendered.
 
 use super::tree::{NavKey, Row, RowKind};
-use crate::components::display::icon::Icon;
+use crate::components::display::Icon;
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use crate::format;

@@ -11,11 +11,10 @@ use super::browser::KeyBrowser;
 use super::rows;
 use super::tree::NavKey;
 use crate::clock::Clock;
-use crate::components::display::icon::Icon;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select, select_options, select_ref, text_ref};
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{Icon, ProblemBox};
+use crate::components::forms::{
+    Button, ButtonVariant, CheckBox, Field, Select, prevent_default, select_options, select_ref, text_ref,
+};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;

@@ -10,7 +10,7 @@ mod sizes;
 
 use super::browser::KeyBrowser;
 use super::search::SearchState;
-use crate::components::forms::button::{Button, ButtonVariant, open_button};
+use crate::components::forms::{Button, ButtonVariant, open_button};
 use crate::data::{Boxed, memo};
 use crate::format;
 use bulk_menu::BulkMenu;

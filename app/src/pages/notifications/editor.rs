@@ -1,9 +1,7 @@
 //! The dialog that adds or edits a notification channel. An empty secret field keeps the stored value.
 
-use crate::components::forms::field::{CheckBox, Field, Select, TextArea};
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::{Dialog, open_while_some};
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{CheckBox, Field, Select, TextArea, dialog_buttons, form};
+use crate::components::layout::{Dialog, Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;

@@ -4,17 +4,11 @@
 //! the user's options.
 
 use crate::clock::Clock;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::copy::copy_text;
-use crate::components::display::icon::Icon;
-use crate::components::display::note::Note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text, time};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
+use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
-use crate::components::layout::toast::Toasts;
 use crate::components::load::load;
 use crate::components::operations::steps::{LiveOperation, OperationSignals, step_list};
 use crate::components::task::Task;

@@ -2,7 +2,7 @@
 
 use super::PAGE_SIZE;
 use crate::components::clusters::{backup_status, fleet_rows};
-use crate::components::display::table::Sort;
+use crate::components::display::Sort;
 use quorate_domain::backups::snapshots::BackupHealth;
 use quorate_domain::clusters::{ClusterView, HealthLevel};
 use quorate_domain::{ClusterId, Timestamp};

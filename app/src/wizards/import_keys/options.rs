@@ -1,8 +1,7 @@
 //! The parsing options of an upload, and the report on how a file was parsed.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::note::Note;
-use crate::components::forms::field::{CheckBox, Select};
+use crate::components::display::{Note, Tone};
+use crate::components::forms::{CheckBox, Select};
 use crate::data::Boxed;
 use crate::wizards::option;
 use leptos::prelude::*;

@@ -4,11 +4,8 @@
 //! user can stop the preview. The import does not depend on it.
 
 use super::ImportWizard;
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::note::Note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::{Note, ProblemBox, Tone, empty_state};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::keyed::keyed;
 use crate::components::keys::key_difference::{diff_loader, key_difference_item};
 use crate::components::task::Task;

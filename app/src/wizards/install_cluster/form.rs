@@ -3,11 +3,8 @@
 use super::draft::InstallDraft;
 use super::offer::VersionOffer;
 use super::pickers::{host_picker, version_picker};
-use crate::components::display::empty::empty_state;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::field::{CheckBox, Field, Select};
-use crate::components::forms::form::prevent_default;
+use crate::components::display::{ProblemBox, empty_state};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::hosts::host_choice::HostPicker;
 use crate::components::task::Task;
 use crate::data::Boxed;

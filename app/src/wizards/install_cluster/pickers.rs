@@ -1,9 +1,8 @@
 //! The host and version pickers of the install wizard.
 
 use super::form::InstallForm;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::icon::Icon;
-use crate::components::forms::field::checked_ref;
+use crate::components::display::{Icon, Tone, badge};
+use crate::components::forms::checked_ref;
 use crate::data::{Boxed, memo};
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::Tolerance;

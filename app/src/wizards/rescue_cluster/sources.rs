@@ -4,10 +4,8 @@
 //! options change, not on every inspection.
 
 use super::RecoveryWizard;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::Button;
-use crate::components::forms::field::Select;
-use crate::components::forms::radio::{RadioOption, radio_group};
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, RadioOption, Select, radio_group};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::pages::backups::{UploadTarget, upload_dialog};

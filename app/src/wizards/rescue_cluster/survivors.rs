@@ -1,7 +1,6 @@
 //! The table of surviving members, in the console's ranking order. Unreadable data is shown with the reason.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::table::{Cell, Column, Row};
+use crate::components::display::{Cell, Column, Row, Tone};
 use crate::{format, routes};
 use quorate_domain::backups::snapshots::{SurvivingData, Survivor, SurvivorState, SurvivorSummary, WalState};
 use quorate_domain::json_u64::JsonU64;

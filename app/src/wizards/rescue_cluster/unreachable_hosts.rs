@@ -3,8 +3,8 @@
 //! A host is excluded only after the user has confirmed it, and never if it has become reachable or has its disk again.
 
 use super::RecoveryWizard;
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{ButtonVariant, link_button};
+use crate::components::display::Icon;
+use crate::components::forms::{ButtonVariant, link_button};
 use crate::data::{Boxed, memo};
 use crate::routes;
 use leptos::prelude::*;

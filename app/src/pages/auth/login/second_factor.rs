@@ -5,9 +5,8 @@
 
 use super::{card, form_task, next_page, plain_card};
 use crate::components::auth::enrolment::{CODE_HINT, enrol_form, recovery_codes};
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, Field};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::navigate_with_reload;

@@ -2,10 +2,9 @@
 //! reauthentication.
 
 use crate::components::auth::enrolment::{enrol_form, recovery_codes};
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
+use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData};

@@ -1,10 +1,8 @@
 //! Session tables: the current user's sessions and, for admins, those of one user or of all users.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::Button;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone};
+use crate::components::forms::Button;
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;

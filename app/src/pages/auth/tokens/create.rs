@@ -1,12 +1,9 @@
 //! The form that creates an API token. It preselects the default lifetime, and warns before creating a token that never
 //! expires.
 
-use crate::components::display::copy::CopyBox;
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select};
-use crate::components::forms::form::form;
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::{CopyBox, Icon};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, form};
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;

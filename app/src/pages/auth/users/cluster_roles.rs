@@ -3,12 +3,9 @@
 //! Saving writes every role shown, and the form is reloaded each time the dialog opens. `domain::access` defines what
 //! the roles mean.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::Select;
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, Select, close_button, prevent_default};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;

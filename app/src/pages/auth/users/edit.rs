@@ -3,11 +3,9 @@
 //! Deletion needs confirmation. Only another admin can change an admin's own account.
 
 use super::{InviteLink, role_options, show_link};
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::Select;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Select};
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;

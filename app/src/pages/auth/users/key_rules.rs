@@ -3,13 +3,10 @@
 //! Saving writes every rule shown, and the rules are reloaded each time the dialog opens. `domain::keys` defines what
 //! rules mean, and `core::keys::rules` decides who may set them.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field, Select};
-use crate::components::forms::form::{dialog_footer, prevent_default};
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, dialog_footer, prevent_default};
 use crate::components::keyed::keyed;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;

@@ -1,9 +1,8 @@
 //! The login policy panel: which users must use two-factor authentication.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Select;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, Select};
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;

@@ -2,13 +2,9 @@
 //! tokens are managed on the API tokens page.
 
 use super::{actions, role_text};
-use crate::components::display::badge::Tone;
-use crate::components::display::empty::empty_state;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::form;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::pages::auth::users::role_options;
 use crate::{format, routes, rpc};

@@ -1,8 +1,7 @@
 //! Status messages, table rows and storage warnings for console backups. The domain crate decides whether a backup is
 //! overdue.
 
-use crate::components::display::badge::Tone;
-use crate::components::display::table::{Cell, Row};
+use crate::components::display::{Cell, Row, Tone};
 use crate::format;
 use crate::pages::backups::vaults::location_text;
 use quorate_domain::Timestamp;

@@ -1,10 +1,7 @@
 //! The details and verification panels of a snapshot. Unknown values are shown as unknown.
 
 use super::super::list::origin_cell;
-use crate::components::display::badge::Tone;
-use crate::components::display::facts::fact_list;
-use crate::components::display::note::text_note;
-use crate::components::display::table::Cell;
+use crate::components::display::{Cell, Tone, fact_list, text_note};
 use crate::{format, routes};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, V2_OMITTED, Vault, VaultLocation};

@@ -1,9 +1,7 @@
 //! The form for a cluster's thresholds.
 
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
+use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;

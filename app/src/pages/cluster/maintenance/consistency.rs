@@ -1,11 +1,8 @@
 //! The consistency check, with a link to repair a member whose data differs.
 
 use super::{has_alarm, start_button};
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::panel::panel_head;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, panel_head};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

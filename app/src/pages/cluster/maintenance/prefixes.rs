@@ -1,10 +1,8 @@
 //! The largest and the most written prefixes.
 
 use super::has_alarm;
-use crate::components::display::panel::panel_head;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::Button;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, panel_head};
+use crate::components::forms::Button;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

@@ -2,16 +2,9 @@
 
 use super::super::security::Fetched;
 use super::parse_number;
-use crate::components::display::facts::fact_list;
-use crate::components::display::panel::panel_head;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::Cell;
-use crate::components::forms::button::open_button;
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::Field;
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, ProblemBox, fact_list, panel_head};
+use crate::components::forms::{ConfirmDialog, Field, dialog_buttons, form, open_button};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

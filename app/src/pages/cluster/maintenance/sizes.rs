@@ -1,13 +1,9 @@
 //! Each member's database size against the quota, and the operations that free space.
 
 use super::{has_alarm, parse_number, start_button};
-use crate::components::display::badge::Tone;
-use crate::components::display::icon::Icon;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{ButtonVariant, open_button};
-use crate::components::forms::field::Field;
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::{Cell, Column, DataTable, Icon, Row, RowAction, Tone};
+use crate::components::forms::{ButtonVariant, Field, dialog_buttons, form, open_button};
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

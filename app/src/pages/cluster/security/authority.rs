@@ -3,15 +3,11 @@
 use super::certificates::{date, status_cell};
 use super::{Fetched, confirm_deletion};
 use crate::clock::Clock;
-use crate::components::display::facts::fact_list;
-use crate::components::display::panel::panel_head;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant, link_button, open_button};
-use crate::components::forms::field::{CheckBox, Field, TextArea};
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, fact_list, panel_head};
+use crate::components::forms::{
+    Button, ButtonVariant, CheckBox, Field, TextArea, dialog_buttons, form, link_button, open_button,
+};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

@@ -2,11 +2,8 @@
 
 use super::Fetched;
 use crate::clock::Clock;
-use crate::components::display::badge::Tone;
-use crate::components::display::note::text_note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, text_note};
+use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::data::{Boxed, memo};
 use crate::kinds;
 use crate::live::ClusterSignal;

@@ -1,11 +1,8 @@
 //! The Connect panel: a client certificate and configuration for common clients.
 
 use super::certificates::date;
-use crate::components::display::copy::CopyBox;
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::form;
+use crate::components::display::{CopyBox, Icon};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;

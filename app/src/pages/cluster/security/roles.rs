@@ -2,13 +2,10 @@
 
 use super::users::{DELETE, EDIT, dialog_title, name_taken};
 use super::{Fetched, confirm_deletion};
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{Field, Select};
-use crate::components::forms::form::{dialog_buttons, form};
+use crate::components::display::{Cell, Column, DataTable, Row};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, dialog_buttons, form};
 use crate::components::keyed::keyed;
-use crate::components::layout::dialog::{Dialog, open_while_some};
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::{Dialog, Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;

@@ -1,14 +1,9 @@
 //! etcd's authentication switch and users.
 
 use super::{Fetched, confirm_deletion, roles};
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::forms::field::{CheckBox, Field};
-use crate::components::forms::form::{dialog_buttons, form};
-use crate::components::layout::dialog::{Dialog, open_while_some};
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, badge};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
+use crate::components::layout::{Dialog, Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;

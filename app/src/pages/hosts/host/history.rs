@@ -3,8 +3,8 @@
 //! Reloading never duplicates an event, and an operation is shown in its current state.
 
 use crate::components::clusters::timeline::timeline_item;
-use crate::components::display::badge::Tone;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::Tone;
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::keyed::keyed;
 use crate::components::task::Task;
 use crate::data::Boxed;

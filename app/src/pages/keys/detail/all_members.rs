@@ -2,11 +2,8 @@
 //! the query time is shown.
 
 use super::selected_key::SelectedKey;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row};
-use crate::components::display::time;
-use crate::components::forms::button::Button;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, time};
+use crate::components::forms::Button;
 use crate::components::task::Task;
 use crate::data::memo;
 use crate::rpc;

@@ -4,7 +4,7 @@
 //! undone.
 
 use super::selected_key::{SelectedKey, conflict_error};
-use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::forms::ConfirmDialog;
 use crate::components::task::Task;
 use crate::rpc;
 use leptos::prelude::*;

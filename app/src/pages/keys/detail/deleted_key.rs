@@ -5,10 +5,8 @@
 
 use super::history::restore;
 use super::selected_key::{KeyTab, SelectedKey, conflict_error};
-use crate::components::display::badge::Tone;
-use crate::components::display::note::Note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::{Note, ProblemBox, Tone};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::format;

@@ -1,10 +1,8 @@
 //! The selected key's name, metadata line and format badges.
 
 use super::selected_key::SelectedKey;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::copy::copy_text;
-use crate::components::display::icon::Icon;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Icon, Tone, badge, copy_text};
+use crate::components::layout::Toasts;
 use crate::data::{Boxed, memo};
 use crate::format;
 use leptos::prelude::*;

@@ -6,12 +6,10 @@
 use super::selected_key::{SelectedKey, conflict_error};
 use super::value;
 use crate::components::display::diff::diff_view;
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::table::{Cell, Column, DataTable, Row, RowAction};
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::confirm::ConfirmDialog;
+use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::keys::key_difference::describe_diff;
-use crate::components::layout::dialog::open_while_some;
+use crate::components::layout::open_while_some;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;

@@ -3,10 +3,8 @@
 
 use super::history::preview;
 use super::selected_key::SelectedKey;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::{CheckBox, Field};
+use crate::components::display::{Icon, Tone, badge};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field};
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use crate::format;

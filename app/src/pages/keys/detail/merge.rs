@@ -6,12 +6,9 @@
 use super::draft::{ValueDraft, WriteConflict};
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
-use crate::components::display::badge::Tone;
 use crate::components::display::diff::diff_view;
-use crate::components::display::note::Note;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant};
-use crate::components::forms::field::TextArea;
+use crate::components::display::{Note, ProblemBox, Tone};
+use crate::components::forms::{Button, ButtonVariant, TextArea};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::{format, rpc};

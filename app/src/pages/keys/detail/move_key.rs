@@ -1,11 +1,9 @@
 //! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
 use super::selected_key::SelectedKey;
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::{CheckBox, Field};
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, close_button, prevent_default};
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::input::{KEY_HINT, parse_key};

@@ -2,7 +2,7 @@
 
 use super::draft::{DraftInput, ValueDraft, WriteConflict};
 use super::selected_key::{SelectedKey, is_missing};
-use crate::components::forms::button::Button;
+use crate::components::forms::Button;
 use crate::components::task::Task;
 use crate::error::AppError;
 use crate::{format, rpc};

@@ -4,10 +4,8 @@
 //! reveals it, which is recorded in the audit log.
 
 use super::selected_key::SelectedKey;
-use crate::components::display::badge::Tone;
-use crate::components::display::icon::Icon;
-use crate::components::display::note::Note;
-use crate::components::forms::button::{Button, ButtonVariant};
+use crate::components::display::{Icon, Note, Tone};
+use crate::components::forms::{Button, ButtonVariant};
 use crate::components::keyed::keyed;
 use crate::data::{Boxed, memo};
 use crate::{format, routes};

@@ -2,10 +2,8 @@
 //! there are many.
 
 use super::state::{LeasesPageState, key_count_text, key_links};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::Field;
-use crate::components::layout::dialog::open_while_some;
-use crate::components::layout::toast::Toasts;
+use crate::components::forms::{ConfirmDialog, Field};
+use crate::components::layout::{Toasts, open_while_some};
 use crate::components::task::Task;
 use crate::data::memo;
 use crate::{format, rpc};

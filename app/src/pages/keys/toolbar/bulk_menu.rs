@@ -4,9 +4,9 @@
 //! done by an operation or a separate page, which receives the prefix in its URL.
 
 use super::sizes::SizeScan;
-use crate::components::display::icon::Icon;
-use crate::components::forms::button::{Button, ButtonVariant, link_button};
-use crate::components::layout::menu::{MenuAction, menu};
+use crate::components::display::Icon;
+use crate::components::forms::{Button, ButtonVariant, link_button};
+use crate::components::layout::{MenuAction, menu};
 use crate::data::{Boxed, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::permissions::KeyPermissions;

@@ -3,9 +3,8 @@
 //! The download link appears only for valid input, and the dialog states beforehand which keys are excluded. The file
 //! is streamed from `/transfers` and never passes through this page.
 
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::{CheckBox, Field, Select};
-use crate::components::layout::dialog::Dialog;
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, close_button};
+use crate::components::layout::Dialog;
 use crate::data::{Boxed, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::input::{KEY_HINT, parse_prefix, parse_revision};

@@ -1,10 +1,10 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
-use crate::components::forms::field::{Field, Select, TextArea, select_options};
-use crate::components::forms::form::prevent_default;
-use crate::components::layout::dialog::Dialog;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{
+    Button, ButtonVariant, Field, Select, TextArea, close_button, prevent_default, select_options,
+};
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::pages::keys::browser::{KeyBrowser, LastChange};

@@ -2,11 +2,10 @@
 //!
 //! The list is loaded when the dialog opens. An undo never overwrites a later change.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant, close_button};
+use crate::components::display::{ProblemBox, time};
+use crate::components::forms::{Button, ButtonVariant, close_button};
 use crate::components::keyed::keyed;
-use crate::components::layout::dialog::Dialog;
+use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;

@@ -3,13 +3,10 @@
 //! The list is loaded when the dialog opens. Deletion needs confirmation, because a file may be the only way to restore
 //! its keys.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::display::time;
-use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
-use crate::components::forms::field::CheckBox;
+use crate::components::display::{ProblemBox, time};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, close_button, link_button};
 use crate::components::keyed::keyed;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;

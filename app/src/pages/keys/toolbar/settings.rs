@@ -2,11 +2,9 @@
 //!
 //! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
-use crate::components::display::problem::ProblemBox;
-use crate::components::forms::field::{CheckBox, Field, TextArea};
-use crate::components::forms::form::{dialog_footer, prevent_default};
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::ProblemBox;
+use crate::components::forms::{CheckBox, Field, TextArea, dialog_footer, prevent_default};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;

@@ -4,16 +4,9 @@
 //! the user decides.
 
 use super::status;
-use crate::components::display::badge::{Tone, badge};
-use crate::components::display::facts::fact_list;
-use crate::components::display::note::Note;
-use crate::components::display::table::Cell;
-use crate::components::forms::button::{Button, ButtonVariant, close_button, link_button};
-use crate::components::forms::confirm::ConfirmDialog;
-use crate::components::forms::field::Field;
-use crate::components::forms::form::form;
-use crate::components::layout::dialog::Dialog;
-use crate::components::layout::toast::Toasts;
+use crate::components::display::{Cell, Note, Tone, badge, fact_list};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, close_button, form, link_button};
+use crate::components::layout::{Dialog, Toasts};
 use crate::components::load::load;
 use crate::components::operations::plan_review::review_body;
 use crate::components::task::Task;
