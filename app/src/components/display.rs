@@ -15,10 +15,10 @@ pub(crate) mod time;
 
 pub(crate) use badge::{Tone, badge};
 pub(crate) use copy::{CopyBox, copy_id, copy_text};
-pub(crate) use empty::empty_state;
+pub(crate) use empty::{empty_state, empty_state_with_action};
 pub(crate) use facts::fact_list;
 pub(crate) use icon::Icon;
 pub(crate) use note::{Note, text_note};
-pub(crate) use panel::panel_head;
+pub(crate) use panel::{narrow_panel, panel_head, titled_panel};
 pub(crate) use problem::{ProblemBox, problem_page, problem_view};
-pub(crate) use table::{Cell, Column, DataTable, Groups, Row, RowAction, Sort};
+pub(crate) use table::{Cell, Column, DataTable, Groups, Row, RowAction, Sort, table_or_empty};

@@ -6,7 +6,9 @@
 mod filter;
 mod integrity;
 
-use crate::components::display::{Cell, Column, DataTable, Icon, Row, Tone, empty_state, time};
+use crate::components::display::{
+    Cell, Column, DataTable, Icon, Row, Tone, empty_state, empty_state_with_action, time,
+};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, link_button, prevent_default};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData};
@@ -42,7 +44,7 @@ fn row(event: &AuditEvent) -> Row {
             Cell::Text(event.actor.clone()),
             Cell::Mono(event.action.clone()),
             Cell::text_or_dash(event.object.clone()),
-            Cell::Badge { tone, text: event.outcome.as_str().into() },
+            Cell::badge(tone, event.outcome.as_str()),
             Cell::text_or_dash(event.detail.clone()),
             Cell::text_or_dash(event.source.clone()),
             // No thousands separators, so that the number can be searched for as it appears elsewhere.
@@ -180,11 +182,10 @@ fn event_table(page: &AuditPage, params: &AuditUrlQuery) -> AnyView {
         return empty_state(
             "No audit events yet",
             "Logins, changes and denied requests are recorded here permanently.",
-            ().into_any(),
         );
     }
     let show_all = link_button(ButtonVariant::Plain, routes::AUDIT, "Show all");
-    empty_state("No matching events", "Change the filter, or show all events.", show_all)
+    empty_state_with_action("No matching events", "Change the filter, or show all events.", show_all)
 }
 
 /// Links to the next older page and back to the newest page.
@@ -242,6 +243,6 @@ mod tests {
         };
         let row = row(&event);
         assert_eq!((row.key.as_str(), row.cells.len()), ("1204", COLUMNS.len()));
-        assert_eq!(row.cells[4], Cell::Badge { tone: Tone::Risk, text: "denied".into() });
+        assert_eq!(row.cells[4], Cell::badge(Tone::Risk, "denied"));
     }
 }

@@ -24,7 +24,7 @@ pub(crate) use upload::{UploadTarget, upload_dialog};
 
 use crate::clock::Clock;
 use crate::components::clusters::backup_status;
-use crate::components::display::{Cell, Column, DataTable, Row, Tone, badge, empty_state, panel_head};
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, badge, panel_head, table_or_empty, titled_panel};
 use crate::components::forms::{Select, open_button};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
@@ -121,21 +121,11 @@ fn status_table() -> AnyView {
         crate::sorting::sort_by_key(&mut entries, |(_, health)| !health.needs_attention());
         entries.iter().map(|(view, health)| row(view, health, now)).collect::<Vec<_>>()
     });
-    let is_empty = memo(move || rows.with(Vec::is_empty));
-    let table = move || {
-        if is_empty.get() {
-            empty_state("No clusters yet", "Install or adopt a cluster to manage its backups here.", ().into_any())
-        } else {
-            view! { <DataTable caption="Backup status by cluster" columns=&COLUMNS rows=rows/> }.into_any()
-        }
-    };
-    view! {
-        <section class="panel" aria-label="Backup status">
-            <h2>"Backup status"</h2>
-            {move || table()}
-        </section>
-    }
-    .boxed()
+    let empty = ("No clusters yet", "Install or adopt a cluster to manage its backups here.");
+    let table = table_or_empty(rows, empty, move || {
+        view! { <DataTable caption="Backup status by cluster" columns=&COLUMNS rows=rows/> }.into_any()
+    });
+    titled_panel("Backup status", table)
 }
 
 fn row(view: &ClusterView, health: &BackupHealth, now: Timestamp) -> Row {

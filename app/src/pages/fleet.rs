@@ -6,7 +6,7 @@ mod filter;
 use crate::clock::{Clock, sleep};
 use crate::components::clusters::findings::fleet_panel;
 use crate::components::clusters::{backup_status, fleet_rows};
-use crate::components::display::{DataTable, Sort, empty_state};
+use crate::components::display::{DataTable, Sort, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button, query_param_signal};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
@@ -190,7 +190,7 @@ fn no_clusters() -> AnyView {
     } else {
         ().into_any()
     };
-    empty_state("No clusters yet", "Add your servers as hosts, then install etcd on three of them.", action)
+    empty_state_with_action("No clusters yet", "Add your servers as hosts, then install etcd on three of them.", action)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub(crate) mod ssh_keys;
 pub(crate) use live::{live_hosts, reachable_hosts, render_key};
 pub(crate) use rows::host_state;
 
-use crate::components::display::{DataTable, empty_state};
+use crate::components::display::{DataTable, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::hosts::{known_hosts, trust};
 use crate::components::keyed::keyed;
@@ -84,7 +84,7 @@ fn hosts(page: HostsPage) -> AnyView {
             visible.with(|visible| visible.iter().map(|evaluated| &evaluated.host).filter(|host| trust::needs_verification(host)).cloned().collect())
         }))}
         {move || if is_empty.get() {
-            empty_state("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button().into_any())
+            empty_state_with_action("No hosts yet", "Add the servers that will run etcd. The console connects to them over SSH.", add_button().into_any())
         } else {
             view! {
                 {params.bar(all_hosts, evaluated)}

@@ -3,7 +3,7 @@
 mod editor;
 
 use crate::components::display::{
-    Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, empty_state, panel_head, text_note,
+    Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, panel_head, table_or_empty, text_note,
 };
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::{Toasts, open_while_some};
@@ -61,7 +61,7 @@ fn row(channel: &Channel) -> Row {
         Cell::Text(channel.kind.label().into()),
         Cell::Mono(settings.target.clone()),
         Cell::Text(alerts),
-        Cell::Badge { tone, text: state.into() },
+        Cell::badge(tone, state),
         Cell::count(channel.pending.into()),
         channel.last_delivered_at.map_or(Cell::Empty, Cell::Ago),
         Cell::Actions(vec![action("test", "Test"), action("edit", "Edit…"), action("delete", "Remove…")]),
@@ -118,14 +118,13 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     let rows = memo(move || channels.with(|loaded| loaded.iter().map(row).collect::<Vec<_>>()));
     let errors = memo(move || channels.with(|loaded| loaded.iter().filter_map(last_error).collect::<Vec<_>>()));
     let error_note = |text: String| text_note(Tone::Bad, text);
-    let is_empty = memo(move || channels.with(Vec::is_empty));
-    let list = move || {
-        if is_empty.get() {
-            let text = "Alerts appear only in the console. Add a channel to send them by webhook, chat, email or Alertmanager.";
-            return empty_state("No notification channels", text, ().into_any());
-        }
+    let empty = (
+        "No notification channels",
+        "Alerts appear only in the console. Add a channel to send them by webhook, chat, email or Alertmanager.",
+    );
+    let list = table_or_empty(rows, empty, move || {
         view! { <DataTable caption="Notification channels" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
-    };
+    });
     let add = Callback::new(move |()| editing.set(Some(EditedChannel(None))));
     view! {
         <section class="panel" aria-label="Notification channels">

@@ -3,7 +3,7 @@
 pub(crate) mod approvals;
 pub(crate) mod operation;
 
-use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state};
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
@@ -125,15 +125,10 @@ pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Opt
         }
     });
     let rows = memo(move || list.with(|list| list.iter().map(row).collect::<Vec<_>>()));
-    let is_empty = memo(move || list.with(Vec::is_empty));
-    view! {
-        {move || if is_empty.get() {
-            empty_state("No operations yet", "Operations that change a cluster are listed here with their plans and results.", ().into_any())
-        } else {
-            view! { <DataTable caption="Operations" columns=&COLUMNS rows=rows filter=true/> }.boxed()
-        }}
-    }
-    .into_any()
+    let empty = ("No operations yet", "Operations that change a cluster are listed here with their plans and results.");
+    table_or_empty(rows, empty, move || {
+        view! { <DataTable caption="Operations" columns=&COLUMNS rows=rows filter=true/> }.boxed()
+    })
 }
 
 #[cfg(test)]

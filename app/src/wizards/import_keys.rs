@@ -5,7 +5,7 @@
 mod options;
 mod preview;
 
-use crate::components::display::{ProblemBox, time};
+use crate::components::display::{ProblemBox, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, Select, Upload, prevent_default};
 use crate::components::keyed::keyed;
 use crate::components::load::load;
@@ -121,10 +121,7 @@ impl ImportWizard {
         let import_sections = move || {
             has_file.get().then(|| {
                 view! {
-                    <section class="panel" aria-label="Existing keys">
-                        <h2>"Existing keys"</h2>
-                        <Select label="If a key exists with a different value" name="mode" value=self.mode options=mode_options()/>
-                    </section>
+                    {titled_panel("Existing keys", view! { <Select label="If a key exists with a different value" name="mode" value=self.mode options=mode_options()/> })}
                     {self.preview.view(self)}
                     <p class="field-error" aria-live="polite">{move || file_error.get()}</p>
                     {form_footer(plan_task)}

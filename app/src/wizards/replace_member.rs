@@ -1,6 +1,6 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
-use crate::components::display::problem_page;
+use crate::components::display::{problem_page, titled_panel};
 use crate::components::forms::prevent_default;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
@@ -88,10 +88,7 @@ fn form_view(form: ReplaceForm, plan: RwSignal<Option<PlanView>>, name: &str) ->
                  it has caught up."</p>
                 {form.picker.view("Host of the new member")}
             </section>
-            <section class="panel" aria-label="etcd">
-                <h2>"etcd"</h2>
-                {form.source.view(task)}
-            </section>
+            {titled_panel("etcd", form.source.view(task))}
             {form_footer(task)}
         </form>
     }

@@ -2,7 +2,7 @@
 //!
 //! Each option states its consequences before a plan is created. Invalid input is reported at its field.
 
-use crate::components::display::{empty_state, time};
+use crate::components::display::{empty_state_with_action, time};
 use crate::components::forms::{ButtonVariant, Field, RadioOption, link_button, radio_group};
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
@@ -199,7 +199,7 @@ pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> Strin
 pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
     let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
     let action = link_button(ButtonVariant::Primary, path, "View backups");
-    empty_state(
+    empty_state_with_action(
         "No snapshot to restore",
         "There is no good snapshot of this cluster. Take or upload a snapshot first.",
         action,

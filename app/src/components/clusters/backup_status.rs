@@ -111,7 +111,7 @@ mod tests {
             alarms(&health, NOW),
             [(Tone::Bad, "Snapshot overdue: due 1 h ago, last good snapshot 2 h ago".to_owned())]
         );
-        assert_eq!(cell(Some(&health), NOW), Cell::Badge { tone: Tone::Bad, text: "2 h ago, overdue".into() });
+        assert_eq!(cell(Some(&health), NOW), Cell::badge(Tone::Bad, "2 h ago, overdue"));
         let never = BackupHealth { last_good: None, ..health };
         assert!(alarms(&never, NOW)[0].1.ends_with("no good snapshot exists"));
         assert_eq!(summary(&never, NOW), "no backup yet");

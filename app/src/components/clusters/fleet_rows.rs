@@ -33,7 +33,7 @@ pub(crate) fn health_cell(view: &ClusterView, stale: Option<Timestamp>, now: Tim
         return Cell::Badge { tone: Tone::Quiet, text };
     }
     if health.level > HealthLevel::Unknown && view.is_health_silenced(now) {
-        return Cell::Badge { tone: Tone::Quiet, text: format!("Silenced: {}", health.text) };
+        return Cell::badge(Tone::Quiet, format!("Silenced: {}", health.text));
     }
     Cell::Badge { tone: health_tone(view), text: health.text }
 }

@@ -3,8 +3,11 @@
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// `action` may be an empty view.
-pub(crate) fn empty_state(title: &'static str, text: &'static str, action: AnyView) -> AnyView {
+pub(crate) fn empty_state(title: &'static str, text: &'static str) -> AnyView {
+    empty_state_with_action(title, text, ().into_any())
+}
+
+pub(crate) fn empty_state_with_action(title: &'static str, text: &'static str, action: AnyView) -> AnyView {
     view! {
         <div class="empty">
             <p class="empty-title">{title}</p>

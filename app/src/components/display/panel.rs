@@ -1,4 +1,4 @@
-//! The heading of a panel.
+//! Panels and their headings.
 
 use crate::data::Boxed;
 use leptos::prelude::*;
@@ -7,4 +7,18 @@ use leptos::prelude::*;
 pub(crate) fn panel_head(title: &'static str, actions: impl IntoView + 'static) -> AnyView {
     let actions = actions.into_any();
     view! { <div class="panel-head"><h2>{title}</h2><div class="page-actions">{actions}</div></div> }.boxed()
+}
+
+/// A panel whose title is also its accessible name.
+pub(crate) fn titled_panel(title: &'static str, content: impl IntoView + 'static) -> AnyView {
+    panel("panel", title, content.into_any())
+}
+
+/// Like [`titled_panel`], with the width of a form.
+pub(crate) fn narrow_panel(title: &'static str, content: impl IntoView + 'static) -> AnyView {
+    panel("panel panel-narrow", title, content.into_any())
+}
+
+fn panel(class: &'static str, title: &'static str, content: AnyView) -> AnyView {
+    view! { <section class=class aria-label=title><h2>{title}</h2>{content}</section> }.boxed()
 }

@@ -7,6 +7,7 @@ mod cell;
 
 pub(crate) use cell::{Cell, RowAction};
 
+use super::empty::empty_state;
 use super::icon::Icon;
 use crate::components::forms::filter_field;
 use crate::components::keyed::keyed;
@@ -143,6 +144,16 @@ pub(crate) fn DataTable(
         </div>
     }
     .boxed()
+}
+
+/// Renders `table` while there are `rows`, and otherwise a placeholder with the title and text in `empty`.
+pub(crate) fn table_or_empty(
+    rows: Memo<Vec<Row>>,
+    empty: (&'static str, &'static str),
+    table: impl Fn() -> AnyView + Send + Sync + 'static,
+) -> AnyView {
+    let is_empty = memo(move || rows.with(Vec::is_empty));
+    view! { {move || if is_empty.get() { empty_state(empty.0, empty.1) } else { table() }} }.into_any()
 }
 
 fn header_cell(index: usize, column: Column, sort: RwSignal<Sort>) -> AnyView {

@@ -3,8 +3,8 @@
 //! They appear on the host page and the cluster page. Each note says what the console will do automatically and why it
 //! has not happened yet.
 
-use crate::components::display::Icon;
 use crate::components::display::time::ago;
+use crate::components::display::{Note, Tone};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::keyed::keyed;
 use crate::components::layout::Toasts;
@@ -76,20 +76,17 @@ fn task_note(task: &HostTask, can_retry: bool, discard: Option<Callback<HostTask
         view! { <Button label="Discard task…" variant=ButtonVariant::Bare on_press=press/> }.into_any()
     });
     let problem = (!task.problem.is_empty()).then(|| view! { <p>{task.problem.clone()}</p> }.boxed());
-    let (tone, icon, removal_text) = match task.fences_member {
-        true => ("note tone-bad", Icon::Bad, "was excluded from the quorum recovery of"),
-        false => ("note tone-risk", Icon::Risk, "was removed from"),
+    let (tone, removal_text) = match task.fences_member {
+        true => (Tone::Bad, "was excluded from the quorum recovery of"),
+        false => (Tone::Risk, "was removed from"),
     };
+    let (removal, when) = (format!("{} {removal_text} {} ", task.member, task.cluster_name), ago(task.created_at));
     view! {
-        <div class=tone>
-            {icon.view()}
-            <div>
-                <p class="note-title">{title(task)}</p>
-                <p>{format!("{} {removal_text} {} ", task.member, task.cluster_name)}{ago(task.created_at)}"; its host was unreachable at the time."</p>
-                {problem}
-                <div class="form-actions">{retry}{attempt}{discard}</div>
-            </div>
-        </div>
+        <Note tone=tone title=title(task)>
+            <p>{removal}{when}"; its host was unreachable at the time."</p>
+            {problem}
+            <div class="form-actions">{retry}{attempt}{discard}</div>
+        </Note>
     }
     .boxed()
 }

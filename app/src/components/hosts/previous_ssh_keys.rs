@@ -1,7 +1,7 @@
 //! A notice about hosts that still use the previous SSH key after a rotation. It shows the current state, not the state
 //! at the end of the operation.
 
-use crate::components::display::Icon;
+use crate::components::display::{Note, Tone};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::data::Boxed;
 use crate::routes;
@@ -25,17 +25,13 @@ pub(crate) fn previous_key_notice(keys: &[SshKey]) -> AnyView {
         [host] => (format!("{host} still uses the console's previous SSH key"), UNFINISHED_ROTATION_HINT),
         names => (format!("{} still use the console's previous SSH key", names.join(", ")), UNFINISHED_ROTATION_HINT),
     };
-    let (class, icon) = if hosts.is_empty() { ("note tone-info", Icon::Info) } else { ("note tone-risk", Icon::Risk) };
+    let tone = if hosts.is_empty() { Tone::Info } else { Tone::Risk };
     let can_finish = Session::get().can(Action::RunDangerous);
     view! {
-        <div class=class>
-            {icon.view()}
-            <div>
-                <p class="note-title">{title}</p>
-                <p>{text}</p>
-                {can_finish.then(|| link_button(ButtonVariant::Plain, routes::FINISH_SSH_KEY, "Finish rotation…"))}
-            </div>
-        </div>
+        <Note tone=tone title=title>
+            <p>{text}</p>
+            {can_finish.then(|| link_button(ButtonVariant::Plain, routes::FINISH_SSH_KEY, "Finish rotation…"))}
+        </Note>
     }
     .boxed()
 }

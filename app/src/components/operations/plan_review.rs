@@ -191,7 +191,7 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
         {print_header(cluster_name(plan), plan.digest.clone(), ("Reviewed by", untrack(|| Session::get().name())), None)}
         <ul class="review-warnings">{warnings}</ul>
         <section class="panel" aria-label="Checks">
-            <h3>"Checks "{badge(verdict_tone(worst), checks::tally(&plan.checks))}</h3>
+            <h3>"Checks "{badge(worst.into(), checks::tally(&plan.checks))}</h3>
             {checks::check_list(&plan.checks, true)}
         </section>
         <section class="panel" aria-label="Planned steps">
@@ -200,10 +200,6 @@ pub(crate) fn review_body(plan: &PlanView) -> AnyView {
         </section>
     }
     .boxed()
-}
-
-fn verdict_tone(verdict: Verdict) -> Tone {
-    verdict.into()
 }
 
 #[cfg(test)]

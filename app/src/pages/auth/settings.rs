@@ -6,7 +6,7 @@ pub(crate) mod sessions;
 
 use crate::clock::Clock;
 use crate::components::auth::enrolment::CODE_HINT;
-use crate::components::display::{CopyBox, Tone, badge, time};
+use crate::components::display::{CopyBox, Tone, badge, narrow_panel, time};
 use crate::components::forms::{Button, ButtonVariant, Field, form};
 use crate::components::layout::Toasts;
 use crate::components::load::load;
@@ -101,10 +101,7 @@ fn password_panel(on_change: Callback<()>) -> AnyView {
             <p class="muted">"Logged in as "{session.name()}", "{session.role().map(|r| r.to_string())}"."</p>
             {password_form}
         </section>
-        <section class="panel panel-narrow" aria-label="This console">
-            <h2>"This console"</h2>
-            {load(serving, serving_info)}
-        </section>
+        {narrow_panel("This console", load(serving, serving_info))}
     }
     .boxed()
 }

@@ -51,9 +51,7 @@ fn cluster_names(ids: &[ClusterId], clusters: &[(ClusterId, String)]) -> String 
 fn expiry_cell(token: &TokenSummary, now: Timestamp) -> Cell {
     let Some(expires_at) = token.expires_at else { return Cell::Muted("never".into()) };
     match token.status(now) {
-        TokenStatus::Expired => {
-            Cell::Badge { tone: Tone::Bad, text: format!("expired {}", format::ago(now.since(expires_at))) }
-        }
+        TokenStatus::Expired => Cell::badge(Tone::Bad, format!("expired {}", format::ago(now.since(expires_at)))),
         TokenStatus::ExpiringSoon => Cell::Badge { tone: Tone::Risk, text: format::until(expires_at.since(now)) },
         TokenStatus::Valid => Cell::Until(expires_at),
     }
@@ -61,7 +59,7 @@ fn expiry_cell(token: &TokenSummary, now: Timestamp) -> Cell {
 
 fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)], now: Timestamp) -> Row {
     let role = if token.destructive {
-        Cell::Badge { tone: Tone::Risk, text: format!("{}, destructive", token.role) }
+        Cell::badge(Tone::Risk, format!("{}, destructive", token.role))
     } else {
         Cell::Text(token.role.to_string())
     };
@@ -71,7 +69,7 @@ fn row(token: &TokenSummary, show_owner: bool, clusters: &[(ClusterId, String)],
         Cell::Text(cluster_names(&token.clusters, clusters))
     };
     let last_used = match token.last_used {
-        None => Cell::Badge { tone: Tone::Quiet, text: "never used".into() },
+        None => Cell::badge(Tone::Quiet, "never used"),
         Some(at) if token.last_source.is_empty() => Cell::Ago(at),
         Some(at) => Cell::AgoNote { at, note: format!("from {}", token.last_source) },
     };
@@ -111,7 +109,6 @@ fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
         return empty_state(
             "No API tokens",
             "Scripts use tokens to access the API. A token stops working if its owner is disabled or deleted.",
-            ().into_any(),
         );
     }
     let shows_all_users = Session::get().can(Action::ManageUsers);

@@ -7,7 +7,7 @@ mod key_rules;
 mod policy;
 mod service_accounts;
 
-use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone};
+use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
 use crate::components::layout::Dialog;
 use crate::components::load::load;
@@ -39,7 +39,7 @@ fn row(user: &UserSummary) -> Row {
         cells: vec![
             Cell::Text(user.name.clone()),
             Cell::Text(role_text(user)),
-            Cell::Badge { tone, text: label.into() },
+            Cell::badge(tone, label),
             if user.second_factor { Cell::Text("on".into()) } else { Cell::Muted("off".into()) },
             user.last_login.map_or(Cell::Text("never".into()), Cell::Ago),
             actions(),
@@ -94,10 +94,7 @@ pub(crate) fn Users() -> AnyView {
             </section>
             {policy::panel(page.policy)}
         }.into_any())}
-        <section class="panel panel-narrow" aria-label="Invite a user">
-            <h2>"Invite a user"</h2>
-            <InviteForm reload=reload invite_link=invite_link/>
-        </section>
+        {narrow_panel("Invite a user", view! { <InviteForm reload=reload invite_link=invite_link/> })}
         <CodeDialog invite_link=invite_link/>
     }
     .boxed()

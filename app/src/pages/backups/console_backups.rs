@@ -8,7 +8,7 @@ mod presentation;
 use super::schedule_form::{browser_time_zone, cron_field, next_runs};
 use super::{cron, status_list};
 use crate::clock::Clock;
-use crate::components::display::{Column, CopyBox, DataTable, ProblemBox, empty_state, panel_head, time};
+use crate::components::display::{Column, CopyBox, DataTable, ProblemBox, panel_head, table_or_empty, time};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::layout::Toasts;
 use crate::components::load::load;
@@ -155,15 +155,10 @@ fn table(state: LiveConsoleBackups, vaults: StoredValue<Vec<Vault>>) -> AnyView 
             vaults.with_value(|vaults| backups.backups.iter().map(|c| row(c, vaults)).collect::<Vec<_>>())
         })
     });
-    let is_empty = memo(move || rows.with(Vec::is_empty));
-    let content = move || {
-        if is_empty.get() {
-            empty_state("No console backups yet", "Create a backup now and enable scheduled backups.", ().into_any())
-        } else {
-            view! { <DataTable caption="Console backups" columns=&COLUMNS rows=rows/> }.into_any()
-        }
-    };
-    view! { {move || content()} }.into_any()
+    let empty = ("No console backups yet", "Create a backup now and enable scheduled backups.");
+    table_or_empty(rows, empty, move || {
+        view! { <DataTable caption="Console backups" columns=&COLUMNS rows=rows/> }.into_any()
+    })
 }
 
 #[derive(Clone, Copy)]

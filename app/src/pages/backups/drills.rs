@@ -24,18 +24,17 @@ const COLUMNS: [Column; 7] = [
 ];
 
 fn result_cell(drill: &Drill) -> Cell {
-    let badge = |tone, text: String| Cell::Badge { tone, text };
     if drill.ended_at.is_none() {
-        return badge(Tone::Busy, "running".into());
+        return Cell::badge(Tone::Busy, "running");
     }
     if drill.cancelled {
-        return badge(Tone::Quiet, drill.problem.clone());
+        return Cell::badge(Tone::Quiet, drill.problem.clone());
     }
     if !drill.problem.is_empty() {
-        return badge(Tone::Bad, format!("Failed: {}", drill.problem));
+        return Cell::badge(Tone::Bad, format!("Failed: {}", drill.problem));
     }
     let keys = drill.content.as_ref().map_or(0, |content| content.keys.0);
-    badge(Tone::Ok, format!("Passed, {}", format::plural_grouped(keys, "key")))
+    Cell::badge(Tone::Ok, format!("Passed, {}", format::plural_grouped(keys, "key")))
 }
 
 /// Shows where the drill runs, and whether temporary files remain there.
@@ -123,7 +122,7 @@ mod tests {
         drill.problem = "The restored database has 1 key".into();
         assert_eq!(result_cell(&drill).search_text(), "Failed: The restored database has 1 key");
         (drill.problem, drill.cancelled) = ("Cancelled by anna".into(), true);
-        assert_eq!(result_cell(&drill), Cell::Badge { tone: Tone::Quiet, text: "Cancelled by anna".into() });
+        assert_eq!(result_cell(&drill), Cell::badge(Tone::Quiet, "Cancelled by anna"));
         assert_eq!(host_cell(&drill).search_text(), "console machine");
         (drill.host, drill.host_name, drill.needs_cleanup) = (Some(HostId::from_random([3; 10])), "lab3".into(), true);
         assert!(matches!(host_cell(&drill), Cell::LinkNote { text, .. } if text == "lab3"));

@@ -42,7 +42,6 @@ const ALL_CLUSTERS_COLUMNS: [Column; 10] = [
 
 /// The snapshot's progress or verification state.
 pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
-    let badge = |tone, text: String| Cell::Badge { tone, text };
     match snapshot.state {
         SnapshotState::Taking => {
             let (value, max) = (snapshot.bytes.0, snapshot.expected.0);
@@ -51,17 +50,19 @@ pub(crate) fn state_cell(snapshot: &Snapshot) -> Cell {
             let text = percent.map_or_else(|| label.into(), |percent| format!("{label}, {percent} %"));
             Cell::Meter { value, max: max.max(1), text }
         }
-        SnapshotState::Failed => badge(Tone::Bad, format!("Failed: {}", snapshot.problem)),
+        SnapshotState::Failed => Cell::badge(Tone::Bad, format!("Failed: {}", snapshot.problem)),
         SnapshotState::Good if snapshot.rejected_by_etcd => {
-            badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem))
+            Cell::badge(Tone::Bad, format!("Not restorable: {}", snapshot.problem))
         }
-        SnapshotState::Good if !snapshot.problem.is_empty() => badge(Tone::Risk, format!("Good: {}", snapshot.problem)),
-        SnapshotState::Good if snapshot.content.is_some() => badge(Tone::Ok, "Verified".into()),
-        SnapshotState::Good if snapshot.locked => badge(Tone::Quiet, "Encrypted, cannot be verified".into()),
+        SnapshotState::Good if !snapshot.problem.is_empty() => {
+            Cell::badge(Tone::Risk, format!("Good: {}", snapshot.problem))
+        }
+        SnapshotState::Good if snapshot.content.is_some() => Cell::badge(Tone::Ok, "Verified"),
+        SnapshotState::Good if snapshot.locked => Cell::badge(Tone::Quiet, "Encrypted, cannot be verified"),
         SnapshotState::Good if snapshot.etcd_checksum_valid == Some(true) => {
-            badge(Tone::Ok, "Checksums valid, not verified yet".into())
+            Cell::badge(Tone::Ok, "Checksums valid, not verified yet")
         }
-        SnapshotState::Good => badge(Tone::Quiet, "No etcd checksum, not verified yet".into()),
+        SnapshotState::Good => Cell::badge(Tone::Quiet, "No etcd checksum, not verified yet"),
     }
 }
 
@@ -317,9 +318,9 @@ fn is_full_page(page: &[Snapshot]) -> bool {
 
 fn empty_list(filtered: bool) -> AnyView {
     if filtered {
-        empty_state("No matching snapshots", "Change the cluster or state filter.", ().into_any())
+        empty_state("No matching snapshots", "Change the cluster or state filter.")
     } else {
-        empty_state("No snapshots yet", "Take a snapshot, add a schedule or upload a snapshot.", ().into_any())
+        empty_state("No snapshots yet", "Take a snapshot, add a schedule or upload a snapshot.")
     }
 }
 

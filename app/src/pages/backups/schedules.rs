@@ -3,7 +3,7 @@
 
 use super::cron;
 use super::schedule_form::{self, EditedSchedule};
-use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, empty_state, panel_head};
+use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, panel_head, table_or_empty};
 use crate::components::forms::{Button, ConfirmDialog};
 use crate::components::layout::{Toasts, open_while_some};
 use crate::components::task::Task;
@@ -40,16 +40,10 @@ pub(super) fn describe_retention(retention: &Retention) -> String {
 
 fn row(schedule: &Schedule, vaults: &[Vault], can_manage: bool) -> Row {
     let spec = &schedule.settings;
-    let state = if spec.enabled {
-        Cell::Badge { tone: Tone::Ok, text: "on".into() }
-    } else {
-        Cell::Badge { tone: Tone::Quiet, text: "off".into() }
-    };
+    let state = if spec.enabled { Cell::badge(Tone::Ok, "on") } else { Cell::badge(Tone::Quiet, "off") };
     let drills = match (spec.drill_cron.trim(), schedule.next_drill_at) {
         ("", _) => Cell::Muted("never".into()),
-        _ if schedule.drills_disabled => {
-            Cell::Badge { tone: Tone::Risk, text: "off: the storage has no age identity".into() }
-        }
+        _ if schedule.drills_disabled => Cell::badge(Tone::Risk, "off: the storage has no age identity"),
         (expression, _) if spec.drill_host.is_some() => {
             Cell::Text(format!("{}, on a host", cron::describe(expression)))
         }
@@ -104,16 +98,13 @@ pub(crate) fn panel(
         let on_press = Callback::new(move |()| editing.set(Some(EditedSchedule(None))));
         view! { <Button label="Add a schedule" on_press=on_press/> }.into_any()
     });
-    let is_empty = memo(move || schedules.with(Vec::is_empty));
-    let table = move || {
-        if is_empty.get() {
-            let hint =
-                "Without a schedule, snapshots are only taken manually and there is no alarm for missing backups.";
-            empty_state("No schedules", hint, ().into_any())
-        } else {
-            view! { <DataTable caption="Schedules" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
-        }
-    };
+    let empty = (
+        "No schedules",
+        "Without a schedule, snapshots are only taken manually and there is no alarm for missing backups.",
+    );
+    let table = table_or_empty(rows, empty, move || {
+        view! { <DataTable caption="Schedules" columns=&COLUMNS rows=rows on_action=on_action/> }.into_any()
+    });
     let on_saved = Callback::new(move |stored: Schedule| {
         let _ =
             schedules.try_update(|schedules| match schedules.iter_mut().find(|existing| existing.id == stored.id) {
@@ -125,7 +116,7 @@ pub(crate) fn panel(
     view! {
         <section class="panel" aria-label="Schedules">
             {panel_head("Schedules", add)}
-            {move || table()}
+            {table}
         </section>
         {schedule_form::dialog(cluster, vaults, editing, on_saved)}
         {delete_dialog(cluster, deleting, schedules, on_change)}

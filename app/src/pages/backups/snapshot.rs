@@ -7,6 +7,7 @@ mod facts;
 use super::actions::{self, SnapshotDialogs};
 use super::drills;
 use super::list::state_cell;
+use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant, link_button};
 use crate::components::load::load;
 use crate::data::{Boxed, memo};
@@ -123,14 +124,8 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
         {move || in_progress.get().then(|| progress(page_state, actions))}
         {actions_panel(page_state, actions)}
         <div class="columns">
-            <section class="panel" aria-label="Details">
-                <h2>"Details"</h2>
-                {move || details()}
-            </section>
-            <section class="panel" aria-label="Verification">
-                <h2>"Verification"</h2>
-                {move || page_state.with(facts::verification)}
-            </section>
+            {titled_panel("Details", move || details())}
+            {titled_panel("Verification", move || page_state.with(facts::verification))}
         </div>
         {drills::panel(page_state.drills)}
         {move || (can_read && is_good.get()).then(|| bundle_files::panel(page_state.id.get_value()))}
@@ -144,15 +139,7 @@ fn actions_panel(page_state: SnapshotPageState, actions: SnapshotDialogs) -> Any
     let panel = move || {
         let snapshot =
             page_state.snapshots.with(|snapshots| snapshots.first().cloned()).filter(actions::has_actions)?;
-        Some(
-            view! {
-                <section class="panel" aria-label="Actions">
-                    <h2>"Actions"</h2>
-                    {actions.action_list(&snapshot)}
-                </section>
-            }
-            .boxed(),
-        )
+        Some(titled_panel("Actions", actions.action_list(&snapshot)))
     };
     view! { {move || panel()} }.into_any()
 }

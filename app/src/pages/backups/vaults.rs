@@ -63,9 +63,9 @@ fn encryption_cell(vault: &Vault) -> Cell {
 
 fn row(vault: &Vault, can_manage: bool) -> Row {
     let state = if vault.problem.is_empty() {
-        Cell::Badge { tone: Tone::Ok, text: "available".into() }
+        Cell::badge(Tone::Ok, "available")
     } else {
-        Cell::Badge { tone: Tone::Bad, text: vault.problem.clone() }
+        Cell::badge(Tone::Bad, vault.problem.clone())
     };
     let button = |id, label| RowAction { id, label };
     let buttons = if can_manage {

@@ -107,19 +107,18 @@ fn latency_cell(member: &MemberView) -> Cell {
 }
 
 fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
-    let badge = |tone, text: String| Cell::Badge { tone, text };
     let status = member.status.as_ref();
     match &member.reachability {
         Reachability::Unreachable { since, reason, .. } => {
             let (since, now) = (since.to_utc_text(), view.taken_at.to_utc_text());
             // Show the date only if it is not today.
             let shown = if since[..10] == now[..10] { &since[11..] } else { &since };
-            badge(Tone::Bad, format!("Unreachable since {shown}: {reason}"))
+            Cell::badge(Tone::Bad, format!("Unreachable since {shown}: {reason}"))
         }
         Reachability::Answering => match status {
-            Some(s) if s.leader.is_none() => badge(Tone::Risk, "No leader".into()),
-            Some(s) if !s.errors.is_empty() => badge(Tone::Risk, s.errors.join(", ")),
-            _ => badge(Tone::Ok, "Healthy".into()),
+            Some(s) if s.leader.is_none() => Cell::badge(Tone::Risk, "No leader"),
+            Some(s) if !s.errors.is_empty() => Cell::badge(Tone::Risk, s.errors.join(", ")),
+            _ => Cell::badge(Tone::Ok, "Healthy"),
         },
     }
 }
@@ -186,17 +185,13 @@ mod tests {
         member.unit = active(since);
         assert_eq!(unit_cell(&member), Cell::Muted("was active".into()));
         member.unit = active(since.plus_millis(1));
-        assert_eq!(
-            unit_cell(&member),
-            Cell::Badge { tone: Tone::Ok, text: "active".into() },
-            "asked since: etcd hangs"
-        );
+        assert_eq!(unit_cell(&member), Cell::badge(Tone::Ok, "active"), "asked since: etcd hangs");
     }
 
     #[test]
     fn unit_that_is_not_enabled_at_boot_is_a_risk() {
         let mut member = sample::view("demo", 3, 3).members.remove(0);
         member.unit = Some(UnitState { active: "active".into(), enabled: false, taken_at: Timestamp(0) });
-        assert_eq!(unit_cell(&member), Cell::Badge { tone: Tone::Risk, text: "active, not enabled".into() });
+        assert_eq!(unit_cell(&member), Cell::badge(Tone::Risk, "active, not enabled"));
     }
 }

@@ -5,7 +5,7 @@
 mod history;
 
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
-use crate::components::display::{Cell, Icon, ProblemBox, badge, fact_list};
+use crate::components::display::{Cell, Note, ProblemBox, Tone, badge, fact_list, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, open_button};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::hosts::trust;
@@ -13,13 +13,13 @@ use crate::components::layout::{Dialog, Toasts};
 use crate::components::load::load;
 use crate::components::operations::checks;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData, memo};
+use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;
 use crate::pages::hosts::host_edit::EditDialog;
 use crate::pages::hosts::host_state;
 use crate::pages::hosts::install_key::InstallKeyDialog;
-use crate::pages::{not_found_error, path_id, tab_title};
+use crate::pages::{path_data, tab_title};
 use crate::rpc::hosts::{ConnectionOptions, HostPage};
 use crate::session::Session;
 use crate::{format, routes, rpc};
@@ -33,13 +33,7 @@ use std::sync::Arc;
 
 #[component]
 pub(crate) fn Host() -> AnyView {
-    let id = path_id();
-    let data =
-        PageData::keyed(
-            id,
-            |id| async move { rpc::hosts::host(id.parse().map_err(|_| not_found_error("host"))?).await },
-        );
-    load(data, page)
+    load(path_data("host", rpc::hosts::host), page)
 }
 
 fn page(initial: HostPage) -> AnyView {
@@ -101,10 +95,7 @@ fn page(initial: HostPage) -> AnyView {
                 </section>
                 {history::panel(id, events)}
             </div>
-            <section class="panel" aria-label="Facts">
-                <h2>"Facts"</h2>
-                {move || choices.with(|choices| host.with(|host| facts(host, choices, cluster.get())))}
-            </section>
+            {titled_panel("Facts", move || choices.with(|choices| host.with(|host| facts(host, choices, cluster.get()))))}
         </div>
     }
     .boxed()
@@ -116,15 +107,8 @@ fn connection_error(host: &HostSummary) -> Option<AnyView> {
         return None;
     }
     let stale_note = host.facts.is_some().then_some(" The facts below may be out of date.");
-    Some(
-        view! {
-            <div class="note tone-bad" role="alert">
-                {Icon::Bad.view()}
-                <div><p class="note-title">{reason.clone()}</p><p>"Last attempt "{crate::components::display::time::ago(*at)}"."{stale_note}</p></div>
-            </div>
-        }
-        .boxed(),
-    )
+    let when = time::ago(*at);
+    Some(view! { <Note tone=Tone::Bad title=reason.clone() role="alert"><p>"Last attempt "{when}"."{stale_note}</p></Note> }.boxed())
 }
 
 /// `cluster` is the name of the cluster that has a member on this host, once the live store knows it.

@@ -1,7 +1,7 @@
 //! The host certificate authorities on the SSH keys page. Before a CA is removed, the dialog explains the effect on the
 //! hosts that it signed.
 
-use crate::components::display::CopyBox;
+use crate::components::display::{CopyBox, narrow_panel, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form};
 use crate::components::layout::Toasts;
 use crate::components::load::load;
@@ -16,14 +16,8 @@ pub(crate) fn sections() -> AnyView {
     let cas = PageData::new(rpc::hosts::host_cas);
     let on_change = Callback::new(move |()| cas.refetch());
     view! {
-        <section class="panel" aria-label="Host certificate authorities">
-            <h2>"Host certificate authorities"</h2>
-            {load(cas, move |cas| list(cas, on_change))}
-        </section>
-        <section class="panel panel-narrow" aria-label="Add a host certificate authority">
-            <h2>"Add a host certificate authority"</h2>
-            {add_form(on_change)}
-        </section>
+        {titled_panel("Host certificate authorities", load(cas, move |cas| list(cas, on_change)))}
+        {narrow_panel("Add a host certificate authority", add_form(on_change))}
     }
     .boxed()
 }

@@ -1,7 +1,7 @@
 //! The SSH keys page: the console's key, imported keys and SSH agents. Private keys and passphrases are sent once and
 //! never returned.
 
-use crate::components::display::CopyBox;
+use crate::components::display::{CopyBox, narrow_panel, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, link_button};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
@@ -35,19 +35,10 @@ pub(crate) fn SshKeys() -> AnyView {
                 <div class="form-actions">{link_button(ButtonVariant::Plain, routes::ROTATE_SSH_KEY, "Rotate key…")}</div>
             })}
         </section>
-        <section class="panel" aria-label="Other SSH keys">
-            <h2>"Other SSH keys"</h2>
-            {load(others, move |keys| list(keys, reload))}
-        </section>
+        {titled_panel("Other SSH keys", load(others, move |keys| list(keys, reload)))}
         {can_manage.then(|| view! {
-            <section class="panel panel-narrow" aria-label="Import a key">
-                <h2>"Import a key"</h2>
-                <ImportForm reload=reload/>
-            </section>
-            <section class="panel panel-narrow" aria-label="Add an SSH agent">
-                <h2>"Add an SSH agent"</h2>
-                <AgentForm reload=reload/>
-            </section>
+            {narrow_panel("Import a key", view! { <ImportForm reload=reload/> })}
+            {narrow_panel("Add an SSH agent", view! { <AgentForm reload=reload/> })}
             {host_cas::sections()}
         })}
     }

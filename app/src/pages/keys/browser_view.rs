@@ -74,9 +74,7 @@ fn tree_view(browser: KeyBrowser, bulk_menu: BulkMenu) -> AnyView {
     let tree = browser.tree;
     let empty = move || {
         let is_empty = tree.with(|tree| tree.len() == 0) && browser.problem.with(Option::is_none);
-        is_empty.then(|| {
-            empty_state("No keys", "There are no keys, or none that you have permission to view.", ().into_any())
-        })
+        is_empty.then(|| empty_state("No keys", "There are no keys, or none that you have permission to view."))
     };
     let has_rows = memo(move || tree.with(|tree| tree.len() > 0));
     let source = rows::RowSource {

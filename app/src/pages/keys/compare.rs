@@ -240,13 +240,9 @@ impl CompareState {
             })
         });
         let no_differences = move || {
-            no_differences.get().then(|| {
-                empty_state(
-                    "No differences",
-                    "All keys that you can read have the same value on both sides.",
-                    ().into_any(),
-                )
-            })
+            no_differences
+                .get()
+                .then(|| empty_state("No differences", "All keys that you can read have the same value on both sides."))
         };
         let stop = Callback::new(move |()| self.stopped.set(true));
         let resume = Callback::new(move |()| self.resume());

@@ -58,9 +58,7 @@ fn panel(cluster: ClusterId, first_page: Result<LeasePage, Problem>) -> AnyView 
     let refresh = Callback::new(move |()| state.load(state.pager.get_untracked()));
     let empty_note = move || {
         let is_empty = state.pager.with(|pager| pager.total == 0) && state.task.problem.with(Option::is_none);
-        is_empty.then(|| {
-            empty_state("No leases", "Keys attached to a lease are deleted when the lease expires.", ().into_any())
-        })
+        is_empty.then(|| empty_state("No leases", "Keys attached to a lease are deleted when the lease expires."))
     };
     let heading = move || state.pager.with(|pager| format::plural_grouped(pager.total, "lease"));
     let has_several_pages = memo(move || state.pager.with(|pager| pager.has_several_pages()));

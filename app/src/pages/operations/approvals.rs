@@ -4,7 +4,7 @@ mod detail;
 
 pub(crate) use detail::Approval;
 
-use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state};
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty, titled_panel};
 use crate::components::forms::{ButtonVariant, link_button};
 use crate::components::load::load;
 use crate::data::{Boxed, PageData, memo};
@@ -97,26 +97,22 @@ pub(crate) fn Approvals() -> AnyView {
     let data = PageData::new(|| rpc::approvals::approvals(None));
     view! {
         {page_head("Approvals", link_button(ButtonVariant::Bare, routes::OPERATIONS.to_owned(), "All operations"))}
-        {load(data, |requests| {
-            let requests = live_requests(requests, None);
-            let rows = memo(move || requests.with(|requests| requests.iter().map(row).collect::<Vec<_>>()));
-            let is_empty = memo(move || requests.with(Vec::is_empty));
-            view! {
-                {move || if is_empty.get() {
-                    empty_state(
-                        "No approval requests",
-                        "With the two-person rule, a destructive operation requested by one user must be \
-                         approved here by another. Enable the rule in the cluster's Actions menu.",
-                        ().into_any(),
-                    )
-                } else {
-                    view! { <DataTable caption="Approvals" columns=&COLUMNS rows=rows filter=true/> }.boxed()
-                }}
-            }
-            .into_any()
-        })}
+        {load(data, request_table)}
     }
     .boxed()
+}
+
+fn request_table(requests: Vec<ApprovalRequest>) -> AnyView {
+    let requests = live_requests(requests, None);
+    let rows = memo(move || requests.with(|requests| requests.iter().map(row).collect::<Vec<_>>()));
+    let empty = (
+        "No approval requests",
+        "With the two-person rule, a destructive operation requested by one user must be \
+                 approved here by another. Enable the rule in the cluster's Actions menu.",
+    );
+    table_or_empty(rows, empty, move || {
+        view! { <DataTable caption="Approvals" columns=&COLUMNS rows=rows filter=true/> }.boxed()
+    })
 }
 
 /// The panel of pending requests above an operation list. It is hidden if there are none.
@@ -129,13 +125,10 @@ pub(crate) fn pending_panel(requests: Vec<ApprovalRequest>, cluster: Option<Clus
     let has_pending = memo(move || rows.with(|rows| !rows.is_empty()));
     let panel = move || {
         has_pending.get().then(|| {
-            view! {
-                <section class="panel" aria-label="Pending approval requests">
-                    <h2>"Pending approval requests"</h2>
-                    <DataTable caption="Pending approval requests" columns=&COLUMNS rows=rows/>
-                </section>
-            }
-            .boxed()
+            titled_panel(
+                "Pending approval requests",
+                view! { <DataTable caption="Pending approval requests" columns=&COLUMNS rows=rows/> },
+            )
         })
     };
     view! { {move || panel()} }.into_any()

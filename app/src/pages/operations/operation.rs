@@ -4,7 +4,7 @@
 //! the user's options.
 
 use crate::clock::Clock;
-use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text, time};
+use crate::components::display::{Note, ProblemBox, Tone, badge, copy_text, time};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
@@ -14,7 +14,7 @@ use crate::components::operations::steps::{LiveOperation, OperationSignals, step
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::{Live, Subscription};
-use crate::pages::{not_found_error, path_id, tab_title};
+use crate::pages::{path_data, tab_title};
 use crate::session::Session;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -25,10 +25,7 @@ use quorate_domain::{Action, ClusterId, OperationId, Role};
 
 #[component]
 pub(crate) fn Operation() -> AnyView {
-    let id = path_id();
-    let data = PageData::keyed(id, |id| async move {
-        rpc::operations::operation(id.parse().map_err(|_| not_found_error("operation"))?).await
-    });
+    let data = path_data("operation", rpc::operations::operation);
     load(data, move |detail| operation(detail, Callback::new(move |()| data.refetch())))
 }
 
@@ -163,10 +160,7 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
         let (state, reason, cluster, soaked) = result.get();
         match state {
             OperationState::Waiting => Some(view! {
-                <div class="note tone-risk" role="alert">
-                    {Icon::Risk.view()}
-                    <div><p class="note-title">"Confirmation required"</p><p>{reason}</p></div>
-                </div>
+                <Note tone=Tone::Risk title="Confirmation required" role="alert"><p>{reason}</p></Note>
             }.boxed()),
             OperationState::Stuck => Some(view! {
                 <Note tone=Tone::Bad title={if reason.is_empty() { "The operation was stopped".to_owned() } else { reason }} role="alert">
@@ -201,12 +195,8 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
                      member.",
                 };
                 let title = if soaked == Some(false) { "Done, but the cluster is unstable" } else { "Done and verified" };
-                Some(view! {
-                    <div class=if soaked == Some(false) { "note tone-risk" } else { "note tone-ok" }>
-                        {if soaked == Some(false) { Icon::Risk } else { Icon::Ok }.view()}
-                        <div><p class="note-title">{title}</p><p>{soak}</p>{link}{revert}</div>
-                    </div>
-                }.boxed())
+                let tone = if soaked == Some(false) { Tone::Risk } else { Tone::Ok };
+                Some(view! { <Note tone=tone title=title><p>{soak}</p>{link}{revert}</Note> }.boxed())
             }
             _ => None,
         }

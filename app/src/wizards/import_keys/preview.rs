@@ -119,9 +119,7 @@ impl Preview {
         let counts = memo(move || self.result.with(|result| result.as_ref().map(count_summary)));
         let no_changes = memo(move || self.result.with(|result| result.as_ref().is_some_and(changes_nothing)));
         let no_changes = move || {
-            no_changes.get().then(|| {
-                empty_state("No changes", "No keys would be created or overwritten in this mode.", ().into_any())
-            })
+            no_changes.get().then(|| empty_state("No changes", "No keys would be created or overwritten in this mode."))
         };
         let problems = memo(move || {
             self.result.with(|result| result.as_ref().map_or_else(Vec::new, |result| result.problems.clone()))

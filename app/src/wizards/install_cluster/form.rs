@@ -3,7 +3,7 @@
 use super::draft::InstallDraft;
 use super::offer::VersionOffer;
 use super::pickers::{host_picker, version_picker};
-use crate::components::display::{ProblemBox, empty_state};
+use crate::components::display::{ProblemBox, empty_state_with_action, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::hosts::host_choice::HostPicker;
 use crate::components::task::Task;
@@ -90,7 +90,11 @@ impl InstallForm {
 pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callback<()>) -> AnyView {
     if form.picker.hosts.with_untracked(Vec::is_empty) {
         let add = link_button(ButtonVariant::Primary, routes::ADD_HOSTS, "Add hosts");
-        return empty_state("No hosts to install on", "Add hosts first. Most clusters have three members.", add);
+        return empty_state_with_action(
+            "No hosts to install on",
+            "Add hosts first. Most clusters have three members.",
+            add,
+        );
     }
     let task = form.task;
     let has_advanced_error = Signal::derive(move || {
@@ -99,14 +103,8 @@ pub(in crate::wizards) fn view(form: InstallForm, header: AnyView, submit: Callb
     view! {
         <form class="form wizard" on:submit=prevent_default(move || _ = submit.try_run(()))>
             {header}
-            <section class="panel" aria-label="Name">
-                <h2>"Name"</h2>
-                <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
-            </section>
-            <section class="panel" aria-label="Hosts">
-                <h2>"Hosts"</h2>
-                {host_picker(form)}
-            </section>
+            {titled_panel("Name", view! { <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/> })}
+            {titled_panel("Hosts", host_picker(form))}
             <section class="panel" aria-label="etcd">
                 <h2>"etcd"</h2>
                 {form.source.view(task)}

@@ -90,6 +90,10 @@ impl Cell {
         Self::Number { value, text: crate::format::bytes(value) }
     }
 
+    pub(crate) fn badge(tone: Tone, text: impl Into<String>) -> Self {
+        Self::Badge { tone, text: text.into() }
+    }
+
     /// Returns a text cell, or `Empty` if the text is empty.
     pub(crate) fn text_or_dash(text: impl Into<String>) -> Self {
         let text = text.into();

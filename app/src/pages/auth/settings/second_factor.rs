@@ -2,7 +2,7 @@
 //! reauthentication.
 
 use crate::components::auth::enrolment::{enrol_form, recovery_codes};
-use crate::components::display::ProblemBox;
+use crate::components::display::{ProblemBox, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::Toasts;
 use crate::components::load::load;
@@ -38,13 +38,7 @@ pub(super) fn panel() -> AnyView {
         toasts: Toasts::get(),
         session: Session::get(),
     };
-    view! {
-        <section class="panel panel-narrow" aria-label="Two-factor authentication">
-            <h2>"Two-factor authentication"</h2>
-            {load(data, move |state| panel_state.view(state))}
-        </section>
-    }
-    .boxed()
+    narrow_panel("Two-factor authentication", load(data, move |state| panel_state.view(state)))
 }
 
 impl SecondFactorPanel {

@@ -29,7 +29,7 @@ const ALL_USERS_COLUMNS: [Column; 6] = [
 
 fn row(session: &SessionSummary) -> Row {
     let last_cell = if session.is_current {
-        Cell::Badge { tone: Tone::Info, text: "current".into() }
+        Cell::badge(Tone::Info, "current")
     } else {
         Cell::Actions(vec![RowAction { id: "end", label: "End session" }])
     };

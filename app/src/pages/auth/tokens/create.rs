@@ -1,7 +1,7 @@
 //! The form that creates an API token. It preselects the default lifetime, and warns before creating a token that never
 //! expires.
 
-use crate::components::display::{CopyBox, Icon};
+use crate::components::display::{CopyBox, Icon, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, form};
 use crate::components::layout::Dialog;
 use crate::components::task::Task;
@@ -27,13 +27,7 @@ pub(super) struct TokenFormOptions {
 }
 
 pub(super) fn panel(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
-    view! {
-        <section class="panel panel-narrow" aria-label="Create token">
-            <h2>"Create token"</h2>
-            {create_form(choices, reload)}
-        </section>
-    }
-    .boxed()
+    narrow_panel("Create token", create_form(choices, reload))
 }
 
 #[derive(Clone, Copy)]

@@ -2,7 +2,7 @@
 //! tokens are managed on the API tokens page.
 
 use super::{actions, role_text};
-use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state};
+use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
 use crate::components::layout::Toasts;
 use crate::components::task::Task;
@@ -32,7 +32,7 @@ fn row(user: &UserSummary) -> Row {
         cells: vec![
             Cell::Text(user.name.clone()),
             Cell::Text(role_text(user)),
-            Cell::Badge { tone, text: label.into() },
+            Cell::badge(tone, label),
             Cell::Link { href: routes::TOKENS.into(), text: tokens },
             Cell::Ago(user.created_at),
             actions(),
@@ -50,7 +50,7 @@ pub(super) fn section(
     let list = if rows.is_empty() {
         let description = "A service account has its own role and API tokens, for automation. It cannot log in and does not \
          depend on the user who created it.";
-        empty_state("No service accounts", description, ().into_any())
+        empty_state("No service accounts", description)
     } else {
         view! { <DataTable caption="Service accounts" columns=&COLUMNS rows=rows filter=true on_action=on_action/> }
             .into_any()
@@ -58,10 +58,7 @@ pub(super) fn section(
     view! {
         <h2>"Service accounts"</h2>
         {list}
-        <section class="panel panel-narrow" aria-label="Add a service account">
-            <h2>"Add a service account"</h2>
-            {add_form(reload)}
-        </section>
+        {narrow_panel("Add a service account", add_form(reload))}
     }
     .into_any()
 }

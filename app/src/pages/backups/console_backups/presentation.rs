@@ -41,9 +41,9 @@ pub(super) fn status_messages(health: &ConsoleBackupHealth, now: Timestamp) -> V
 
 pub(super) fn row(backup: &ConsoleBackup, vaults: &[Vault]) -> Row {
     let state = match backup.state {
-        SnapshotState::Taking => Cell::Badge { tone: Tone::Busy, text: "in progress".into() },
-        SnapshotState::Good => Cell::Badge { tone: Tone::Ok, text: "good".into() },
-        SnapshotState::Failed => Cell::Badge { tone: Tone::Bad, text: format!("failed: {}", backup.problem) },
+        SnapshotState::Taking => Cell::badge(Tone::Busy, "in progress"),
+        SnapshotState::Good => Cell::badge(Tone::Ok, "good"),
+        SnapshotState::Failed => Cell::badge(Tone::Bad, format!("failed: {}", backup.problem)),
     };
     let vault = backup.vault.as_ref().and_then(|id| vaults.iter().find(|vault| vault.id == *id));
     let location = match (vault, &backup.vault) {

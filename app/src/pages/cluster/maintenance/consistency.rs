@@ -68,7 +68,7 @@ fn result(report: Option<&ConsistencyReport>) -> AnyView {
 fn row(member: &MemberHash) -> Row {
     let text = member.hash.map_or_else(|| member.error.clone(), |hash| hash.to_string());
     let hash = match (member.differs, member.hash) {
-        (true, _) => Cell::Badge { tone: Tone::Bad, text: format!("Differs: {text}") },
+        (true, _) => Cell::badge(Tone::Bad, format!("Differs: {text}")),
         (false, Some(_)) => Cell::Mono(text),
         (false, None) => Cell::Muted(text),
     };

@@ -83,7 +83,7 @@ fn row(view: &ClusterView, member: &MemberView, operator: bool) -> Row {
         None if member.is_healthy() => (Tone::Ok, "No alarms"),
         None => (Tone::Quiet, "Unknown"),
     };
-    let mut cells = vec![name, Cell::Badge { tone, text: text.into() }];
+    let mut cells = vec![name, Cell::badge(tone, text)];
     // Hide the last status of an unreachable member, because it would look current.
     if let Some(status) = member.status.as_ref().filter(|_| !member.poll_failed()) {
         let (size, in_use) = (status.db_size.0, status.db_size_in_use.0);

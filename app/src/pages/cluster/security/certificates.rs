@@ -93,7 +93,7 @@ pub(super) fn status_cell(validity: Option<Validity>) -> Cell {
         Some(Validity::NotYetValid) => (Tone::Bad, "Not yet valid"),
         None => (Tone::Quiet, "Unknown"),
     };
-    Cell::Badge { tone, text: text.into() }
+    Cell::badge(tone, text)
 }
 
 fn row((index, status): (usize, &CertificateStatus)) -> Row {

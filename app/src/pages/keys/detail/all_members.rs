@@ -59,7 +59,7 @@ fn tone(agree: Option<bool>) -> Tone {
 fn row(reading: &MemberReading) -> Row {
     let responded = reading.problem.is_empty();
     let checksum = match (responded, reading.mod_revision) {
-        (false, _) => Cell::Badge { tone: Tone::Risk, text: reading.problem.clone() },
+        (false, _) => Cell::badge(Tone::Risk, reading.problem.clone()),
         (true, None) => Cell::Muted("key not found".into()),
         (true, Some(_)) => Cell::Mono(reading.digest.clone()),
     };
