@@ -22,12 +22,12 @@ pub(crate) mod update_member_urls;
 pub(crate) mod upgrade;
 
 use crate::components::display::{Icon, ProblemBox};
-use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default, select_options};
 use crate::components::operations::plan_review::PlanReview;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::error::AppError;
-use crate::pages::{not_found_error, page_head, path_data, path_id};
+use crate::pages::{page_head, path_data};
 use crate::rpc;
 use leptos::prelude::*;
 use leptos_router::hooks::{use_params_map, use_query_map};
@@ -121,6 +121,11 @@ fn trim_member(member: &InstallMember) -> InstallMember {
     }
 }
 
+/// Renders a wizard's form. `submit` requests the plan with `task`.
+fn wizard_form(task: Task, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {
+    view! { <form class="form wizard" on:submit=prevent_default(submit)>{fields}{form_footer(task)}</form> }.boxed()
+}
+
 /// The general error and the submit button at the end of every wizard form.
 fn form_footer(task: Task) -> AnyView {
     view! {
@@ -132,8 +137,8 @@ fn form_footer(task: Task) -> AnyView {
 
 /// Loads the cluster in the URL path and all hosts.
 fn cluster_and_hosts() -> PageData<(ClusterView, Vec<HostSummary>)> {
-    PageData::keyed(path_id(), |id| async move {
-        let page = rpc::clusters::cluster(id.parse().map_err(|_| not_found_error("cluster"))?).await?;
+    path_data("cluster", |id: ClusterId| async move {
+        let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::hosts::hosts().await?))
     })
 }

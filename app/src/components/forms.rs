@@ -11,7 +11,7 @@ mod upload;
 pub(crate) use button::{Button, ButtonVariant, close_button, link_button, open_button};
 pub(crate) use confirm::ConfirmDialog;
 pub(crate) use field::{CheckBox, Field, Select, TextArea, checked_ref, select_options, select_ref, text_ref};
-pub(crate) use form::{dialog_buttons, dialog_footer, form, prevent_default};
+pub(crate) use form::{dialog_buttons, dialog_footer, form, prevent_default, submit_button};
 pub(crate) use radio::{RadioOption, radio_group};
 pub(crate) use search::{filter_field, query_param_signal, search_field};
 pub(crate) use upload::Upload;

@@ -50,6 +50,23 @@ impl Task {
         Callback::new(move |()| self.run(request.clone()))
     }
 
+    /// Returns a callback that starts the request for the item in `selected`, if there is one.
+    pub(crate) fn callback_for<T, F>(
+        self,
+        selected: RwSignal<Option<T>>,
+        request: impl FnOnce(T) -> F + Copy + Send + Sync + 'static,
+    ) -> Callback<()>
+    where
+        T: Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), AppError>> + 'static,
+    {
+        Callback::new(move |()| {
+            if let Some(item) = selected.get_untracked() {
+                self.run(move || request(item));
+            }
+        })
+    }
+
     /// Starts the request and stores its response in `target`.
     pub(crate) fn load<T, F>(
         self,

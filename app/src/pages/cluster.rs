@@ -61,8 +61,7 @@ const REMOVED_MESSAGE: &str = "Cluster removed from the console. Its members wer
 
 #[component]
 pub(crate) fn Overview() -> AnyView {
-    let data = path_data("cluster", rpc::clusters::cluster);
-    load(data, overview)
+    load(path_data("cluster", rpc::clusters::cluster), overview)
 }
 
 /// The cluster's Operations tab.
@@ -82,8 +81,7 @@ pub(crate) fn Operations() -> AnyView {
 
 /// Renders a cluster tab: the header, followed by `content`.
 fn tab_page(content: fn(ClusterSignal) -> AnyView) -> AnyView {
-    let data = path_data("cluster", rpc::clusters::cluster);
-    load(data, move |page| cluster_tab(page, |_, view| content(view)))
+    load(path_data("cluster", rpc::clusters::cluster), move |page| cluster_tab(page, |_, view| content(view)))
 }
 
 /// Renders the header of a loaded cluster, followed by `content`.

@@ -78,9 +78,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
     let channels = RwSignal::new(channels);
     let (editing, deleting) = (RwSignal::new(None::<EditedChannel>), RwSignal::new(None::<Channel>));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let reload = move || {
-        refresh_signal(channels, rpc::notifications::channels(), identity);
-    };
+    let reload = move || refresh_signal(channels, rpc::notifications::channels(), identity);
     Effect::new(move |_| {
         if let Ok(timer) = set_interval_with_handle(reload, REFRESH_INTERVAL) {
             on_cleanup(move || timer.clear());
@@ -142,18 +140,12 @@ fn panel(channels: Vec<Channel>) -> AnyView {
 fn confirm_removal(deleting: RwSignal<Option<Channel>>, on_change: Callback<()>) -> AnyView {
     let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
     let title = Signal::derive(move || deleting.get().map(|c| format!("Remove {}?", c.name)).unwrap_or_default());
-    let remove = Callback::new(move |()| {
-        let Some(channel) = deleting.get_untracked() else { return };
-        task.run(move || {
-            let id = channel.id.clone();
-            async move {
-                rpc::notifications::delete_channel(id).await?;
-                toasts.show("Channel removed");
-                let _ = deleting.try_set(None);
-                on_change.try_run(());
-                Ok(())
-            }
-        });
+    let remove = task.callback_for(deleting, move |channel| async move {
+        rpc::notifications::delete_channel(channel.id).await?;
+        toasts.show("Channel removed");
+        let _ = deleting.try_set(None);
+        on_change.try_run(());
+        Ok(())
     });
     view! {
         <ConfirmDialog open=open title=title confirm_label="Remove" task=task on_confirm=remove>

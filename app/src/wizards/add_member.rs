@@ -1,14 +1,14 @@
 //! The wizard for `add_member`.
 
-use crate::components::forms::{CheckBox, prevent_default};
+use crate::components::forms::CheckBox;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, memo};
+use crate::data::memo;
 use crate::format;
 use crate::pages::titled_page;
 use crate::wizards::{
-    SourceFields, cluster_and_hosts, form_footer, plan_request, query_param, request_plan, trim_member, wizard_stages,
+    SourceFields, cluster_and_hosts, plan_request, query_param, request_plan, trim_member, wizard_form, wizard_stages,
 };
 use leptos::prelude::*;
 use quorate_domain::clusters::quorum::{Tolerance, quorum};
@@ -104,28 +104,26 @@ fn form_view(form: AddMemberForm, plan: RwSignal<Option<PlanView>>, cluster: &st
     let task = form.task;
     let summary = memo(move || quorum_summary(form.voters, form.picker.members.with(Vec::len), form.learner.get()));
     let legend = format!("Hosts to add to {cluster}");
-    view! {
-        <form
-            class="form wizard"
-            on:submit=prevent_default(move || request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan))
-        >
-            <section class="panel" aria-label="Hosts">
-                <h2>{legend}</h2>
-                {form.picker.view("New members")}
-                <p class="muted" role="status">{move || summary.get()}</p>
-            </section>
-            <section class="panel" aria-label="Options">
-                <h2>"Options"</h2>
-                <p class="muted">"Each new member copies the version, settings and layout of an existing member. It joins as a learner and is \
-                 promoted when it has caught up."</p>
-                {form.source.view(task)}
-                <CheckBox label="Leave as learner" name="learner" value=form.learner/>
-                <CheckBox label="Restart the other members afterwards, one at a time" name="restart" value=form.restart/>
-            </section>
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Hosts">
+            <h2>{legend}</h2>
+            {form.picker.view("New members")}
+            <p class="muted" role="status">{move || summary.get()}</p>
+        </section>
+        <section class="panel" aria-label="Options">
+            <h2>"Options"</h2>
+            <p class="muted">"Each new member copies the version, settings and layout of an existing member. It joins as a learner and is \
+             promoted when it has caught up."</p>
+            {form.source.view(task)}
+            <CheckBox label="Leave as learner" name="learner" value=form.learner/>
+            <CheckBox label="Restart the other members afterwards, one at a time" name="restart" value=form.restart/>
+        </section>
+    };
+    wizard_form(
+        task,
+        move || request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan),
+        fields.into_any(),
+    )
 }
 
 #[cfg(test)]

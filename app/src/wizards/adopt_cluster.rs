@@ -3,14 +3,15 @@
 //! Credentials are sent once and stored encrypted before planning. The plan and the start request contain only their
 //! ID.
 
-use crate::components::forms::{Field, Select, TextArea, prevent_default};
+use crate::components::forms::{Field, Select, TextArea};
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::{Boxed, PageData};
+use crate::data::PageData;
 use crate::error::AppError;
 use crate::pages::titled_page;
 use crate::rpc;
 use crate::session::SecretInput;
+use crate::wizards::wizard_form;
 use leptos::prelude::*;
 use quorate_domain::Problem;
 use quorate_domain::hosts::HostSummary;
@@ -130,31 +131,28 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
     let has_credential_error = Signal::derive(move || {
         task.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
     });
-    view! {
-        <form class="form wizard" on:submit=prevent_default(move || form.submit(plan))>
-            <p class="muted">"Register an existing cluster with the console. Nothing is changed on the cluster. The plan shows \
-             what was discovered and what the console cannot manage."</p>
-            <section class="panel" aria-label="Cluster">
-                <h2>"Cluster"</h2>
-                <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
-                <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=task.field_error("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
-                <Select label="Or a member's host" name="host" value=form.host options=choices error=task.field_error("host") hint="The endpoint is read from the etcd on this host."/>
-                <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
-            </section>
-            <details class="panel" open=move || has_credential_error.get()>
-                <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>
-                <div class="form">
-                <TextArea label="CA certificate" name="ca" value=form.ca error=task.field_error("ca") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. The CA that signed the members' certificates. Required for HTTPS."/>
-                <TextArea label="Client certificate" name="certificate" value=form.certificate error=task.field_error("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. Required if the members verify client certificates."/>
-                <TextArea label="Private key" name="key" value=form.key error=task.field_error("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM. The key of the client certificate."/>
-                <div class="form-grid">
-                    <Field label="User" name="user" value=form.user error=task.field_error("user") hint="Changes require the root role. On etcd 3.5.28–3.5.31 and 3.6.0–3.6.11, monitoring does too."/>
-                    <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=task.field_error("password") hint="Used only if etcd authentication is enabled."/>
-                </div>
-                </div>
-            </details>
-            {super::form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <p class="muted">"Register an existing cluster with the console. Nothing is changed on the cluster. The plan shows \
+         what was discovered and what the console cannot manage."</p>
+        <section class="panel" aria-label="Cluster">
+            <h2>"Cluster"</h2>
+            <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
+            <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=task.field_error("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
+            <Select label="Or a member's host" name="host" value=form.host options=choices error=task.field_error("host") hint="The endpoint is read from the etcd on this host."/>
+            <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
+        </section>
+        <details class="panel" open=move || has_credential_error.get()>
+            <summary><h2>"Certificates and credentials"</h2><span class="muted">"optional; stored encrypted and never shown again"</span></summary>
+            <div class="form">
+            <TextArea label="CA certificate" name="ca" value=form.ca error=task.field_error("ca") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. The CA that signed the members' certificates. Required for HTTPS."/>
+            <TextArea label="Client certificate" name="certificate" value=form.certificate error=task.field_error("certificate") rows=4 placeholder="-----BEGIN CERTIFICATE-----" hint="PEM. Required if the members verify client certificates."/>
+            <TextArea label="Private key" name="key" value=form.key error=task.field_error("key") rows=4 placeholder="-----BEGIN PRIVATE KEY-----" hint="PEM. The key of the client certificate."/>
+            <div class="form-grid">
+                <Field label="User" name="user" value=form.user error=task.field_error("user") hint="Changes require the root role. On etcd 3.5.28–3.5.31 and 3.6.0–3.6.11, monitoring does too."/>
+                <Field label="Password" name="password" kind="password" autocomplete="off" value=form.password error=task.field_error("password") hint="Used only if etcd authentication is enabled."/>
+            </div>
+            </div>
+        </details>
+    };
+    wizard_form(task, move || form.submit(plan), fields.into_any())
 }

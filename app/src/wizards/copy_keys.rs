@@ -1,14 +1,13 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
-use crate::components::forms::{Field, Select, prevent_default};
+use crate::components::forms::{Field, Select};
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::Boxed;
 use crate::pages::keys::{KEY_HINT, parse_prefix};
 use crate::pages::{path_data, titled_page};
 use crate::rpc;
 use crate::wizards::{
-    empty_prefix_warning, form_footer, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan,
+    empty_prefix_warning, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan, wizard_form,
     wizard_stages,
 };
 use leptos::prelude::*;
@@ -125,25 +124,22 @@ fn form_view(
     let clusters =
         targets.iter().map(|(target, name)| option(target.as_str(), &cluster_label(target, name))).collect::<Vec<_>>();
     let warning = format!("All keys in {} will be copied.", from.name);
-    view! {
-        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(id.clone()), plan))>
-            <section class="panel" aria-label="Source">
-                <h2>{format!("Source: {}", from.name)}</h2>
-                <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>
-                <Field label="Source prefix" name="prefix" mono=true value=form.prefix error=task.field_error("prefix") hint=KEY_HINT/>
-                {empty_prefix_warning(form.prefix, warning)}
-            </section>
-            <section class="panel" aria-label="Destination">
-                <h2>"Destination"</h2>
-                <Select label="Cluster" name="cluster" value=form.to options=clusters error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/>
-                <Field label="Destination prefix" name="to_prefix" mono=true value=form.to_prefix error=task.field_error("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
-                <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=task.field_error("mode")/>
-                <p class="muted">"New keys are created without a lease."</p>
-            </section>
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Source">
+            <h2>{format!("Source: {}", from.name)}</h2>
+            <p class="muted">"Keys are read at a single revision. Later writes are not copied."</p>
+            <Field label="Source prefix" name="prefix" mono=true value=form.prefix error=task.field_error("prefix") hint=KEY_HINT/>
+            {empty_prefix_warning(form.prefix, warning)}
+        </section>
+        <section class="panel" aria-label="Destination">
+            <h2>"Destination"</h2>
+            <Select label="Cluster" name="cluster" value=form.to options=clusters error=task.field_error("cluster") hint="Clusters where you have permission to write keys."/>
+            <Field label="Destination prefix" name="to_prefix" mono=true value=form.to_prefix error=task.field_error("to_prefix") hint="Replaces the source prefix. Leave empty to strip the prefix."/>
+            <Select label="Existing keys" name="mode" value=form.mode options=mode_options() error=task.field_error("mode")/>
+            <p class="muted">"New keys are created without a lease."</p>
+        </section>
+    };
+    wizard_form(task, move || request_plan(task, form.request(id.clone()), plan), fields.into_any())
 }
 
 #[cfg(test)]

@@ -1,14 +1,13 @@
 //! The wizard for `delete_keys`. It asks only for a prefix; the plan shows the key count, sample keys and the backup
 //! step.
 
-use crate::components::forms::{Field, prevent_default};
+use crate::components::forms::Field;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::Boxed;
 use crate::pages::keys::{KEY_HINT, parse_prefix};
 use crate::pages::titled_page;
 use crate::wizards::{
-    empty_prefix_warning, form_footer, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan,
+    empty_prefix_warning, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan, wizard_form,
     wizard_stages,
 };
 use leptos::prelude::*;
@@ -39,25 +38,23 @@ fn delete_request(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<F
 fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let id = cluster.id.clone();
     let warning = format!("All keys in {} will be deleted. You must type the cluster name to confirm.", cluster.name);
-    view! {
-        <form
-            class="form wizard"
-            on:submit=prevent_default(move || request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan))
-        >
-            <section class="panel" aria-label="Keys">
-                <h2>{format!("Keys in {}", cluster.name)}</h2>
-                <p class="muted">
-                    "All keys with this prefix will be deleted. /app/ matches only that folder; /app also \
-                     matches /apple. The keys are first saved to an encrypted file. Keys written after you \
-                     review the plan are not deleted."
-                </p>
-                <Field label="Prefix" name="prefix" mono=true value=prefix error=task.field_error("prefix") hint=KEY_HINT/>
-                {empty_prefix_warning(prefix, warning)}
-            </section>
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Keys">
+            <h2>{format!("Keys in {}", cluster.name)}</h2>
+            <p class="muted">
+                "All keys with this prefix will be deleted. /app/ matches only that folder; /app also \
+                 matches /apple. The keys are first saved to an encrypted file. Keys written after you \
+                 review the plan are not deleted."
+            </p>
+            <Field label="Prefix" name="prefix" mono=true value=prefix error=task.field_error("prefix") hint=KEY_HINT/>
+            {empty_prefix_warning(prefix, warning)}
+        </section>
+    };
+    wizard_form(
+        task,
+        move || request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan),
+        fields.into_any(),
+    )
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
-use crate::components::forms::{Field, Select, TextArea, prevent_default, select_options};
+use crate::components::forms::{Field, Select, TextArea, select_options};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::titled_page;
 use crate::wizards::{
-    MIB, form_footer, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_stages,
+    MIB, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_form, wizard_stages,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -137,30 +137,27 @@ fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<Pl
         ("error", "error"),
     ]);
     let settings_error = task.field_error("settings");
-    view! {
-        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(id.clone()), plan))>
-            <section class="panel" aria-label="Settings">
-                <h2>"Settings for all members"</h2>
-                <p class="muted">"Leave a field empty to keep its value. Members restart one at a time, the leader last."</p>
-                <div class="form-grid">
-                    <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="Writes stop when the database reaches this size."/>
-                    <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
-                    <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=task.field_error("heartbeat_millis") hint="About the round-trip time between members."/>
-                    <Field label="Election timeout (ms)" name="election" value=form.election error=task.field_error("election_millis") hint="Typically 10 times the heartbeat interval."/>
-                    <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=task.field_error("snapshot_count") hint="Number of Raft entries between snapshots."/>
-                    <Select label="Log level" name="log_level" value=form.log_level options=levels error=task.field_error("log_level")/>
-                </div>
-                <p class="field-error" role="status">{move || settings_error.get()}</p>
-            </section>
-            <section class="panel" aria-label="Advanced">
-                <h2>"Advanced"</h2>
-                <TextArea label="Other settings" name="flags" value=form.flags rows=4 error=task.field_error("flags") placeholder="max-request-bytes=10485760" hint="One name=value per line, as for etcd's flags. An empty value removes the setting."/>
-                {reference}
-            </section>
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Settings">
+            <h2>"Settings for all members"</h2>
+            <p class="muted">"Leave a field empty to keep its value. Members restart one at a time, the leader last."</p>
+            <div class="form-grid">
+                <Field label="Quota (MiB)" name="quota" value=form.quota_mib error=task.field_error("quota") hint="Writes stop when the database reaches this size."/>
+                <Field label="Auto-compaction (hours)" name="compaction" value=form.compaction_hours error=task.field_error("auto_compaction_hours") hint="0 disables it. Use 0 for Kubernetes, which runs its own compaction."/>
+                <Field label="Heartbeat (ms)" name="heartbeat" value=form.heartbeat error=task.field_error("heartbeat_millis") hint="About the round-trip time between members."/>
+                <Field label="Election timeout (ms)" name="election" value=form.election error=task.field_error("election_millis") hint="Typically 10 times the heartbeat interval."/>
+                <Field label="Snapshot count" name="snapshot_count" value=form.snapshot_count error=task.field_error("snapshot_count") hint="Number of Raft entries between snapshots."/>
+                <Select label="Log level" name="log_level" value=form.log_level options=levels error=task.field_error("log_level")/>
+            </div>
+            <p class="field-error" role="status">{move || settings_error.get()}</p>
+        </section>
+        <section class="panel" aria-label="Advanced">
+            <h2>"Advanced"</h2>
+            <TextArea label="Other settings" name="flags" value=form.flags rows=4 error=task.field_error("flags") placeholder="max-request-bytes=10485760" hint="One name=value per line, as for etcd's flags. An empty value removes the setting."/>
+            {reference}
+        </section>
+    };
+    wizard_form(task, move || request_plan(task, form.request(id.clone()), plan), fields.into_any())
 }
 
 #[cfg(test)]

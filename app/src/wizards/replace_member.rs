@@ -1,14 +1,12 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
 use crate::components::display::{problem_page, titled_panel};
-use crate::components::forms::prevent_default;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::Boxed;
 use crate::pages::{not_found_error, path_param, titled_page};
 use crate::wizards::{
-    SourceFields, cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, trim_member, wizard_stages,
+    SourceFields, cluster_and_hosts, plan_request, plan_signal, request_plan, trim_member, wizard_form, wizard_stages,
 };
 use leptos::prelude::*;
 use quorate_domain::clusters::{ClusterView, MemberView};
@@ -80,17 +78,14 @@ impl ReplaceForm {
 fn form_view(form: ReplaceForm, plan: RwSignal<Option<PlanView>>, name: &str) -> AnyView {
     let task = form.task;
     let heading = format!("Host for the replacement of {name}");
-    view! {
-        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(), plan))>
-            <section class="panel" aria-label="Host">
-                <h2>{heading}</h2>
-                <p class="muted">"The old member is removed first. The new member then joins as a learner and is promoted when \
-                 it has caught up."</p>
-                {form.picker.view("Host of the new member")}
-            </section>
-            {titled_panel("etcd", form.source.view(task))}
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Host">
+            <h2>{heading}</h2>
+            <p class="muted">"The old member is removed first. The new member then joins as a learner and is promoted when \
+             it has caught up."</p>
+            {form.picker.view("Host of the new member")}
+        </section>
+        {titled_panel("etcd", form.source.view(task))}
+    };
+    wizard_form(task, move || request_plan(task, form.request(), plan), fields.into_any())
 }

@@ -12,13 +12,13 @@ mod unreachable_hosts;
 use super::restore_fields::BumpFields;
 use crate::clock::{Clock, browser_now, sleep};
 use crate::components::display::{DataTable, Note, ProblemBox, Tone, text_note, time};
-use crate::components::forms::{Button, ButtonVariant, Field, link_button, prevent_default};
+use crate::components::forms::{Button, ButtonVariant, Field, link_button};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::pages::titled_page;
-use crate::wizards::{form_footer, load_cluster, plan_request, query_param, request_plan, wizard_stages};
+use crate::wizards::{load_cluster, plan_request, query_param, request_plan, wizard_form, wizard_stages};
 use crate::{routes, rpc};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -189,36 +189,33 @@ impl RecoveryWizard {
     }
 
     fn form(self, refresh: Callback<()>) -> AnyView {
-        let submit = prevent_default(move || request_plan(self.task, self.request(), self.plan));
+        let submit = move || request_plan(self.task, self.request(), self.plan);
         let inspecting = self.inspect_task.busy;
         let token = self.task.field_error("token");
         let warnings = self.select(|report| report.membership.warnings().collect::<Vec<String>>());
         let warning_note = |text: String| text_note(Tone::Risk, text);
         let inspected_ago = move || self.inspected_at.get().map(time::ago);
-        view! {
-            <form class="form wizard" on:submit=submit>
-                {sources::panel(self)}
-                <section class="panel" aria-label="Surviving data">
-                    <div class="panel-head">
-                        <h2>"Surviving data"</h2>
-                        <Button label="Refresh" busy=inspecting on_press=refresh/>
-                    </div>
-                    <p class="muted">"Read from each data directory "{move || inspected_ago()}" and refreshed automatically. Members are sorted by last WAL entry, then by applied \
-                     index, most recent first. Nothing was changed."</p>
-                    <DataTable caption="Surviving members" columns=&survivors::COLUMNS rows=self.select(survivors::rows)/>
-                    {move || warnings.get().into_iter().map(warning_note).collect_view()}
-                </section>
-                {unreachable_hosts::panel(self)}
-                {unreachable_hosts::missing_disk_panel(self)}
-                {self.bump.view(self.task)}
-                <details class="panel">
-                    <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
-                    <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A new token prevents old members from rejoining."/>
-                </details>
-                {form_footer(self.task)}
-            </form>
-        }
-        .boxed()
+        let fields = view! {
+            {sources::panel(self)}
+            <section class="panel" aria-label="Surviving data">
+                <div class="panel-head">
+                    <h2>"Surviving data"</h2>
+                    <Button label="Refresh" busy=inspecting on_press=refresh/>
+                </div>
+                <p class="muted">"Read from each data directory "{move || inspected_ago()}" and refreshed automatically. Members are sorted by last WAL entry, then by applied \
+                 index, most recent first. Nothing was changed."</p>
+                <DataTable caption="Surviving members" columns=&survivors::COLUMNS rows=self.select(survivors::rows)/>
+                {move || warnings.get().into_iter().map(warning_note).collect_view()}
+            </section>
+            {unreachable_hosts::panel(self)}
+            {unreachable_hosts::missing_disk_panel(self)}
+            {self.bump.view(self.task)}
+            <details class="panel">
+                <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
+                <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A new token prevents old members from rejoining."/>
+            </details>
+        };
+        wizard_form(self.task, submit, fields.into_any())
     }
 
     fn request(self) -> Result<PlanRequest, Vec<FieldError>> {

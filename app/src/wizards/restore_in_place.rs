@@ -5,14 +5,14 @@
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
-use crate::components::forms::{Field, prevent_default};
+use crate::components::forms::Field;
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
 use crate::pages::{not_found_error, path_id, titled_page};
 use crate::rpc;
-use crate::wizards::{form_footer, plan_request, query_param, request_plan, wizard_stages};
+use crate::wizards::{plan_request, query_param, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterView;
@@ -90,7 +90,7 @@ impl RestoreForm {
     }
 
     fn view(self, view: &ClusterView) -> AnyView {
-        let submit = prevent_default(move || request_plan(self.task, self.request(), self.plan));
+        let submit = move || request_plan(self.task, self.request(), self.plan);
         let heading = format!("Snapshot to restore to {}", view.name);
         let outage = format!(
             "{}, and {} is unavailable until you open it to clients. Until then, you can roll back to the \
@@ -99,27 +99,24 @@ impl RestoreForm {
             view.name
         );
         let token = self.task.field_error("token");
-        view! {
-            <form class="form wizard" on:submit=submit>
-                <Note tone=Tone::Risk title="This restore causes an outage">
-                    <p>{outage}</p>
-                    <p>"Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and \
-                     restart them afterwards. Leases and locks revert to their state in the snapshot."</p>
-                </Note>
-                <section class="panel" aria-label="Snapshot">
-                    <h2>{heading}</h2>
-                    {self.picker.view(self.task)}
-                    {self.data_loss_note(view)}
-                </section>
-                {self.bump.view(self.task)}
-                <details class="panel">
-                    <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
-                    <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A restored cluster needs a new token so that old members cannot rejoin."/>
-                </details>
-                {form_footer(self.task)}
-            </form>
-        }
-        .boxed()
+        let fields = view! {
+            <Note tone=Tone::Risk title="This restore causes an outage">
+                <p>{outage}</p>
+                <p>"Stop the clients first (Kubernetes: the API servers; Patroni: patronictl pause) and \
+                 restart them afterwards. Leases and locks revert to their state in the snapshot."</p>
+            </Note>
+            <section class="panel" aria-label="Snapshot">
+                <h2>{heading}</h2>
+                {self.picker.view(self.task)}
+                {self.data_loss_note(view)}
+            </section>
+            {self.bump.view(self.task)}
+            <details class="panel">
+                <summary><h2>"Advanced"</h2><span class="muted">"new cluster token"</span></summary>
+                <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A restored cluster needs a new token so that old members cannot rejoin."/>
+            </details>
+        };
+        wizard_form(self.task, submit, fields.into_any())
     }
 
     /// Shows the data loss of the selected snapshot, based on the cluster's live revision.

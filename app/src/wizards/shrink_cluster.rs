@@ -1,13 +1,12 @@
 //! The wizard for `shrink_cluster`. It asks for the number of voters to keep; the plan decides which members are
 //! removed and in which order.
 
-use crate::components::forms::{Field, prevent_default};
+use crate::components::forms::Field;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::Boxed;
 use crate::format;
 use crate::pages::titled_page;
-use crate::wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages};
+use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
 use quorate_domain::clusters::ClusterView;
@@ -45,21 +44,19 @@ fn shrink_request(cluster: ClusterId, voters: &str) -> Result<PlanRequest, Vec<F
 fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: RwSignal<Option<PlanView>>) -> AnyView {
     let id = cluster.id.clone();
     let current_size = format!("{} currently has {}.", cluster.name, format::plural(cluster.tolerance.voters, "voter"));
-    view! {
-        <form
-            class="form wizard"
-            on:submit=prevent_default(move || request_plan(task, shrink_request(id.clone(), &voters.read_untracked()), plan))
-        >
-            <section class="panel" aria-label="Size">
-                <h2>"Target size"</h2>
-                <p class="muted">{current_size}" Members that are down are removed first, and the leader last. Their data is moved aside and \
-                 their hosts are released."</p>
-                <Field label="Voters to keep" name="voters" value=voters error=task.field_error("voters") hint="Use an odd number. An even number does not improve fault tolerance."/>
-            </section>
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Size">
+            <h2>"Target size"</h2>
+            <p class="muted">{current_size}" Members that are down are removed first, and the leader last. Their data is moved aside and \
+             their hosts are released."</p>
+            <Field label="Voters to keep" name="voters" value=voters error=task.field_error("voters") hint="Use an odd number. An even number does not improve fault tolerance."/>
+        </section>
+    };
+    wizard_form(
+        task,
+        move || request_plan(task, shrink_request(id.clone(), &voters.read_untracked()), plan),
+        fields.into_any(),
+    )
 }
 
 #[cfg(test)]

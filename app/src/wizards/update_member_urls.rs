@@ -2,12 +2,11 @@
 //! them.
 
 use crate::components::display::problem_page;
-use crate::components::forms::{Field, prevent_default};
+use crate::components::forms::Field;
 use crate::components::load::load;
 use crate::components::task::Task;
-use crate::data::Boxed;
 use crate::pages::{not_found_error, path_param, titled_page};
-use crate::wizards::{cluster_and_hosts, form_footer, plan_request, plan_signal, request_plan, wizard_stages};
+use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::clusters::{ClusterView, MemberView};
 use quorate_domain::hosts::HostSummary;
@@ -71,18 +70,15 @@ fn form_view(form: MemberUrlsForm, plan: RwSignal<Option<PlanView>>, name: &str)
     let heading = format!("URLs of {name}");
     // The member may have been removed since the page was loaded.
     let member_error = task.field_error("member");
-    view! {
-        <form class="form wizard" on:submit=prevent_default(move || request_plan(task, form.request(), plan))>
-            <section class="panel" aria-label="Addresses">
-                <h2>{heading}</h2>
-                <p class="muted">"The member restarts once. Other members get the new peer URL from etcd. You must update \
-                 clients that use the old client URL."</p>
-                <Field label="Peer URL" name="peer_url" mono=true value=form.peer_url error=task.field_error("peer_url") hint="Used by other members."/>
-                <Field label="Client URL" name="client_url" mono=true value=form.client_url error=task.field_error("client_url") hint="Used by clients."/>
-                <p class="field-error" role="status">{move || member_error.get()}</p>
-            </section>
-            {form_footer(task)}
-        </form>
-    }
-    .boxed()
+    let fields = view! {
+        <section class="panel" aria-label="Addresses">
+            <h2>{heading}</h2>
+            <p class="muted">"The member restarts once. Other members get the new peer URL from etcd. You must update \
+             clients that use the old client URL."</p>
+            <Field label="Peer URL" name="peer_url" mono=true value=form.peer_url error=task.field_error("peer_url") hint="Used by other members."/>
+            <Field label="Client URL" name="client_url" mono=true value=form.client_url error=task.field_error("client_url") hint="Used by clients."/>
+            <p class="field-error" role="status">{move || member_error.get()}</p>
+        </section>
+    };
+    wizard_form(task, move || request_plan(task, form.request(), plan), fields.into_any())
 }

@@ -1,15 +1,15 @@
 //! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate
 //! releases.
 
-use crate::components::forms::{CheckBox, Field, Select, prevent_default};
+use crate::components::forms::{CheckBox, Field, Select};
 use crate::components::load::load;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::pages::titled_page;
 use crate::wizards::install_cluster::known_issues;
 use crate::wizards::{
-    SourceFields, form_footer, load_cluster, option, plan_request, plan_signal, query_param, request_plan,
-    running_versions, source_options, wizard_stages,
+    SourceFields, load_cluster, option, plan_request, plan_signal, query_param, request_plan, running_versions,
+    source_options, wizard_form, wizard_stages,
 };
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -123,35 +123,32 @@ impl UpgradeForm {
         sources.insert(0, option("", "Automatic (package or download)"));
         let (version_error, via_error) = (task.field_error("version"), task.field_error("via"));
         let error = Signal::derive(move || version_error.get().or_else(|| via_error.get()));
-        view! {
-            <form class="form wizard" on:submit=prevent_default(move || request_plan(task, self.request(id.clone()), plan))>
-                <section class="panel" aria-label="Version">
-                    <h2>"Version"</h2>
-                    <p class="muted">{current}" The plan takes a snapshot, includes the required intermediate releases, and \
-                     restarts one member at a time."</p>
-                    <div class="form-grid">
-                        <Select label="Target version" name="version" value=self.selected options=versions error=error/>
-                        {move || is_other.get().then(&other)}
-                    </div>
-                    {move || self.version().ok().map(known_issues)}
-                    <p class="muted">{format!("Known issues as of {DATA_DATE}.")}</p>
-                </section>
-                <section class="panel" aria-label="Source">
-                    <h2>"Source"</h2>
-                    <div class="form-grid">
-                        <Select label="Binaries" name="source" value=self.source.source options=sources error=task.field_error("source")/>
-                        <Field label="Download URL" name="download_url" mono=true value=self.source.download_url error=task.field_error("download_url") hint="Leave empty to use the console's default."/>
-                    </div>
-                </section>
-                <section class="panel" aria-label="Clients">
-                    <h2>"Clients"</h2>
-                    <p class="muted">"The plan does not start if a Patroni node is too old for the target, or if v2 keys would be lost."</p>
-                    <CheckBox label="Override failed client checks" name="ignore_client_checks" value=self.ignore_client_checks/>
-                </section>
-                {form_footer(task)}
-            </form>
-        }
-        .boxed()
+        let fields = view! {
+            <section class="panel" aria-label="Version">
+                <h2>"Version"</h2>
+                <p class="muted">{current}" The plan takes a snapshot, includes the required intermediate releases, and \
+                 restarts one member at a time."</p>
+                <div class="form-grid">
+                    <Select label="Target version" name="version" value=self.selected options=versions error=error/>
+                    {move || is_other.get().then(&other)}
+                </div>
+                {move || self.version().ok().map(known_issues)}
+                <p class="muted">{format!("Known issues as of {DATA_DATE}.")}</p>
+            </section>
+            <section class="panel" aria-label="Source">
+                <h2>"Source"</h2>
+                <div class="form-grid">
+                    <Select label="Binaries" name="source" value=self.source.source options=sources error=task.field_error("source")/>
+                    <Field label="Download URL" name="download_url" mono=true value=self.source.download_url error=task.field_error("download_url") hint="Leave empty to use the console's default."/>
+                </div>
+            </section>
+            <section class="panel" aria-label="Clients">
+                <h2>"Clients"</h2>
+                <p class="muted">"The plan does not start if a Patroni node is too old for the target, or if v2 keys would be lost."</p>
+                <CheckBox label="Override failed client checks" name="ignore_client_checks" value=self.ignore_client_checks/>
+            </section>
+        };
+        wizard_form(task, move || request_plan(task, self.request(id.clone()), plan), fields.into_any())
     }
 }
 

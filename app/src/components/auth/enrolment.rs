@@ -4,7 +4,7 @@
 //! they are dropped with the view.
 
 use crate::components::display::CopyBox;
-use crate::components::forms::{Button, ButtonVariant, Field, form};
+use crate::components::forms::{Button, ButtonVariant, Field, form, submit_button};
 use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;
@@ -32,8 +32,7 @@ pub(crate) fn enrol_form(
         <p><a href=uri>"Open the authenticator app on this device"</a></p>
         <Field label="Code" name="first_code" autocomplete="one-time-code" mono=true value=code error=task.field_error("code") hint="Enter the 6-digit code from your authenticator app."/>
     };
-    let button = view! { <Button label="Confirm" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-    form(task, confirm, fields.into_any(), button.into_any())
+    form(task, confirm, fields.into_any(), submit_button("Confirm", task))
 }
 
 /// Shows the recovery codes and a button that finishes enrolment.

@@ -1,14 +1,14 @@
 //! The findings at the top of the cluster list, and the parts that a cluster's pages share with them.
 
 use crate::components::display::{Tone, badge};
-use crate::data::{Boxed, memo};
+use crate::data::{Boxed, memo, refresh_signal};
 use crate::error::AppError;
 use crate::live::Live;
 use crate::{routes, rpc};
 use leptos::prelude::*;
-use leptos::task::spawn_local;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::monitoring::findings::{Finding, FindingCode, FindingStatus, FleetFindings, Severity};
+use std::convert::identity;
 
 /// Returns a signal that starts at `initial` and is reloaded whenever findings change.
 pub(crate) fn reload_on_findings<T, F>(initial: T, load: impl Fn() -> F + Send + Sync + 'static) -> RwSignal<T>
@@ -17,14 +17,7 @@ where
     F: Future<Output = Result<T, AppError>> + 'static,
 {
     let value = RwSignal::new(initial);
-    let reload = Callback::new(move |()| {
-        let loading = load();
-        spawn_local(async move {
-            if let Ok(loaded) = loading.await {
-                let _ = value.try_set(loaded);
-            }
-        });
-    });
+    let reload = Callback::new(move |()| refresh_signal(value, load(), identity));
     Live::get().keep_current(
         move || _ = reload.try_run(()),
         move |message| {

@@ -48,3 +48,8 @@ pub(crate) fn prevent_default(submit: impl Fn() + 'static) -> impl Fn(SubmitEven
         submit();
     }
 }
+
+/// The submit button of a form outside a dialog.
+pub(crate) fn submit_button(label: &'static str, task: Task) -> AnyView {
+    view! { <Button label=label variant=ButtonVariant::Primary submit=true busy=task.busy/> }.into_any()
+}

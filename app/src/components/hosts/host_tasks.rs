@@ -36,16 +36,13 @@ pub(crate) fn host_tasks(tasks: Memo<Vec<HostTask>>, reload: Callback<()>) -> An
     let (can_retry, can_discard) = (session.can(Action::RunDangerous), session.can(Action::ManageHosts));
     let task = Task::new();
     let toasts = Toasts::get();
-    let discard = Callback::new(move |()| {
-        let Some(HostTask { host, id, .. }) = selected.get_untracked() else { return };
-        task.run(move || async move {
-            rpc::hosts::forget_host_task(host, id).await?;
-            toasts.show("Task discarded. The host was not changed.");
-            // The page may have been unmounted by now.
-            let _ = open.try_set(false);
-            reload.try_run(());
-            Ok(())
-        });
+    let discard = task.callback_for(selected, move |HostTask { host, id, .. }| async move {
+        rpc::hosts::forget_host_task(host, id).await?;
+        toasts.show("Task discarded. The host was not changed.");
+        // The page may have been unmounted by now.
+        let _ = open.try_set(false);
+        reload.try_run(());
+        Ok(())
     });
     let confirm_discard = Callback::new(move |task: HostTask| {
         selected.set(Some(task));

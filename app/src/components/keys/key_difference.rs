@@ -54,14 +54,7 @@ fn value_comparison(key: Key, load_diff: DiffLoader) -> AnyView {
             return;
         }
         let (key, load_diff) = (key.clone(), Arc::clone(&load_diff));
-        task.run(move || {
-            let request = load_diff(key.clone());
-            async move {
-                let response = request.await?;
-                let _ = diff.try_set(Some(response));
-                Ok(())
-            }
-        });
+        task.load(diff, move || load_diff(key));
     };
     let diff_content = move || diff.with(|diff| diff.as_ref().map(diff_details));
     let panel = move || {

@@ -7,7 +7,7 @@ pub(crate) mod sessions;
 use crate::clock::Clock;
 use crate::components::auth::enrolment::CODE_HINT;
 use crate::components::display::{CopyBox, Tone, badge, narrow_panel, time};
-use crate::components::forms::{Button, ButtonVariant, Field, form};
+use crate::components::forms::{Field, form, submit_button};
 use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -89,9 +89,7 @@ fn password_panel(on_change: Callback<()>) -> AnyView {
             })}
             <Field label="New password" name="new" kind="password" autocomplete="new-password" value=new error=task.field_error("password") hint="At least 12 characters."/>
         };
-        let button =
-            view! { <Button label="Change password" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-        form(task, save, fields.into_any(), button.into_any())
+        form(task, save, fields.into_any(), submit_button("Change password", task))
     } else {
         view! { <p>"You log in with single sign-on. Your identity provider manages your password."</p> }.boxed()
     };

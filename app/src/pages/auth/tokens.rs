@@ -124,15 +124,12 @@ fn list(page: TokensPage, reload: Callback<()>) -> AnyView {
         selected.with(|token| token.as_ref().map_or(String::new(), |token| format!("Revoke the token {}?", token.name)))
     });
     let (task, toasts) = (Task::new(), Toasts::get());
-    let revoke = Callback::new(move |()| {
-        let Some(id) = selected.with_untracked(|token| token.as_ref().map(|token| token.id.clone())) else { return };
-        task.run(move || async move {
-            rpc::tokens::revoke_token(id).await?;
-            toasts.show("Token revoked");
-            let _ = open.try_set(false);
-            reload.try_run(());
-            Ok(())
-        });
+    let revoke = task.callback_for(selected, move |token| async move {
+        rpc::tokens::revoke_token(token.id).await?;
+        toasts.show("Token revoked");
+        let _ = open.try_set(false);
+        reload.try_run(());
+        Ok(())
     });
     let last_used_text = move || {
         selected.with(|token| match token.as_ref().and_then(|token| token.last_used) {

@@ -8,7 +8,7 @@ mod policy;
 mod service_accounts;
 
 use crate::components::display::{Cell, Column, CopyBox, DataTable, Row, RowAction, Tone, narrow_panel};
-use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
+use crate::components::forms::{Button, ButtonVariant, Field, Select, form, submit_button};
 use crate::components::layout::Dialog;
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -150,8 +150,7 @@ fn InviteForm(reload: Callback<()>, invite_link: RwSignal<Option<InviteLink>>) -
         <Field label="Name" name="name" value=name error=task.field_error("name")/>
         <Select label="Role" name="invite_role" value=role options=role_options(Role::Admin)/>
     };
-    let button = view! { <Button label="Invite" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-    form(task, invite, fields.into_any(), button.into_any())
+    form(task, invite, fields.into_any(), submit_button("Invite", task))
 }
 
 #[component]

@@ -296,15 +296,12 @@ impl SnapshotDialogs {
     fn delete_dialog(self) -> AnyView {
         let (open, task) = (open_while_some(self.deleting), Task::new());
         let name = memo(move || self.deleting.with(|s| s.as_ref().map_or(String::new(), |s| s.name.clone())));
-        let delete = Callback::new(move |()| {
-            let Some(id) = self.deleting.with_untracked(|s| s.as_ref().map(|s| s.id.clone())) else { return };
-            task.run(move || async move {
-                rpc::snapshots::delete_snapshot(id.clone(), self.record_only.get_untracked()).await?;
-                let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != id));
-                self.toasts.show("The snapshot was deleted");
-                let _ = self.deleting.try_set(None);
-                Ok(())
-            });
+        let delete = task.callback_for(self.deleting, move |deleted| async move {
+            rpc::snapshots::delete_snapshot(deleted.id.clone(), self.record_only.get_untracked()).await?;
+            let _ = self.snapshots.try_update(|snapshots| snapshots.retain(|snapshot| snapshot.id != deleted.id));
+            self.toasts.show("The snapshot was deleted");
+            let _ = self.deleting.try_set(None);
+            Ok(())
         });
         view! {
             <ConfirmDialog open=open title="Delete this snapshot?" confirm_label="Delete" task=task on_confirm=delete>

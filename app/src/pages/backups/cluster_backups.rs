@@ -21,7 +21,7 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use quorate_domain::backups::snapshots::{Drill, Schedule, Snapshot, SnapshotState, Vault};
 use quorate_domain::clusters::live::LiveMessage;
-use quorate_domain::{Action, ClusterId, SnapshotId, VaultId};
+use quorate_domain::{Action, ClusterId, VaultId};
 
 /// Renders the content below the cluster header.
 pub(crate) fn cluster_backups_view(cluster: &ClusterId, page: BackupPage, drill_list: Vec<Drill>) -> AnyView {
@@ -132,7 +132,7 @@ fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: 
     };
     let id = snapshot.id.clone();
     let cancel = cancel_task.map(|task| {
-        let on_press = Callback::new(move |()| cancel(task, id.clone()));
+        let on_press = task.callback(move || rpc::snapshots::cancel_snapshot(id));
         view! { <Button label="Cancel" busy=task.busy on_press=on_press/> }.into_any()
     });
     view! {
@@ -143,10 +143,6 @@ fn progress(snapshot: &Snapshot, in_progress: Memo<Vec<Snapshot>>, cancel_task: 
         </div>
     }
     .boxed()
-}
-
-fn cancel(task: Task, id: SnapshotId) {
-    task.run(move || async move { rpc::snapshots::cancel_snapshot(id).await });
 }
 
 /// The button that takes a snapshot. If there are several vaults, it asks which to use.

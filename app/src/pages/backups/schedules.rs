@@ -131,16 +131,13 @@ fn delete_dialog(
     on_change: Callback<()>,
 ) -> AnyView {
     let (open, task, toasts) = (open_while_some(deleting), Task::new(), Toasts::get());
-    let delete = Callback::new(move |()| {
-        let Some(id) = deleting.with_untracked(|s| s.as_ref().map(|s| s.id.clone())) else { return };
-        task.run(move || async move {
-            rpc::snapshots::delete_schedule(cluster.get_value(), id.clone()).await?;
-            let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != id));
-            toasts.show("The schedule was deleted. Its snapshots are kept");
-            let _ = deleting.try_set(None);
-            on_change.try_run(());
-            Ok(())
-        });
+    let delete = task.callback_for(deleting, move |schedule| async move {
+        rpc::snapshots::delete_schedule(cluster.get_value(), schedule.id.clone()).await?;
+        let _ = schedules.try_update(|schedules| schedules.retain(|existing| existing.id != schedule.id));
+        toasts.show("The schedule was deleted. Its snapshots are kept");
+        let _ = deleting.try_set(None);
+        on_change.try_run(());
+        Ok(())
     });
     view! {
         <ConfirmDialog open=open title="Delete this schedule?" confirm_label="Delete" task=task on_confirm=delete>

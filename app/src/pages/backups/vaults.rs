@@ -152,15 +152,12 @@ fn remove_dialog(deleting: RwSignal<Option<Vault>>, on_change: Callback<()>) -> 
     let title = Signal::derive(move || {
         deleting.with(|v| v.as_ref().map_or(String::new(), |v| format!("Remove {} from the console?", v.name)))
     });
-    let remove = Callback::new(move |()| {
-        let Some(id) = deleting.with_untracked(|v| v.as_ref().map(|v| v.id.clone())) else { return };
-        task.run(move || async move {
-            rpc::vaults::delete_vault(id).await?;
-            toasts.show("The backup storage was removed from the console. Its files were not deleted");
-            let _ = deleting.try_set(None);
-            on_change.try_run(());
-            Ok(())
-        });
+    let remove = task.callback_for(deleting, move |vault| async move {
+        rpc::vaults::delete_vault(vault.id).await?;
+        toasts.show("The backup storage was removed from the console. Its files were not deleted");
+        let _ = deleting.try_set(None);
+        on_change.try_run(());
+        Ok(())
     });
     view! {
         <ConfirmDialog open=open title=title confirm_label="Remove" task=task on_confirm=remove variant=ButtonVariant::Danger>

@@ -207,15 +207,11 @@ impl FindingActions {
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {
         let (code, dismiss) = (status.finding.code, !status.dismissed);
-        let on_press = Callback::new(move |()| {
-            self.dismissal.run(move || {
-                let id = self.id.get_value();
-                async move {
-                    rpc::findings::dismiss_finding(id.clone(), code, dismiss).await?;
-                    let _ = self.findings.0.try_set(rpc::findings::cluster_findings(id).await?);
-                    Ok(())
-                }
-            });
+        let on_press = self.dismissal.callback(move || async move {
+            let id = self.id.get_value();
+            rpc::findings::dismiss_finding(id.clone(), code, dismiss).await?;
+            let _ = self.findings.0.try_set(rpc::findings::cluster_findings(id).await?);
+            Ok(())
         });
         let label = if dismiss { "Dismiss" } else { "Show again" };
         (code.dismissible() && self.may(Action::ConfigureClusters)).then(|| {

@@ -77,17 +77,11 @@ fn confirm_deletion<F: Future<Output = Result<(), AppError>> + 'static>(
 ) -> AnyView {
     let (open, task, toasts) = (open_while_some(target), Task::new(), Toasts::get());
     let title = Signal::derive(move || format!("Delete {kind} {}?", target.get().unwrap_or_default()));
-    let on_yes = Callback::new(move |()| {
-        let name = target.get_untracked().unwrap_or_default();
-        task.run(move || {
-            let (deletion, message) = (delete(name.clone()), format!("Deleted {kind} {name}"));
-            async move {
-                deletion.await?;
-                let _ = open.try_set(false);
-                toasts.show(message);
-                Ok(())
-            }
-        });
+    let on_confirm = task.callback_for(target, move |name| async move {
+        delete(name.clone()).await?;
+        let _ = open.try_set(false);
+        toasts.show(format!("Deleted {kind} {name}"));
+        Ok(())
     });
-    view! { <ConfirmDialog open=open title=title confirm_label="Delete" task=task on_confirm=on_yes><p>{consequence}</p></ConfirmDialog> }.boxed()
+    view! { <ConfirmDialog open=open title=title confirm_label="Delete" task=task on_confirm=on_confirm><p>{consequence}</p></ConfirmDialog> }.boxed()
 }

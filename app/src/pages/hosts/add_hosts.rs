@@ -118,8 +118,7 @@ fn AddForm(choices: ConnectionOptions) -> AnyView {
         let (jump, key) = (jump.with_untracked(|id| id.parse().ok()), key.with_untracked(|id| id.parse().ok()));
         let with_options = |(_, host)| NewHost { elevation, jump: jump.clone(), key: key.clone(), ..host };
         let hosts: Vec<NewHost> = host_list.hosts.into_iter().map(with_options).collect();
-        let input_errors = password.get_untracked();
-        let secret = (!input_errors.is_empty()).then(|| SecretInput::new(input_errors));
+        let secret = Some(password.get_untracked()).filter(|password| !password.is_empty()).map(SecretInput::new);
         task.run(move || async move {
             let added = rpc::hosts::add_hosts(hosts, secret, known_hosts.to_request()).await?;
             toasts.show(format!("{} added. Verify the host keys next.", format::plural(added.len(), "host")));

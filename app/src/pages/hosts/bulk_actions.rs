@@ -132,18 +132,12 @@ fn progress(sweep: RwSignal<BulkCheckProgress>, can_cancel: bool) -> AnyView {
 fn label_form(hosts: Vec<HostId>, open: RwSignal<bool>) -> AnyView {
     let (to_set, to_remove) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
     let (task, toasts) = (Task::new(), Toasts::get());
-    let submit = Callback::new(move |()| {
-        let hosts = hosts.clone();
-        task.run(move || {
-            let selection = HostSelection { hosts: Some(hosts.clone()), filter: None };
-            async move {
-                let changed =
-                    rpc::bulk_hosts::label_hosts(selection, parse_labels(to_set), parse_labels(to_remove)).await?;
-                toasts.show(format!("Labels updated on {}", format::plural(changed as usize, "host")));
-                let _ = open.try_set(false);
-                Ok(())
-            }
-        });
+    let submit = task.callback(move || async move {
+        let selection = HostSelection { hosts: Some(hosts), filter: None };
+        let changed = rpc::bulk_hosts::label_hosts(selection, parse_labels(to_set), parse_labels(to_remove)).await?;
+        toasts.show(format!("Labels updated on {}", format::plural(changed as usize, "host")));
+        let _ = open.try_set(false);
+        Ok(())
     });
     let fields = view! {
         <Field label="Set" name="set_labels" value=to_set mono=true error=task.field_error("set")

@@ -2,7 +2,7 @@
 //! hosts that it signed.
 
 use crate::components::display::{CopyBox, narrow_panel, titled_panel};
-use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form};
+use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, submit_button};
 use crate::components::layout::Toasts;
 use crate::components::load::load;
 use crate::components::task::Task;
@@ -92,8 +92,7 @@ fn add_form(on_change: Callback<()>) -> AnyView {
         <Field label="Host patterns" name="patterns" mono=true value=patterns error=task.field_error("patterns") placeholder="*.db.example,10.0.*" hint="Comma-separated host addresses, as registered in the console. * is a wildcard."/>
         <TextArea label="Public key" name="public_key" value=key error=task.field_error("public_key") rows=3 hint="Contents of the CA's .pub file: ssh-ed25519 AAAA…"/>
     };
-    let button = view! { <Button label="Add host CA" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-    form(task, submit, fields.into_any(), button.into_any())
+    form(task, submit, fields.into_any(), submit_button("Add host CA", task))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
 //! it.
 
-use crate::components::forms::{Button, ButtonVariant, Field, Select, close_button, form};
+use crate::components::forms::{Field, Select, dialog_buttons, form};
 use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::{Boxed, memo};
@@ -105,9 +105,5 @@ fn edit_form(
             <Field label="sudo password" name="sudo_password" kind="password" autocomplete="new-password" value=password hint=password_hint/>
         })}
     };
-    let buttons = view! {
-        <Button label="Save" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-        {close_button("Cancel", open)}
-    };
-    form(task, save, fields.into_any(), buttons.into_any())
+    form(task, save, fields.into_any(), dialog_buttons("Save", task, open))
 }

@@ -1,7 +1,7 @@
 //! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
 //! request is sent, and the password is never stored.
 
-use crate::components::forms::{Button, ButtonVariant, Field, close_button, form};
+use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -37,11 +37,7 @@ pub(crate) fn InstallKeyDialog(open: RwSignal<bool>, host: Memo<HostSummary>, on
             </p>
             <Field label="SSH password" name="login_password" kind="password" autocomplete="off" value=password error=task.field_error("password") hint="Used once and not stored."/>
         };
-        let buttons = view! {
-            <Button label="Install key" variant=ButtonVariant::Primary submit=true busy=task.busy/>
-            {close_button("Cancel", open)}
-        };
-        form(task, submit, fields.into_any(), buttons.into_any())
+        form(task, submit, fields.into_any(), dialog_buttons("Install key", task, open))
     };
     view! { <Dialog open=open title="Install SSH key">{content()}</Dialog> }.boxed()
 }

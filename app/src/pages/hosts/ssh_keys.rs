@@ -2,7 +2,9 @@
 //! never returned.
 
 use crate::components::display::{CopyBox, narrow_panel, titled_panel};
-use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, link_button};
+use crate::components::forms::{
+    Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, link_button, submit_button,
+};
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
 use crate::components::load::load;
@@ -120,8 +122,7 @@ fn ImportForm(reload: Callback<()>) -> AnyView {
         <TextArea label="Private key" name="private_key" value=private error=task.field_error("private_key") rows=5 hint="An Ed25519 or ECDSA key file in OpenSSH or PEM format. Stored encrypted and never shown again."/>
         <Field label="Passphrase" name="passphrase" kind="password" autocomplete="off" value=passphrase error=task.field_error("passphrase") hint="Only for a passphrase-protected key. Used once and not stored."/>
     };
-    let button = view! { <Button label="Import" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-    form(task, submit, fields.into_any(), button.into_any())
+    form(task, submit, fields.into_any(), submit_button("Import", task))
 }
 
 #[component]
@@ -140,6 +141,5 @@ fn AgentForm(reload: Callback<()>) -> AnyView {
         <Field label="Name" name="agent_name" value=name error=task.field_error("name")/>
         <Field label="Socket" name="socket" mono=true value=socket error=task.field_error("socket") placeholder="/run/ssh-agent.socket" hint="Path on the console host. The console's system user must have access to it."/>
     };
-    let button = view! { <Button label="Add agent" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-    form(task, submit, fields.into_any(), button.into_any())
+    form(task, submit, fields.into_any(), submit_button("Add agent", task))
 }

@@ -1,6 +1,6 @@
 //! The layout of the key browser, for a cluster or an opened snapshot.
 
-use super::browser::{KeyBrowser, NavigationTarget};
+use super::browser::{KeyBrowser, LastChange, NavigationTarget};
 use super::detail::{self, key_watch};
 use super::toolbar::bulk_menu::BulkMenu;
 use super::tree::{NavAction, NavKey, Row, RowKind, Tree};
@@ -147,12 +147,9 @@ fn unsaved_changes_dialog(browser: KeyBrowser) -> AnyView {
 fn last_change_bar(browser: KeyBrowser) -> AnyView {
     let task = Task::new();
     let undo = Callback::new(move |()| {
-        let Some(change) = browser.last_change.get_untracked() else { return };
-        let Some(id) = change.undo else { return };
-        let key = change.key;
+        let Some(LastChange { undo: Some(id), key, .. }) = browser.last_change.get_untracked() else { return };
         task.run(move || async move {
-            let response = rpc::keys::undo_edit(browser.cluster(), id).await?;
-            browser.on_undo_response(&key, &response);
+            browser.on_undo_response(&key, &rpc::keys::undo_edit(browser.cluster(), id).await?);
             Ok(())
         });
     });

@@ -2,7 +2,7 @@
 //! expires.
 
 use crate::components::display::{CopyBox, Icon, narrow_panel};
-use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, form};
+use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, form, submit_button};
 use crate::components::layout::Dialog;
 use crate::components::task::Task;
 use crate::data::Boxed;
@@ -119,9 +119,8 @@ fn create_form(choices: TokenFormOptions, reload: Callback<()>) -> AnyView {
         {move || expiry_details(input)}
         <CheckBox label="Allow destructive operations" name="destructive" value=input.destructive/>
     };
-    let button = view! { <Button label="Create token" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
     view! {
-        {form(task, create, fields.into_any(), button.into_any())}
+        {form(task, create, fields.into_any(), submit_button("Create token", task))}
         <Dialog open=open title="New API token">
             <p>"Copy the token now. It will not be shown again."</p>
             {move || new_token.get().map(|token| view! { <CopyBox text=token label="Token"/> })}

@@ -3,7 +3,7 @@
 
 use super::{actions, role_text};
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state, narrow_panel};
-use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
+use crate::components::forms::{Field, Select, form, submit_button};
 use crate::components::layout::Toasts;
 use crate::components::task::Task;
 use crate::pages::auth::users::role_options;
@@ -77,6 +77,5 @@ fn add_form(reload: Callback<()>) -> AnyView {
         <Field label="Name" name="service_name" value=name error=task.field_error("name") hint="The account's purpose, such as backup-bot"/>
         <Select label="Role" name="service_role" value=role options=role_options(Role::Admin)/>
     };
-    let button = view! { <Button label="Add" variant=ButtonVariant::Primary submit=true busy=task.busy/> };
-    form(task, add, fields.into_any(), button.into_any())
+    form(task, add, fields.into_any(), submit_button("Add", task))
 }

@@ -44,18 +44,12 @@ pub(super) fn merge(events: &mut Vec<HostEvent>, incoming: Vec<HostEvent>) {
 pub(super) fn panel(id: HostId, events: RwSignal<Vec<HostEvent>>) -> AnyView {
     let task = Task::new();
     let has_more = RwSignal::new(is_full_page(events.with_untracked(Vec::len)));
-    let older = Callback::new(move |()| {
-        let id = id.clone();
-        task.run(move || {
-            let (id, before) =
-                (id.clone(), events.with_untracked(|events| events.last().map(|event| event.mark.clone())));
-            async move {
-                let older = rpc::bulk_hosts::host_events(id, before).await?;
-                let _ = has_more.try_set(is_full_page(older.len()));
-                let _ = events.try_update(|events| merge(events, older));
-                Ok(())
-            }
-        });
+    let older = task.callback(move || async move {
+        let before = events.with_untracked(|events| events.last().map(|event| event.mark.clone()));
+        let older = rpc::bulk_hosts::host_events(id, before).await?;
+        let _ = has_more.try_set(is_full_page(older.len()));
+        let _ = events.try_update(|events| merge(events, older));
+        Ok(())
     });
     let key = |event: &HostEvent| format!("{} {:?}", event.mark, event.state);
     view! {
