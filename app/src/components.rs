@@ -8,9 +8,13 @@ pub(crate) mod clusters;
 pub(crate) mod display;
 pub(crate) mod forms;
 pub(crate) mod hosts;
-pub(crate) mod keyed;
+mod keyed;
 pub(crate) mod keys;
 pub(crate) mod layout;
-pub(crate) mod load;
+mod load;
 pub(crate) mod operations;
-pub(crate) mod task;
+mod task;
+
+pub(crate) use keyed::keyed;
+pub(crate) use load::load;
+pub(crate) use task::Task;

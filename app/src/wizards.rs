@@ -21,10 +21,10 @@ pub(crate) mod shrink_cluster;
 pub(crate) mod update_member_urls;
 pub(crate) mod upgrade;
 
+use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default, select_options};
 use crate::components::operations::plan_review::PlanReview;
-use crate::components::task::Task;
 use crate::data::{Boxed, PageData, memo};
 use crate::error::AppError;
 use crate::pages::{page_head, path_data};

@@ -10,7 +10,7 @@ use crate::components::display::{
     Cell, Column, DataTable, Icon, Row, Tone, empty_state, empty_state_with_action, time,
 };
 use crate::components::forms::{Button, ButtonVariant, Field, Select, link_button, prevent_default};
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::{Boxed, PageData};
 use crate::navigate::Navigator;
 use crate::pages::page_head;

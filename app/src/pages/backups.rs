@@ -26,7 +26,7 @@ use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, badge, panel_head, table_or_empty, titled_panel};
 use crate::components::forms::{Select, open_button};
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
 use crate::pages::titled_page;

@@ -33,8 +33,7 @@ use crate::components::display::{Cell, Column, DataTable, Icon, Tone, fact_list,
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field};
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::layout::Toasts;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live, StreamState, stale_since};
 use crate::navigate::Navigator;

@@ -8,7 +8,7 @@ use crate::components::clusters::findings::fleet_panel;
 use crate::components::clusters::{backup_status, fleet_rows};
 use crate::components::display::{DataTable, Sort, empty_state_with_action};
 use crate::components::forms::{ButtonVariant, link_button, query_param_signal};
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::{Live, StreamState, stale_since};
 use crate::pages::page_head;

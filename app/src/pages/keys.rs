@@ -27,7 +27,7 @@ pub(crate) use leases::Leases;
 pub(crate) use snapshot_keys::SnapshotKeys;
 pub(crate) use toolbar::saved_files::file_size_text;
 
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::PageData;
 use crate::error::AppError;
 use crate::pages::cluster::cluster_tab;

@@ -7,8 +7,7 @@ use crate::components::display::{
 };
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::{Toasts, open_while_some};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo, refresh_signal};
 use crate::pages::auth::settings;
 use crate::rpc;

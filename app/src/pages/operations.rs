@@ -5,7 +5,7 @@ pub(crate) mod operation;
 
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty};
 use crate::components::forms::{ButtonVariant, link_button};
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
 use crate::pages::operations::approvals::pending_panel;

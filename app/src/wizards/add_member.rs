@@ -2,8 +2,7 @@
 
 use crate::components::forms::CheckBox;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::memo;
 use crate::format;
 use crate::pages::titled_page;

@@ -4,8 +4,7 @@
 //! ID.
 
 use crate::components::forms::{Field, Select, TextArea};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::PageData;
 use crate::error::AppError;
 use crate::pages::titled_page;

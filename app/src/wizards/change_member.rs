@@ -1,6 +1,6 @@
 //! The review page of the kinds whose parameters all come from the path.
 
-use crate::components::task::Task;
+use crate::components::Task;
 use crate::kinds::{self, EntryPoint};
 use crate::navigate::Navigator;
 use crate::pages::{not_found_error, path_id, path_param};

@@ -1,8 +1,7 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
 use crate::components::forms::{Field, Select};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::pages::keys::{KEY_HINT, parse_prefix};
 use crate::pages::{path_data, titled_page};
 use crate::rpc;

@@ -2,8 +2,7 @@
 //! step.
 
 use crate::components::forms::Field;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::pages::keys::{KEY_HINT, parse_prefix};
 use crate::pages::titled_page;
 use crate::wizards::{

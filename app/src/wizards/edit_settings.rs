@@ -1,8 +1,7 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
 use crate::components::forms::{Field, Select, TextArea, select_options};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::Boxed;
 use crate::pages::titled_page;
 use crate::wizards::{

@@ -7,9 +7,7 @@ mod preview;
 
 use crate::components::display::{ProblemBox, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, Select, Upload, prevent_default};
-use crate::components::keyed::keyed;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, keyed, load};
 use crate::data::{Boxed, memo};
 use crate::pages::keys::file_size_text;
 use crate::pages::{path_data, titled_page};

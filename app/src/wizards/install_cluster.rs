@@ -8,7 +8,7 @@ mod form;
 mod offer;
 mod pickers;
 
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::PageData;
 use crate::pages::titled_page;
 use crate::rpc;

@@ -2,8 +2,7 @@
 
 use crate::components::display::{problem_page, titled_panel};
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::pages::{not_found_error, path_param, titled_page};
 use crate::wizards::{
     SourceFields, cluster_and_hosts, plan_request, plan_signal, request_plan, trim_member, wizard_form, wizard_stages,

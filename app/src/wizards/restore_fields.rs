@@ -2,9 +2,9 @@
 //!
 //! Each option states its consequences before a plan is created. Invalid input is reported at its field.
 
+use crate::components::Task;
 use crate::components::display::{empty_state_with_action, time};
 use crate::components::forms::{ButtonVariant, Field, RadioOption, link_button, radio_group};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::{format, routes};
 use leptos::prelude::*;

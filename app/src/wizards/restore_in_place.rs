@@ -6,8 +6,7 @@ use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_sn
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::Field;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
 use crate::pages::{not_found_error, path_id, titled_page};

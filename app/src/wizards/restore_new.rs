@@ -6,7 +6,7 @@
 use super::install_cluster;
 use super::restore_fields::BumpFields;
 use crate::components::display::{Tone, problem_view, text_note, time};
-use crate::components::load::load;
+use crate::components::load;
 use crate::error::AppError;
 use crate::pages::{path_data, titled_page};
 use crate::wizards::{plan_request, wizard_stages};

@@ -2,7 +2,7 @@
 //! the remaining hosts.
 
 use super::{plan_request, query_param, request_plan, review_page};
-use crate::components::task::Task;
+use crate::components::Task;
 use crate::navigate::Navigator;
 use crate::routes;
 use leptos::prelude::*;

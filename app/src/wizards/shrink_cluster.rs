@@ -2,8 +2,7 @@
 //! removed and in which order.
 
 use crate::components::forms::Field;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::format;
 use crate::pages::titled_page;
 use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};

@@ -3,8 +3,7 @@
 
 use crate::components::display::problem_page;
 use crate::components::forms::Field;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::pages::{not_found_error, path_param, titled_page};
 use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;

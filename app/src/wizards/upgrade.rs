@@ -2,8 +2,7 @@
 //! releases.
 
 use crate::components::forms::{CheckBox, Field, Select};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, memo};
 use crate::pages::titled_page;
 use crate::wizards::install_cluster::known_issues;

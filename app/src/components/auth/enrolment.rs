@@ -3,9 +3,9 @@
 //! Both are secrets that are shown once. The browser fetches them, so they never appear in server-rendered HTML, and
 //! they are dropped with the view.
 
+use crate::components::Task;
 use crate::components::display::CopyBox;
 use crate::components::forms::{Button, ButtonVariant, Field, form, submit_button};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{RecoveryCodes, TotpEnrolment};

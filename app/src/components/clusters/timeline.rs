@@ -1,7 +1,7 @@
 //! A timeline of cluster or host events, newest first. The icon is decorative; the text and time carry the meaning.
 
 use crate::components::display::{Tone, time};
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::data::Boxed;
 use leptos::prelude::*;
 use quorate_domain::Timestamp;

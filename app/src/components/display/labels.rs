@@ -1,8 +1,8 @@
 //! Displays and edits the labels of clusters and hosts. The server's validation errors appear at the field.
 
+use crate::components::Task;
 use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::error::AppError;
 use leptos::prelude::*;
 use std::future::Future;

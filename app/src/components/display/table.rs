@@ -10,7 +10,7 @@ pub(crate) use cell::{Cell, RowAction};
 use super::empty::empty_state;
 use super::icon::Icon;
 use crate::components::forms::filter_field;
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::data::{Boxed, memo};
 use leptos::prelude::*;
 use std::cmp::Ordering;

@@ -4,10 +4,10 @@
 //! dialog is reopened.
 
 use super::button::{Button, ButtonVariant};
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::button::close_button;
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::prelude::*;
 

@@ -4,9 +4,9 @@
 //! `AnyView`s rather than generics so that it is compiled only once.
 
 use super::button::{Button, ButtonVariant};
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::button::close_button;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;

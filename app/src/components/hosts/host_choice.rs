@@ -5,8 +5,7 @@
 
 use crate::components::display::{Tone, badge};
 use crate::components::forms::{checked_ref, filter_field};
-use crate::components::keyed::keyed;
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::format;
 use crate::pages::hosts::{host_state, live_hosts};

@@ -6,9 +6,8 @@
 use crate::components::display::time::ago;
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button};
-use crate::components::keyed::keyed;
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::session::Session;
 use crate::{routes, rpc};

@@ -2,9 +2,9 @@
 //!
 //! Only the server parses the entries. A certificate authority among them is trusted only if the user opts in.
 
+use crate::components::Task;
 use crate::components::forms::{CheckBox, TextArea, dialog_buttons, form, open_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;
 use crate::{format, rpc};

@@ -2,10 +2,10 @@
 //!
 //! The request contains the fingerprints that the user saw, so the server refuses a key that changed in the meantime.
 
+use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{Button, ButtonVariant};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use crate::session::Session;

@@ -3,9 +3,9 @@
 //! Values are fetched for one key at a time, when it is expanded. The console refuses to compare masked values, and
 //! that error is shown here.
 
+use crate::components::Task;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;
 use leptos::prelude::*;

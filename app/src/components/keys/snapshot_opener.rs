@@ -4,9 +4,9 @@
 //! unmounted. A snapshot that was closed in the meantime is reported and not reopened automatically.
 
 use crate::clock::sleep;
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::{format, rpc};

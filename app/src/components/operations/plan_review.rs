@@ -3,11 +3,11 @@
 
 use super::checks;
 use super::steps::step_list;
+use crate::components::Task;
 use crate::components::display::{Icon, Note, ProblemBox, Tone, badge, copy_text, text_note};
 use crate::components::forms::{Button, ButtonVariant, Field};
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;

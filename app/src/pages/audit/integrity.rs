@@ -2,9 +2,9 @@
 //! server's verdict is shown unchanged.
 
 use super::filter::AuditUrlQuery;
+use crate::components::Task;
 use crate::components::display::{CopyBox, ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, Field, link_button, prevent_default};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;

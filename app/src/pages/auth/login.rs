@@ -9,8 +9,7 @@ pub(crate) use second_factor::{SecondFactorCode, SecondFactorEnrolment};
 
 use crate::components::display::{ProblemBox, problem_view};
 use crate::components::forms::{Button, ButtonVariant, Field, prevent_default};
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo};
 use crate::error::AppError;
 use crate::pages::navigate_with_reload;

@@ -7,8 +7,7 @@ use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
 };
 use crate::components::layout::Toasts;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData};
 use crate::error::AppError;
 use crate::pages::auth::settings;

@@ -3,10 +3,10 @@
 //! Irreversible actions need confirmation. Actions that the user is not permitted to run are hidden.
 
 use super::drill_host::DrillHostSelect;
+use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox, RowAction};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, ConfirmDialog};
 use crate::components::layout::{Dialog, Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;
 use crate::{format, routes, rpc};

@@ -2,9 +2,9 @@
 //!
 //! The drills are reloaded whenever a snapshot of the cluster changes, because every drill ends with a snapshot update.
 
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::session::Session;
 use crate::{format, routes, rpc};

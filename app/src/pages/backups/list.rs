@@ -2,9 +2,9 @@
 //! the event stream.
 
 use super::actions::{self, SnapshotDialogs};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;

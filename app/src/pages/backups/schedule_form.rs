@@ -5,10 +5,10 @@
 
 use super::cron;
 use super::drill_host::DrillHostSelect;
+use crate::components::Task;
 use crate::components::display::{ProblemBox, Tone, text_note};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, prevent_default};
 use crate::components::layout::{Dialog, Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::rpc;

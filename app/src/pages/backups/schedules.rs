@@ -3,10 +3,10 @@
 
 use super::cron;
 use super::schedule_form::{self, EditedSchedule};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, Row, RowAction, Tone, panel_head, table_or_empty};
 use crate::components::forms::{Button, ConfirmDialog};
 use crate::components::layout::{Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use crate::session::Session;

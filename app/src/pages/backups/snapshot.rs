@@ -9,7 +9,7 @@ use super::drills;
 use super::list::state_cell;
 use crate::components::display::titled_panel;
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;

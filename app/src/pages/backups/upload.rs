@@ -3,10 +3,10 @@
 //! The snapshot becomes good only if the upload completes and the database is intact. An interrupted or cancelled
 //! upload leaves nothing behind.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Field, Select, Upload, close_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::routes;
 use leptos::prelude::*;

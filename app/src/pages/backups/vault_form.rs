@@ -3,12 +3,12 @@
 //! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
 //! the vault.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, TextArea, prevent_default, select_options,
 };
 use crate::components::layout::{Dialog, Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::rpc;

@@ -3,10 +3,10 @@
 //! The panel warns that a vault holds all secrets of the clusters whose snapshots it stores.
 
 use super::vault_form::{self, EditedVault};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, panel_head, text_note};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::layout::{Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::Live;
 use crate::session::Session;

@@ -1,7 +1,7 @@
 //! The Backups tab of a cluster. Its content is in `pages::backups`.
 
 use super::cluster_tab;
-use crate::components::load::load;
+use crate::components::load;
 use crate::pages::backups::cluster_backups_view;
 use crate::pages::path_data;
 use crate::rpc;

@@ -5,10 +5,10 @@
 
 use super::capabilities::Capabilities;
 use super::tab_page;
+use crate::components::Task;
 use crate::components::display::diff::{diff_view, summary};
 use crate::components::display::{ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, link_button};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::live::ClusterSignal;
 use crate::session::Session;

@@ -1,10 +1,10 @@
 //! The dialog that changes how the console connects to a cluster: the members' hosts, the mode and the credentials.
 
 use super::capabilities::Capabilities;
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, Field, Select, TextArea, dialog_buttons, form, select_options};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::live::ClusterSignal;
 use crate::rpc;

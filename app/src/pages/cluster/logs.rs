@@ -6,7 +6,7 @@
 use super::tab_page;
 use crate::components::display::{Tone, badge, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, select_options};
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::data::{Boxed, memo};
 use crate::live::{ClusterSignal, Live, StreamState, Subscription};
 use crate::{format, kinds, routes};

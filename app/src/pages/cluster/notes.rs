@@ -3,11 +3,11 @@
 //! The banner tells blocked users who set the window, why and until when, and that alerts are silenced.
 
 use crate::clock::Clock;
+use crate::components::Task;
 use crate::components::display::Icon;
 use crate::components::display::labels::{SaveLabels, label_form, label_list};
 use crate::components::forms::{ButtonVariant, ConfirmDialog, Field, Select, dialog_buttons, form, open_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::session::Session;

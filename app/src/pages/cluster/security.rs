@@ -8,9 +8,9 @@ mod roles;
 mod users;
 
 use super::tab_page;
+use crate::components::Task;
 use crate::components::forms::ConfirmDialog;
 use crate::components::layout::{Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::live::ClusterSignal;

@@ -1,10 +1,10 @@
 //! A cluster's two-person rule: the notice about pending requests, and the dialog that enables or disables the rule.
 //! The dialog explains what the rule does and does not cover.
 
+use crate::components::Task;
 use crate::components::display::Icon;
 use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::navigate::Navigator;

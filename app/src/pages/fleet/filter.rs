@@ -4,9 +4,8 @@
 
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Field, close_button, prevent_default, search_field};
-use crate::components::keyed::keyed;
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::Boxed;
 use crate::navigate::Navigator;
 use crate::{routes, rpc};

@@ -5,11 +5,11 @@
 
 use super::filter::HostListParams;
 use super::rows::EvaluatedHost;
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::display::labels::parse_labels;
 use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::session::Session;

@@ -10,9 +10,8 @@ use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, open_button
 use crate::components::hosts::host_tasks::host_tasks;
 use crate::components::hosts::trust;
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::load::load;
 use crate::components::operations::checks;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, memo};
 use crate::live::Live;
 use crate::navigate::Navigator;

@@ -4,8 +4,7 @@
 use crate::components::display::{CopyBox, narrow_panel, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, submit_button};
 use crate::components::layout::Toasts;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData};
 use crate::{format, rpc};
 use leptos::prelude::*;

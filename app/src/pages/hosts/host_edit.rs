@@ -1,9 +1,9 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
 //! it.
 
+use crate::components::Task;
 use crate::components::forms::{Field, Select, dialog_buttons, form};
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use crate::rpc::hosts::ConnectionOptions;

@@ -1,9 +1,9 @@
 //! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
 //! request is sent, and the password is never stored.
 
+use crate::components::Task;
 use crate::components::forms::{Field, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use crate::session::SecretInput;

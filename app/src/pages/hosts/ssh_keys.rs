@@ -7,8 +7,7 @@ use crate::components::forms::{
 };
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
-use crate::components::load::load;
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData};
 use crate::pages::auth::settings;
 use crate::pages::hosts::add_hosts::key_box;

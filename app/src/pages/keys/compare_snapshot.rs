@@ -3,7 +3,7 @@
 
 use super::compare::{CompareSource, CompareState};
 use crate::components::keys::snapshot_opener::SnapshotOpener;
-use crate::components::load::load;
+use crate::components::load;
 use crate::pages::{path_data, titled_page};
 use crate::rpc;
 use crate::wizards::prefix_from_query;

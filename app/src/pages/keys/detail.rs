@@ -18,9 +18,9 @@ mod selected_key;
 mod value;
 
 use super::browser::KeyBrowser;
+use crate::components::Task;
 use crate::components::display::{Note, ProblemBox, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, open_button};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use draft::ValueDraft;
 use facts::{facts, title};

@@ -3,10 +3,10 @@
 //! It writes no keys. It copies them into a saved key file of the cluster, and the import wizard then previews the
 //! changes.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Select, close_button, link_button};
 use crate::components::layout::{Dialog, open_while_some};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::navigate::Navigator;
 use crate::{format, routes, rpc};

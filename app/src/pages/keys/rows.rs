@@ -6,7 +6,7 @@
 
 use super::tree::{NavKey, Row, RowKind};
 use crate::components::display::Icon;
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::data::{Boxed, memo};
 use crate::format;
 use leptos::attr::custom::custom_attribute;

@@ -11,11 +11,11 @@ use super::browser::KeyBrowser;
 use super::rows;
 use super::tree::NavKey;
 use crate::clock::Clock;
+use crate::components::Task;
 use crate::components::display::{Icon, ProblemBox};
 use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, Select, prevent_default, select_options, select_ref, text_ref,
 };
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use form_input::SearchInput;

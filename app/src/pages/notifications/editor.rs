@@ -1,8 +1,8 @@
 //! The dialog that adds or edits a notification channel. An empty secret field keeps the stored value.
 
+use crate::components::Task;
 use crate::components::forms::{CheckBox, Field, Select, TextArea, dialog_buttons, form};
 use crate::components::layout::{Dialog, Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use leptos::prelude::*;

@@ -6,7 +6,7 @@ pub(crate) use detail::Approval;
 
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, table_or_empty, titled_panel};
 use crate::components::forms::{ButtonVariant, link_button};
-use crate::components::load::load;
+use crate::components::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
 use crate::pages::page_head;

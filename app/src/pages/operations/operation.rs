@@ -9,9 +9,8 @@ use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, link_button
 use crate::components::hosts::previous_ssh_keys::previous_key_notice;
 use crate::components::layout::Toasts;
 use crate::components::layout::print::{print_button, print_header};
-use crate::components::load::load;
 use crate::components::operations::steps::{LiveOperation, OperationSignals, step_list};
-use crate::components::task::Task;
+use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo};
 use crate::live::{Live, Subscription};
 use crate::pages::{path_data, tab_title};

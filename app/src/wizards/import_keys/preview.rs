@@ -6,9 +6,8 @@
 use super::ImportWizard;
 use crate::components::display::{Note, ProblemBox, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::keyed::keyed;
 use crate::components::keys::key_difference::{diff_loader, key_difference_item};
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::session::Session;
 use crate::{format, rpc};

@@ -3,10 +3,10 @@
 use super::draft::InstallDraft;
 use super::offer::VersionOffer;
 use super::pickers::{host_picker, version_picker};
+use crate::components::Task;
 use crate::components::display::{ProblemBox, empty_state_with_action, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, link_button, prevent_default};
 use crate::components::hosts::host_choice::HostPicker;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::routes;
 use crate::wizards::{SourceFields, connection_options};

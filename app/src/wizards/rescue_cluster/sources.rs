@@ -4,9 +4,9 @@
 //! options change, not on every inspection.
 
 use super::RecoveryWizard;
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, RadioOption, Select, radio_group};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::pages::backups::{UploadTarget, upload_dialog};
 use crate::session::Session;

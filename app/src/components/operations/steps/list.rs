@@ -3,7 +3,7 @@
 use super::{OperationSignals, latest_progress, step_label, step_times};
 use crate::clock::Clock;
 use crate::components::display::badge;
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::components::operations::effects::effect_list;
 use crate::data::{Boxed, memo};
 use crate::format;

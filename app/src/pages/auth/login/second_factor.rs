@@ -4,10 +4,10 @@
 //! page's HTML source.
 
 use super::{card, form_task, next_page, plain_card};
+use crate::components::Task;
 use crate::components::auth::enrolment::{CODE_HINT, enrol_form, recovery_codes};
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Field};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::navigate_with_reload;
 use crate::session::SecretInput;

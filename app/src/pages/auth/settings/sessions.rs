@@ -1,9 +1,9 @@
 //! Session tables: the current user's sessions and, for admins, those of one user or of all users.
 
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone};
 use crate::components::forms::Button;
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;

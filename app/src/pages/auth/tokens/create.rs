@@ -1,10 +1,10 @@
 //! The form that creates an API token. It preselects the default lifetime, and warns before creating a token that never
 //! expires.
 
+use crate::components::Task;
 use crate::components::display::{CopyBox, Icon, narrow_panel};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, form, submit_button};
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::pages::auth::users::role_options;

@@ -3,10 +3,10 @@
 //! Saving writes every role shown, and the form is reloaded each time the dialog opens. `domain::access` defines what
 //! the roles mean.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Select, close_button, prevent_default};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;

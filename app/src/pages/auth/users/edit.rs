@@ -3,10 +3,10 @@
 //! Deletion needs confirmation. Only another admin can change an admin's own account.
 
 use super::{InviteLink, role_options, show_link};
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Select};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::error::AppError;
 use crate::pages::auth::settings::sessions;

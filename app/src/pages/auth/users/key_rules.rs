@@ -5,9 +5,8 @@
 
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, Select, dialog_footer, prevent_default};
-use crate::components::keyed::keyed;
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::rpc;
 use leptos::prelude::*;

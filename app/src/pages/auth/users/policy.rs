@@ -1,9 +1,9 @@
 //! The login policy panel: which users must use two-factor authentication.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, Select};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;

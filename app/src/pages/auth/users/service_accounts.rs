@@ -2,10 +2,10 @@
 //! tokens are managed on the API tokens page.
 
 use super::{actions, role_text};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, empty_state, narrow_panel};
 use crate::components::forms::{Field, Select, form, submit_button};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::pages::auth::users::role_options;
 use crate::{format, routes, rpc};
 use leptos::prelude::*;

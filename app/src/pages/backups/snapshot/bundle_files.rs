@@ -3,9 +3,9 @@
 //! They may contain secrets, so they are loaded only on request, and each view is recorded in the audit log. They are
 //! rendered as plain text only.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::Button;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;

@@ -1,8 +1,8 @@
 //! The form for a cluster's thresholds.
 
+use crate::components::Task;
 use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
 use crate::components::layout::Toasts;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::rpc;
 use leptos::prelude::*;

@@ -1,9 +1,9 @@
 //! The consistency check, with a link to repair a member whose data differs.
 
 use super::{has_alarm, start_button};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, panel_head};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::rpc;

@@ -1,9 +1,9 @@
 //! The largest and the most written prefixes.
 
 use super::has_alarm;
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, panel_head};
 use crate::components::forms::Button;
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::{format, routes, rpc};

@@ -2,10 +2,10 @@
 
 use super::super::security::Fetched;
 use super::parse_number;
+use crate::components::Task;
 use crate::components::display::{Cell, ProblemBox, fact_list, panel_head};
 use crate::components::forms::{ConfirmDialog, Field, dialog_buttons, form, open_button};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::pages::backups::cron;

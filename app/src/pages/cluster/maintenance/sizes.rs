@@ -1,10 +1,10 @@
 //! Each member's database size against the quota, and the operations that free space.
 
 use super::{has_alarm, parse_number, start_button};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, Icon, Row, RowAction, Tone};
 use crate::components::forms::{ButtonVariant, Field, dialog_buttons, form, open_button};
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::navigate::Navigator;

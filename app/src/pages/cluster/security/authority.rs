@@ -3,12 +3,12 @@
 use super::certificates::{date, status_cell};
 use super::{Fetched, confirm_deletion};
 use crate::clock::Clock;
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, fact_list, panel_head};
 use crate::components::forms::{
     Button, ButtonVariant, CheckBox, Field, TextArea, dialog_buttons, form, link_button, open_button,
 };
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::session::SecretInput;

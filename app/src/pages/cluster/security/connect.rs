@@ -1,9 +1,9 @@
 //! The Connect panel: a client certificate and configuration for common clients.
 
 use super::certificates::date;
+use crate::components::Task;
 use crate::components::display::{CopyBox, Icon};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, form};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::live::ClusterSignal;
 use crate::{routes, rpc};

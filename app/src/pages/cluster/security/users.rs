@@ -1,10 +1,10 @@
 //! etcd's authentication switch and users.
 
 use super::{Fetched, confirm_deletion, roles};
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, dialog_buttons, form, link_button};
 use crate::components::layout::{Dialog, Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::session::SecretInput;

@@ -5,8 +5,7 @@
 use crate::components::clusters::timeline::timeline_item;
 use crate::components::display::Tone;
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::keyed::keyed;
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::Boxed;
 use crate::{routes, rpc};
 use leptos::prelude::*;

@@ -2,9 +2,9 @@
 //! the query time is shown.
 
 use super::selected_key::SelectedKey;
+use crate::components::Task;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, Tone, badge, time};
 use crate::components::forms::Button;
-use crate::components::task::Task;
 use crate::data::memo;
 use crate::rpc;
 use leptos::prelude::*;

@@ -4,8 +4,8 @@
 //! undone.
 
 use super::selected_key::{SelectedKey, conflict_error};
+use crate::components::Task;
 use crate::components::forms::ConfirmDialog;
-use crate::components::task::Task;
 use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::keys::{DeleteKey, EditOutcome};

@@ -5,9 +5,9 @@
 
 use super::history::restore;
 use super::selected_key::{KeyTab, SelectedKey, conflict_error};
+use crate::components::Task;
 use crate::components::display::{Note, ProblemBox, Tone};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::format;
 use leptos::prelude::*;

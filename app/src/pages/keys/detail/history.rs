@@ -5,12 +5,12 @@
 
 use super::selected_key::{SelectedKey, conflict_error};
 use super::value;
+use crate::components::Task;
 use crate::components::display::diff::diff_view;
 use crate::components::display::{Cell, Column, DataTable, ProblemBox, Row, RowAction};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog};
 use crate::components::keys::key_difference::describe_diff;
 use crate::components::layout::open_while_some;
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
 use crate::{format, rpc};

@@ -5,7 +5,7 @@ use super::history::preview;
 use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Tone, badge};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field};
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::data::{Boxed, memo};
 use crate::format;
 use crate::live::{Live, StreamState, Subscription};

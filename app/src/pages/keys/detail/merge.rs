@@ -6,10 +6,10 @@
 use super::draft::{ValueDraft, WriteConflict};
 use super::save::{save, save_anyway_button};
 use super::selected_key::SelectedKey;
+use crate::components::Task;
 use crate::components::display::diff::diff_view;
 use crate::components::display::{Note, ProblemBox, Tone};
 use crate::components::forms::{Button, ButtonVariant, TextArea};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::{format, rpc};
 use leptos::prelude::*;

@@ -1,10 +1,10 @@
 //! The dialog that renames or copies a key. The new key must not exist yet, and a rename is a single transaction.
 
 use super::selected_key::SelectedKey;
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{Button, ButtonVariant, CheckBox, Field, close_button, prevent_default};
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::input::{KEY_HINT, parse_key};
 use crate::rpc;

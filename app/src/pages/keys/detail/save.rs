@@ -2,8 +2,8 @@
 
 use super::draft::{DraftInput, ValueDraft, WriteConflict};
 use super::selected_key::{SelectedKey, is_missing};
+use crate::components::Task;
 use crate::components::forms::Button;
-use crate::components::task::Task;
 use crate::error::AppError;
 use crate::{format, rpc};
 use leptos::prelude::*;

@@ -2,7 +2,7 @@
 
 use super::draft::ValueDraft;
 use crate::clock::Clock;
-use crate::components::task::Task;
+use crate::components::Task;
 use crate::error::AppError;
 use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::rpc;

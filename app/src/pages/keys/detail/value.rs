@@ -6,7 +6,7 @@
 use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::keyed::keyed;
+use crate::components::keyed;
 use crate::data::{Boxed, memo};
 use crate::{format, routes};
 use leptos::prelude::*;

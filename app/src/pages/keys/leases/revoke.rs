@@ -2,9 +2,9 @@
 //! there are many.
 
 use super::state::{LeasesPageState, key_count_text, key_links};
+use crate::components::Task;
 use crate::components::forms::{ConfirmDialog, Field};
 use crate::components::layout::{Toasts, open_while_some};
-use crate::components::task::Task;
 use crate::data::memo;
 use crate::{format, rpc};
 use leptos::prelude::*;

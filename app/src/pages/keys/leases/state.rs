@@ -2,7 +2,7 @@
 
 use super::pager::LeasePager;
 use crate::clock::Clock;
-use crate::components::task::Task;
+use crate::components::Task;
 use crate::data::Boxed;
 use crate::{format, routes, rpc};
 use leptos::html;

@@ -1,11 +1,11 @@
 //! The dialog that creates a key. It never overwrites an existing key. Binary values are entered as base64.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{
     Button, ButtonVariant, Field, Select, TextArea, close_button, prevent_default, select_options,
 };
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::pages::keys::browser::{KeyBrowser, LastChange};
 use crate::pages::keys::detail::draft::{normalize_value, parse_lease, parse_syntax, size_text};

@@ -4,9 +4,8 @@
 
 use crate::components::display::{ProblemBox, time};
 use crate::components::forms::{Button, ButtonVariant, close_button};
-use crate::components::keyed::keyed;
 use crate::components::layout::Dialog;
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::{format, rpc};

@@ -5,9 +5,8 @@
 
 use crate::components::display::{ProblemBox, time};
 use crate::components::forms::{Button, ButtonVariant, CheckBox, close_button, link_button};
-use crate::components::keyed::keyed;
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
+use crate::components::{Task, keyed};
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::{format, routes, rpc};

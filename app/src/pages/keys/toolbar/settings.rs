@@ -2,10 +2,10 @@
 //!
 //! Settings that the user does not edit are saved unchanged. `domain::keys` defines their meaning.
 
+use crate::components::Task;
 use crate::components::display::ProblemBox;
 use crate::components::forms::{CheckBox, Field, TextArea, dialog_footer, prevent_default};
 use crate::components::layout::{Dialog, Toasts};
-use crate::components::task::Task;
 use crate::data::Boxed;
 use crate::pages::keys::browser::KeyBrowser;
 use crate::rpc;

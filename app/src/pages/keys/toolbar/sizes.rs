@@ -3,9 +3,9 @@
 //! Sizes are known only for scanned keys, so the scan's time is shown. The scan reads one page at a time, can be
 //! stopped between pages, and pauses when its read budget is spent.
 
+use crate::components::Task;
 use crate::components::display::{ProblemBox, time};
 use crate::components::forms::{Button, ButtonVariant};
-use crate::components::task::Task;
 use crate::data::{Boxed, memo};
 use crate::pages::keys::browser::KeyBrowser;
 use crate::pages::keys::scan_progress::ScanProgress;
