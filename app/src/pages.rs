@@ -13,6 +13,7 @@ pub(crate) mod keys;
 pub(crate) mod notifications;
 pub(crate) mod operations;
 
+use crate::components::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::error::AppError;
 use leptos::prelude::*;
@@ -39,9 +40,16 @@ pub(crate) fn page_head(title: &'static str, actions: AnyView) -> AnyView {
     .boxed()
 }
 
-/// Renders a page whose heading has no action buttons.
-pub(crate) fn titled_page(title: &'static str, content: AnyView) -> AnyView {
-    view! { {page_head(title, ().into_any())}{content} }.boxed()
+/// Renders a page's heading, followed by `content` when `data` has loaded.
+pub(crate) fn load_page<T>(
+    title: &'static str,
+    data: PageData<T>,
+    content: impl Fn(T) -> AnyView + Send + Sync + 'static,
+) -> AnyView
+where
+    T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
+{
+    view! { {page_head(title, ().into_any())}{load(data, content)} }.boxed()
 }
 
 /// Binds the browser tab's title to `text`.

@@ -122,7 +122,7 @@ fn trim_member(member: &InstallMember) -> InstallMember {
 }
 
 /// Renders a wizard's form. `submit` requests the plan with `task`.
-fn wizard_form(task: Task, submit: impl Fn() + 'static, fields: AnyView) -> AnyView {
+fn wizard_form(task: Task, fields: AnyView, submit: impl Fn() + 'static) -> AnyView {
     view! { <form class="form wizard" on:submit=prevent_default(submit)>{fields}{form_footer(task)}</form> }.boxed()
 }
 

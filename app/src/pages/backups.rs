@@ -26,10 +26,9 @@ use crate::clock::Clock;
 use crate::components::clusters::backup_status;
 use crate::components::display::{Cell, Column, DataTable, Row, Tone, badge, panel_head, table_or_empty, titled_panel};
 use crate::components::forms::{Select, open_button};
-use crate::components::load;
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::rpc::console::ConsoleBackupsPage;
 use crate::session::Session;
 use crate::{routes, rpc};
@@ -66,7 +65,7 @@ pub(crate) fn Backups() -> AnyView {
             console: rpc::console::console_backups().await?,
         })
     });
-    titled_page("Backups", load(data, content))
+    load_page("Backups", data, content)
 }
 
 fn content(page: BackupsPageData) -> AnyView {

@@ -191,10 +191,7 @@ fn has_task_on(tasks: RwSignal<Vec<HostTask>>, host: &HostId) -> bool {
 
 /// Returns a callback that reloads the cluster's pending host tasks.
 fn reload_tasks_callback(id: ClusterId, tasks: RwSignal<Vec<HostTask>>) -> Callback<()> {
-    Callback::new(move |()| {
-        let id = id.clone();
-        refresh_signal(tasks, rpc::clusters::cluster(id), |page| page.tasks);
-    })
+    Callback::new(move |()| refresh_signal(tasks, rpc::clusters::cluster(id.clone()), |page| page.tasks))
 }
 
 /// Loads the newest events, in case some were missed while the event stream was disconnected.
@@ -210,7 +207,7 @@ fn http_note() -> AnyView {
     text_note(
         Tone::Risk,
         "TLS is not enabled. Anyone who can reach the client or peer ports has full control of this \
-             cluster. Restrict access to these ports.",
+         cluster. Restrict access to these ports.",
     )
 }
 

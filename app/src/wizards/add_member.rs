@@ -1,11 +1,11 @@
 //! The wizard for `add_member`.
 
+use crate::components::Task;
 use crate::components::forms::CheckBox;
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
-use crate::components::{Task, load};
 use crate::data::memo;
 use crate::format;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::wizards::{
     SourceFields, cluster_and_hosts, plan_request, query_param, request_plan, trim_member, wizard_form, wizard_stages,
 };
@@ -21,7 +21,7 @@ use quorate_domain::operations::plan::PlanView;
 #[component]
 pub(crate) fn AddMember() -> AnyView {
     let host = query_param("host");
-    titled_page("Add members", load(cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host)))
+    load_page("Add members", cluster_and_hosts(), move |(view, hosts)| wizard(&view, hosts, &host))
 }
 
 #[derive(Clone, Copy)]
@@ -118,11 +118,9 @@ fn form_view(form: AddMemberForm, plan: RwSignal<Option<PlanView>>, cluster: &st
             <CheckBox label="Restart the other members afterwards, one at a time" name="restart" value=form.restart/>
         </section>
     };
-    wizard_form(
-        task,
-        move || request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan),
-        fields.into_any(),
-    )
+    wizard_form(task, fields.into_any(), move || {
+        request_plan(task, plan_request(OperationKind::AddMember, &form.params()), plan)
+    })
 }
 
 #[cfg(test)]

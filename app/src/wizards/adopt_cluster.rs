@@ -3,11 +3,11 @@
 //! Credentials are sent once and stored encrypted before planning. The plan and the start request contain only their
 //! ID.
 
+use crate::components::Task;
 use crate::components::forms::{Field, Select, TextArea};
-use crate::components::{Task, load};
 use crate::data::PageData;
 use crate::error::AppError;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::rpc;
 use crate::session::SecretInput;
 use crate::wizards::wizard_form;
@@ -21,7 +21,7 @@ use quorate_domain::operations::plan::PlanView;
 #[component]
 pub(crate) fn AdoptCluster() -> AnyView {
     let hosts = PageData::new(rpc::hosts::hosts);
-    titled_page("Adopt a cluster", load(hosts, wizard))
+    load_page("Adopt a cluster", hosts, wizard)
 }
 
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {
@@ -153,5 +153,5 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
             </div>
         </details>
     };
-    wizard_form(task, move || form.submit(plan), fields.into_any())
+    wizard_form(task, fields.into_any(), move || form.submit(plan))
 }

@@ -1,9 +1,9 @@
 //! The wizard for `copy_keys`: source, destination and the handling of existing keys.
 
+use crate::components::Task;
 use crate::components::forms::{Field, Select};
-use crate::components::{Task, load};
 use crate::pages::keys::{KEY_HINT, parse_prefix};
-use crate::pages::{path_data, titled_page};
+use crate::pages::{load_page, path_data};
 use crate::rpc;
 use crate::wizards::{
     empty_prefix_warning, option, plan_request, plan_signal, prefix_from_query, query_param, request_plan, wizard_form,
@@ -24,13 +24,10 @@ pub(crate) fn CopyKeys() -> AnyView {
         let page = rpc::clusters::cluster(id).await?;
         Ok((page.view, rpc::keys::copy_targets().await?))
     });
-    titled_page(
-        "Copy keys",
-        load(data, move |(from, targets)| {
-            let form = CopyForm::new(&from.id, prefix, &targets, &to);
-            wizard_stages(plan, "Copy", move || form_view(form, &from, &targets, plan))
-        }),
-    )
+    load_page("Copy keys", data, move |(from, targets)| {
+        let form = CopyForm::new(&from.id, prefix, &targets, &to);
+        wizard_stages(plan, "Copy", move || form_view(form, &from, &targets, plan))
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -138,7 +135,7 @@ fn form_view(
             <p class="muted">"New keys are created without a lease."</p>
         </section>
     };
-    wizard_form(task, move || request_plan(task, form.request(id.clone()), plan), fields.into_any())
+    wizard_form(task, fields.into_any(), move || request_plan(task, form.request(id.clone()), plan))
 }
 
 #[cfg(test)]

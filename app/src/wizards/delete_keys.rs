@@ -1,10 +1,10 @@
 //! The wizard for `delete_keys`. It asks only for a prefix; the plan shows the key count, sample keys and the backup
 //! step.
 
+use crate::components::Task;
 use crate::components::forms::Field;
-use crate::components::{Task, load};
 use crate::pages::keys::{KEY_HINT, parse_prefix};
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::wizards::{
     empty_prefix_warning, load_cluster, plan_request, plan_signal, prefix_from_query, request_plan, wizard_form,
     wizard_stages,
@@ -20,13 +20,10 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn DeleteKeys() -> AnyView {
     let (plan, prefix) = (plan_signal(), prefix_from_query());
-    titled_page(
-        "Delete keys by prefix",
-        load(load_cluster(), move |cluster| {
-            let task = Task::new();
-            wizard_stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
-        }),
-    )
+    load_page("Delete keys by prefix", load_cluster(), move |cluster| {
+        let task = Task::new();
+        wizard_stages(plan, "Delete", move || form_view(&cluster, prefix, task, plan))
+    })
 }
 
 fn delete_request(cluster: ClusterId, prefix: &str) -> Result<PlanRequest, Vec<FieldError>> {
@@ -49,11 +46,9 @@ fn form_view(cluster: &ClusterView, prefix: RwSignal<String>, task: Task, plan: 
             {empty_prefix_warning(prefix, warning)}
         </section>
     };
-    wizard_form(
-        task,
-        move || request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan),
-        fields.into_any(),
-    )
+    wizard_form(task, fields.into_any(), move || {
+        request_plan(task, delete_request(id.clone(), &prefix.read_untracked()), plan)
+    })
 }
 
 #[cfg(test)]

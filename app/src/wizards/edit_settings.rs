@@ -1,9 +1,9 @@
 //! The wizard for `edit_settings`, which changes settings on all members. An empty field leaves its setting unchanged.
 
+use crate::components::Task;
 use crate::components::forms::{Field, Select, TextArea, select_options};
-use crate::components::{Task, load};
 use crate::data::Boxed;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::wizards::{
     MIB, load_cluster, plan_request, plan_signal, request_plan, running_versions, wizard_form, wizard_stages,
 };
@@ -22,10 +22,9 @@ use std::str::FromStr;
 #[component]
 pub(crate) fn EditSettings() -> AnyView {
     let (plan, form) = (plan_signal(), SettingsForm::new());
-    titled_page(
-        "Change settings",
-        load(load_cluster(), move |cluster| wizard_stages(plan, "Change", move || form_view(form, &cluster, plan))),
-    )
+    load_page("Change settings", load_cluster(), move |cluster| {
+        wizard_stages(plan, "Change", move || form_view(form, &cluster, plan))
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -156,7 +155,7 @@ fn form_view(form: SettingsForm, cluster: &ClusterView, plan: RwSignal<Option<Pl
             {reference}
         </section>
     };
-    wizard_form(task, move || request_plan(task, form.request(id.clone()), plan), fields.into_any())
+    wizard_form(task, fields.into_any(), move || request_plan(task, form.request(id.clone()), plan))
 }
 
 #[cfg(test)]

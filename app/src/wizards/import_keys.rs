@@ -7,10 +7,10 @@ mod preview;
 
 use crate::components::display::{ProblemBox, time, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, Select, Upload, prevent_default};
-use crate::components::{Task, keyed, load};
+use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
 use crate::pages::keys::file_size_text;
-use crate::pages::{path_data, titled_page};
+use crate::pages::{load_page, path_data};
 use crate::wizards::{form_footer, option, plan_request, query_param, request_plan, wizard_stages};
 use crate::{format, routes, rpc};
 use leptos::prelude::*;
@@ -29,13 +29,10 @@ pub(crate) fn ImportKeys() -> AnyView {
         let page = rpc::clusters::cluster(id.clone()).await?;
         Ok((page.view, rpc::keys::key_files(id).await?))
     });
-    titled_page(
-        "Import keys",
-        load(data, move |(view, files)| {
-            let wizard = ImportWizard::new(&view, files, requested.as_ref());
-            wizard_stages(wizard.plan, "Import", move || wizard.form(&view))
-        }),
-    )
+    load_page("Import keys", data, move |(view, files)| {
+        let wizard = ImportWizard::new(&view, files, requested.as_ref());
+        wizard_stages(wizard.plan, "Import", move || wizard.form(&view))
+    })
 }
 
 #[derive(Clone, Copy)]

@@ -8,9 +8,8 @@ mod form;
 mod offer;
 mod pickers;
 
-use crate::components::load;
 use crate::data::PageData;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::rpc;
 pub(super) use form::{InstallForm, view};
 use leptos::prelude::*;
@@ -20,7 +19,7 @@ use quorate_domain::hosts::HostSummary;
 #[component]
 pub(crate) fn InstallCluster() -> AnyView {
     let hosts = PageData::new(rpc::hosts::hosts);
-    titled_page("Install a cluster", load(hosts, wizard))
+    load_page("Install a cluster", hosts, wizard)
 }
 
 fn wizard(hosts: Vec<HostSummary>) -> AnyView {

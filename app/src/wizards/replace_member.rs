@@ -1,9 +1,9 @@
 //! The wizard for `replace_member`. It asks for the new member's host.
 
+use crate::components::Task;
 use crate::components::display::{problem_page, titled_panel};
 use crate::components::hosts::host_choice::{HostPicker, orphaned_hosts};
-use crate::components::{Task, load};
-use crate::pages::{not_found_error, path_param, titled_page};
+use crate::pages::{load_page, not_found_error, path_param};
 use crate::wizards::{
     SourceFields, cluster_and_hosts, plan_request, plan_signal, request_plan, trim_member, wizard_form, wizard_stages,
 };
@@ -26,7 +26,7 @@ pub(crate) fn ReplaceMember() -> AnyView {
             None => problem_page(&not_found_error("member").0),
         }
     };
-    titled_page("Replace a member", load(cluster_and_hosts(), wizard))
+    load_page("Replace a member", cluster_and_hosts(), wizard)
 }
 
 #[derive(Clone, Copy)]
@@ -86,5 +86,5 @@ fn form_view(form: ReplaceForm, plan: RwSignal<Option<PlanView>>, name: &str) ->
         </section>
         {titled_panel("etcd", form.source.view(task))}
     };
-    wizard_form(task, move || request_plan(task, form.request(), plan), fields.into_any())
+    wizard_form(task, fields.into_any(), move || request_plan(task, form.request(), plan))
 }

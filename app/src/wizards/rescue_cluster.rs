@@ -11,12 +11,12 @@ mod unreachable_hosts;
 
 use super::restore_fields::BumpFields;
 use crate::clock::{Clock, browser_now, sleep};
+use crate::components::Task;
 use crate::components::display::{DataTable, Note, ProblemBox, Tone, text_note, time};
 use crate::components::forms::{Button, ButtonVariant, Field, link_button};
-use crate::components::{Task, load};
 use crate::data::{Boxed, memo};
 use crate::error::AppError;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::wizards::{load_cluster, plan_request, query_param, request_plan, wizard_form, wizard_stages};
 use crate::{routes, rpc};
 use leptos::prelude::*;
@@ -38,10 +38,7 @@ const INTERVAL_FACTOR: u32 = 3;
 #[component]
 pub(crate) fn RescueCluster() -> AnyView {
     let requested = query_param("snapshot").parse::<SnapshotId>().ok();
-    titled_page(
-        "Recover cluster",
-        load(load_cluster(), move |view| RecoveryWizard::new(&view, requested.clone()).view()),
-    )
+    load_page("Recover cluster", load_cluster(), move |view| RecoveryWizard::new(&view, requested.clone()).view())
 }
 
 #[derive(Clone, Copy)]
@@ -214,7 +211,7 @@ impl RecoveryWizard {
                 <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A new token prevents old members from rejoining."/>
             </details>
         };
-        wizard_form(self.task, submit, fields.into_any())
+        wizard_form(self.task, fields.into_any(), submit)
     }
 
     fn request(self) -> Result<PlanRequest, Vec<FieldError>> {

@@ -3,13 +3,13 @@
 //! The outage and the data loss are shown next to the selection, before a plan is created.
 
 use super::restore_fields::{BumpFields, SnapshotPicker, data_loss_message, no_snapshot};
+use crate::components::Task;
 use crate::components::clusters::fleet_rows;
 use crate::components::display::{Icon, Note, Tone};
 use crate::components::forms::Field;
-use crate::components::{Task, load};
 use crate::data::{Boxed, PageData, memo};
 use crate::live::Live;
-use crate::pages::{not_found_error, path_id, titled_page};
+use crate::pages::{load_page, not_found_error, path_id};
 use crate::rpc;
 use crate::wizards::{plan_request, query_param, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;
@@ -37,7 +37,7 @@ pub(crate) fn RestoreInPlace() -> AnyView {
             Ok((view, snapshots, requested))
         }
     });
-    titled_page("Restore in place", load(data, |(view, snapshots, requested)| wizard(view, snapshots, requested)))
+    load_page("Restore in place", data, |(view, snapshots, requested)| wizard(view, snapshots, requested))
 }
 
 fn wizard(view: ClusterView, snapshots: Vec<Snapshot>, requested: Option<Snapshot>) -> AnyView {
@@ -115,7 +115,7 @@ impl RestoreForm {
                 <Field label="Cluster token" name="token" mono=true value=self.token error=token hint="Generated if empty. A restored cluster needs a new token so that old members cannot rejoin."/>
             </details>
         };
-        wizard_form(self.task, submit, fields.into_any())
+        wizard_form(self.task, fields.into_any(), submit)
     }
 
     /// Shows the data loss of the selected snapshot, based on the cluster's live revision.

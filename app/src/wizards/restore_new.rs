@@ -6,9 +6,8 @@
 use super::install_cluster;
 use super::restore_fields::BumpFields;
 use crate::components::display::{Tone, problem_view, text_note, time};
-use crate::components::load;
 use crate::error::AppError;
-use crate::pages::{path_data, titled_page};
+use crate::pages::{load_page, path_data};
 use crate::wizards::{plan_request, wizard_stages};
 use crate::{format, rpc};
 use leptos::prelude::*;
@@ -28,7 +27,7 @@ pub(crate) fn RestoreNew() -> AnyView {
         let snapshot = rpc::snapshots::snapshot(id).await?;
         Ok((snapshot, rpc::hosts::hosts().await?))
     });
-    titled_page("Restore to a new cluster", load(data, |(snapshot, hosts)| wizard(snapshot, hosts)))
+    load_page("Restore to a new cluster", data, |(snapshot, hosts)| wizard(snapshot, hosts))
 }
 
 fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
@@ -107,7 +106,7 @@ fn snapshot_section(snapshot: &Snapshot, bump: BumpFields, form: install_cluster
             <p><bdi class="snapshot-name">{snapshot.name.clone()}</bdi></p>
             <p class="muted">{time::ago(snapshot.at)}{revision}" · "{format::bytes(snapshot.bytes.0)}{version}</p>
             <p>{format!("The new cluster does not contain data written {}.", snapshot.lost_after())}</p>
-            {original_note.map(|text| view! { {text_note(Tone::Info, text)} })}
+            {original_note.map(|text| text_note(Tone::Info, text))}
         </section>
         {bump.view(form.task)}
     }

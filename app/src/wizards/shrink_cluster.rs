@@ -1,10 +1,10 @@
 //! The wizard for `shrink_cluster`. It asks for the number of voters to keep; the plan decides which members are
 //! removed and in which order.
 
+use crate::components::Task;
 use crate::components::forms::Field;
-use crate::components::{Task, load};
 use crate::format;
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::ClusterId;
@@ -17,13 +17,10 @@ use quorate_domain::problem::FieldError;
 #[component]
 pub(crate) fn ShrinkCluster() -> AnyView {
     let plan = plan_signal();
-    titled_page(
-        "Shrink the cluster",
-        load(cluster_and_hosts(), move |(cluster, _)| {
-            let (voters, task) = (RwSignal::new(suggested_size(&cluster)), Task::new());
-            wizard_stages(plan, "Shrink", move || form_view(&cluster, voters, task, plan))
-        }),
-    )
+    load_page("Shrink the cluster", cluster_and_hosts(), move |(cluster, _)| {
+        let (voters, task) = (RwSignal::new(suggested_size(&cluster)), Task::new());
+        wizard_stages(plan, "Shrink", move || form_view(&cluster, voters, task, plan))
+    })
 }
 
 /// Returns the next lower odd number of voters as text, or an empty string if there is none.
@@ -51,11 +48,9 @@ fn form_view(cluster: &ClusterView, voters: RwSignal<String>, task: Task, plan: 
             <Field label="Voters to keep" name="voters" value=voters error=task.field_error("voters") hint="Use an odd number. An even number does not improve fault tolerance."/>
         </section>
     };
-    wizard_form(
-        task,
-        move || request_plan(task, shrink_request(id.clone(), &voters.read_untracked()), plan),
-        fields.into_any(),
-    )
+    wizard_form(task, fields.into_any(), move || {
+        request_plan(task, shrink_request(id.clone(), &voters.read_untracked()), plan)
+    })
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! The wizard for `update_member_urls`. The fields start with the member's current URLs, and the planner validates
 //! them.
 
+use crate::components::Task;
 use crate::components::display::problem_page;
 use crate::components::forms::Field;
-use crate::components::{Task, load};
-use crate::pages::{not_found_error, path_param, titled_page};
+use crate::pages::{load_page, not_found_error, path_param};
 use crate::wizards::{cluster_and_hosts, plan_request, plan_signal, request_plan, wizard_form, wizard_stages};
 use leptos::prelude::*;
 use quorate_domain::clusters::{ClusterView, MemberView};
@@ -25,7 +25,7 @@ pub(crate) fn UpdateMemberUrls() -> AnyView {
             None => problem_page(&not_found_error("member").0),
         }
     };
-    titled_page("Change member URLs", load(cluster_and_hosts(), wizard))
+    load_page("Change member URLs", cluster_and_hosts(), wizard)
 }
 
 #[derive(Clone, Copy)]
@@ -79,5 +79,5 @@ fn form_view(form: MemberUrlsForm, plan: RwSignal<Option<PlanView>>, name: &str)
             <p class="field-error" role="status">{move || member_error.get()}</p>
         </section>
     };
-    wizard_form(task, move || request_plan(task, form.request(), plan), fields.into_any())
+    wizard_form(task, fields.into_any(), move || request_plan(task, form.request(), plan))
 }

@@ -1,10 +1,10 @@
 //! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate
 //! releases.
 
+use crate::components::Task;
 use crate::components::forms::{CheckBox, Field, Select};
-use crate::components::{Task, load};
 use crate::data::{Boxed, memo};
-use crate::pages::titled_page;
+use crate::pages::load_page;
 use crate::wizards::install_cluster::known_issues;
 use crate::wizards::{
     SourceFields, load_cluster, option, plan_request, plan_signal, query_param, request_plan, running_versions,
@@ -33,13 +33,10 @@ pub(crate) fn DowngradeCluster() -> AnyView {
 
 fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> AnyView {
     let (plan, linked) = (plan_signal(), query_param("version"));
-    titled_page(
-        heading,
-        load(load_cluster(), move |cluster| {
-            let form = UpgradeForm::new(kind, &cluster, &linked);
-            wizard_stages(plan, run_label, move || form.view(&cluster, plan))
-        }),
-    )
+    load_page(heading, load_cluster(), move |cluster| {
+        let form = UpgradeForm::new(kind, &cluster, &linked);
+        wizard_stages(plan, run_label, move || form.view(&cluster, plan))
+    })
 }
 
 /// Returns the known releases in the direction of `kind`, newest first.
@@ -147,7 +144,7 @@ impl UpgradeForm {
                 <CheckBox label="Override failed client checks" name="ignore_client_checks" value=self.ignore_client_checks/>
             </section>
         };
-        wizard_form(task, move || request_plan(task, self.request(id.clone()), plan), fields.into_any())
+        wizard_form(task, fields.into_any(), move || request_plan(task, self.request(id.clone()), plan))
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) fn panel(head: &str) -> AnyView {
             <h2>"Audit log integrity"</h2>
             <p class="muted">"Each event includes the hash of the previous event. Events are kept permanently."</p>
             {head_box}
-            <form class="form audit-verify" on:submit=prevent_default(move || verify())>
+            <form class="form audit-verify" on:submit=prevent_default(verify)>
                 <Field label="Saved head (optional)" name="anchor" value=anchor mono=true error=task.field_error("anchor") placeholder="v1:…"/>
                 <div class="form-actions"><Button label="Verify" submit=true busy=task.busy/></div>
             </form>

@@ -29,9 +29,7 @@ impl DrillHostSelect {
 
     /// Renders the field and loads the hosts when it is mounted.
     pub(super) fn view(self, name: &'static str, error: Signal<Option<String>>) -> AnyView {
-        Effect::new(move |_| {
-            refresh_signal(self.hosts, rpc::hosts::hosts(), identity);
-        });
+        Effect::new(move |_| refresh_signal(self.hosts, rpc::hosts::hosts(), identity));
         let field = move || {
             let options = self.hosts.with(|hosts| options(hosts, &self.value.read_untracked()));
             view! {

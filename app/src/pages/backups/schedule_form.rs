@@ -223,7 +223,7 @@ fn undecryptable_warning(vault: RwSignal<String>, drill_cron: RwSignal<String>, 
             text_note(
                 Tone::Risk,
                 "This storage is encrypted and has no age identity. Restore drills do not run until you \
-                     add one.",
+                 add one.",
             )
         })
     };

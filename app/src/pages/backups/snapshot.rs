@@ -124,7 +124,7 @@ fn page(snapshot: &Snapshot, vaults: Vec<Vault>, drills: Vec<Drill>) -> AnyView 
         {move || in_progress.get().then(|| progress(page_state, actions))}
         {actions_panel(page_state, actions)}
         <div class="columns">
-            {titled_panel("Details", move || details())}
+            {titled_panel("Details", details)}
             {titled_panel("Verification", move || page_state.with(facts::verification))}
         </div>
         {drills::panel(page_state.drills)}

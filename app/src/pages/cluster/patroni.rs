@@ -22,10 +22,7 @@ const COLUMNS: [Column; 6] = [
 /// Renders the panel, or nothing if no scopes were found.
 pub(super) fn panel(id: ClusterId) -> AnyView {
     let patroni_scopes = RwSignal::new(Vec::<PatroniScope>::new());
-    Effect::new(move |_| {
-        let id = id.clone();
-        refresh_signal(patroni_scopes, rpc::clusters::patroni(id), identity);
-    });
+    Effect::new(move |_| refresh_signal(patroni_scopes, rpc::clusters::patroni(id.clone()), identity));
     let rows = memo(move || patroni_scopes.with(|scopes| scopes.iter().map(row).collect::<Vec<_>>()));
     let has_scopes = memo(move || patroni_scopes.with(|scopes| !scopes.is_empty()));
     let view = move || {

@@ -11,9 +11,9 @@ use crate::components::display::{ProblemBox, Tone, empty_state};
 use crate::components::forms::{Button, ButtonVariant, Field, Select, prevent_default};
 use crate::components::keys::key_difference::{DiffLoader, diff_loader, key_difference_item};
 use crate::components::keys::snapshot_opener::open_and_wait;
-use crate::components::{Task, keyed, load};
+use crate::components::{Task, keyed};
 use crate::data::{Boxed, memo};
-use crate::pages::{path_data, titled_page};
+use crate::pages::{load_page, path_data};
 use crate::session::Session;
 use crate::wizards::prefix_from_query;
 use crate::{format, routes, rpc};
@@ -66,24 +66,16 @@ pub(crate) fn CompareKeys() -> AnyView {
         let clusters = rpc::clusters::fleet().await?;
         Ok((page.view, clusters.into_iter().map(|view| (view.id, view.name)).collect::<Vec<_>>()))
     });
-    titled_page(
-        "Compare keys",
-        load(data, move |(source, clusters)| {
-            let default_target =
-                clusters.iter().find(|(id, _)| *id != source.id).map_or(&source.id, |(id, _)| id).to_string();
-            let others = clusters.into_iter().map(|(id, name)| {
-                let label = if id == source.id { format!("{name} (this cluster, at another revision)") } else { name };
-                (id.to_string(), label)
-            });
-            CompareState::new(
-                CompareSource::Cluster(source.id.clone(), source.name),
-                prefix,
-                default_target,
-                others.collect(),
-            )
-            .view()
-        }),
-    )
+    load_page("Compare keys", data, move |(source, clusters)| {
+        let default_target =
+            clusters.iter().find(|(id, _)| *id != source.id).map_or(&source.id, |(id, _)| id).to_string();
+        let others = clusters.into_iter().map(|(id, name)| {
+            let label = if id == source.id { format!("{name} (this cluster, at another revision)") } else { name };
+            (id.to_string(), label)
+        });
+        let targets = others.collect();
+        CompareState::new(CompareSource::Cluster(source.id, source.name), prefix, default_target, targets).view()
+    })
 }
 
 #[derive(Clone, Copy)]

@@ -3,8 +3,7 @@
 
 use super::compare::{CompareSource, CompareState};
 use crate::components::keys::snapshot_opener::SnapshotOpener;
-use crate::components::load;
-use crate::pages::{path_data, titled_page};
+use crate::pages::{load_page, path_data};
 use crate::rpc;
 use crate::wizards::prefix_from_query;
 use leptos::prelude::*;
@@ -20,10 +19,9 @@ pub(crate) fn CompareSnapshot() -> AnyView {
         let others = rpc::snapshots::list_snapshots(snapshot.cluster.clone(), Some(SnapshotState::Good), None).await?;
         Ok((snapshot, clusters, others))
     });
-    titled_page(
-        "Compare keys",
-        load(data, move |(snapshot, clusters, others)| page(&snapshot, prefix, choices(&snapshot, clusters, &others))),
-    )
+    load_page("Compare keys", data, move |(snapshot, clusters, others)| {
+        page(&snapshot, prefix, choices(&snapshot, clusters, &others))
+    })
 }
 
 /// The comparison targets: the snapshot's own cluster, then other clusters, then other snapshots, newest first.

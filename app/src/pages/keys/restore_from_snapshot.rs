@@ -56,24 +56,17 @@ fn content(opened: &OpenedSnapshot, key: Key, exact: bool, open: RwSignal<bool>)
         opened.name
     );
     let id = opened.id.clone();
-    let submit = Callback::new(move |()| {
-        let (id, key) = (id.clone(), key.clone());
-        task.run(move || {
-            let (id, prefix) = (id.clone(), key.clone());
-            async move {
-                let no_cluster = || FieldError { field: "cluster".into(), message: "Select a cluster".into() };
-                let cluster: ClusterId =
-                    target.get_untracked().parse().map_err(|_| Problem::invalid(vec![no_cluster()]))?;
-                let file = rpc::opened_snapshots::keys_from_snapshot(
-                    id,
-                    ExtractKeysRequest { cluster: cluster.clone(), prefix, exact },
-                )
-                .await?;
-                let _ = open.try_set(false);
-                navigator.go(routes::import_stored_file(&cluster, &file.id));
-                Ok(())
-            }
-        });
+    let submit = task.callback(move || async move {
+        let no_cluster = || FieldError { field: "cluster".into(), message: "Select a cluster".into() };
+        let cluster: ClusterId = target.get_untracked().parse().map_err(|_| Problem::invalid(vec![no_cluster()]))?;
+        let file = rpc::opened_snapshots::keys_from_snapshot(
+            id,
+            ExtractKeysRequest { cluster: cluster.clone(), prefix: key, exact },
+        )
+        .await?;
+        let _ = open.try_set(false);
+        navigator.go(routes::import_stored_file(&cluster, &file.id));
+        Ok(())
     });
     let target_select = move || match targets.get() {
         None => load_task.busy.get().then(|| view! { <p class="muted" aria-busy="true">"Loading…"</p> }.boxed()),

@@ -14,7 +14,7 @@ use crate::rpc;
 use crate::session::Session;
 use leptos::prelude::*;
 use quorate_domain::auth::users::{SessionSummary, UserState, UserSummary};
-use quorate_domain::{Role, UserId};
+use quorate_domain::{Role, SessionId, UserId};
 use std::future::Future;
 use std::pin::Pin;
 
@@ -145,14 +145,11 @@ fn sessions_of(id: StoredValue<UserId>) -> AnyView {
     };
     load_sessions();
     let end_task = Task::new();
-    let end = Callback::new(move |session| {
-        end_task.run(move || {
-            let session = Some(Clone::clone(&session));
-            async move {
-                rpc::users::end_session(id.get_value(), session).await?;
-                load_sessions();
-                Ok(())
-            }
+    let end = Callback::new(move |session: SessionId| {
+        end_task.run(move || async move {
+            rpc::users::end_session(id.get_value(), Some(session)).await?;
+            load_sessions();
+            Ok(())
         });
     });
     let table = move || {

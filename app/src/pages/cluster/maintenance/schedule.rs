@@ -43,7 +43,7 @@ pub(super) fn panel(view: &ClusterSignal, operator: bool) -> AnyView {
     };
     view! {
         <section class="panel" aria-label="Scheduled defragmentation">
-            {panel_head("Scheduled defragmentation", move || buttons())}
+            {panel_head("Scheduled defragmentation", buttons)}
             <ProblemBox problem=stored.task.problem/>
             {move || stored.value.get().map(facts)}
             {move || warning()}
