@@ -187,13 +187,9 @@ async fn actor_of(console: &Console, login: &Login, source: &str) -> Result<Opti
 /// `original_actor`.
 pub async fn is_still_valid(console: &Console, session: &SessionId, original_actor: &Actor) -> Result<bool, CoreError> {
     let Some(data) = console.auth.listed_session(session).await? else { return Ok(false) };
-    match store::decode_login(&data) {
-        Some(login) => {
-            let current = actor_of(console, &login, &original_actor.source).await?;
-            Ok(current.is_some_and(|current| current.rights == original_actor.rights))
-        }
-        None => Ok(false),
-    }
+    let Some(login) = store::decode_login(&data) else { return Ok(false) };
+    let current = actor_of(console, &login, &original_actor.source).await?;
+    Ok(current.is_some_and(|current| current.rights == original_actor.rights))
 }
 
 fn session_error(error: tower_sessions::session::Error) -> CoreError {

@@ -34,8 +34,7 @@ struct StartQuery {
     #[serde(default)]
     next: String,
     /// Whether the request was already redirected to the public URL.
-    #[serde(default)]
-    #[serde(rename = "moved")]
+    #[serde(default, rename = "moved")]
     redirected: bool,
 }
 
@@ -89,11 +88,8 @@ async fn callback(State(state): State<AppState>, Query(response): Query<OidcCall
     let is_reauth = attempt.as_ref().is_some_and(OidcAttempt::is_reauthentication);
     let actor = actor(&parts);
     let completion = async {
-        let outcome = state
-            .console
-            .auth
-            .finish_oidc(attempt, response, actor.as_ref(), &client_address(&parts.extensions))
-            .await?;
+        let source = client_address(&parts.extensions);
+        let outcome = state.console.auth.finish_oidc(attempt, response, actor.as_ref(), &source).await?;
         Ok::<_, Problem>(match outcome {
             OidcOutcome::Login(login) => {
                 let to = after_login(login.step(), &next);

@@ -150,39 +150,27 @@ pub(super) async fn run(command: UserCommand, settings: &Settings) -> Result<(),
 
 /// Runs a command through the same service methods as the UI and the API, as the command-line actor.
 async fn run_with_permit(command: UserCommand, console: &Console) -> Result<(), StartError> {
-    let permit = console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
+    let auth = &console.auth;
+    let permit = auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await?;
+    let id = async |name: String| auth.user_id_by_name(&name).await;
     match command {
-        UserCommand::AddService { name, role } => {
-            console.auth.add_service_account(&permit, &name, role).await?;
-        }
-        UserCommand::SetRole { name, role } => {
-            console.auth.set_role(&permit, &console.auth.user_id_by_name(&name).await?, role).await?;
-        }
+        UserCommand::AddService { name, role } => _ = auth.add_service_account(&permit, &name, role).await?,
+        UserCommand::SetRole { name, role } => _ = auth.set_role(&permit, &id(name).await?, role).await?,
         UserCommand::SetClusterRole { name, cluster, role } => {
             set_cluster_role(console, &permit, &name, &cluster, role).await?;
         }
-        UserCommand::Enable { name } => {
-            console.auth.set_disabled(&permit, &console.auth.user_id_by_name(&name).await?, false).await?;
-        }
-        UserCommand::Disable { name } => {
-            console.auth.set_disabled(&permit, &console.auth.user_id_by_name(&name).await?, true).await?;
-        }
-        UserCommand::ResetTotp { name } => {
-            console.auth.reset_second_factor(&permit, &console.auth.user_id_by_name(&name).await?).await?
-        }
-        UserCommand::Unlock { name } => {
-            console.auth.unlock_user(&permit, &console.auth.user_id_by_name(&name).await?).await?
-        }
-        UserCommand::EndSessions { name } => {
-            console.auth.end_sessions(&permit, &console.auth.user_id_by_name(&name).await?).await?;
-        }
+        UserCommand::Enable { name } => _ = auth.set_disabled(&permit, &id(name).await?, false).await?,
+        UserCommand::Disable { name } => _ = auth.set_disabled(&permit, &id(name).await?, true).await?,
+        UserCommand::ResetTotp { name } => auth.reset_second_factor(&permit, &id(name).await?).await?,
+        UserCommand::Unlock { name } => auth.unlock_user(&permit, &id(name).await?).await?,
+        UserCommand::EndSessions { name } => _ = auth.end_sessions(&permit, &id(name).await?).await?,
         UserCommand::RequireTotp { of: requirement } => {
             let second_factor = match requirement {
                 TotpRequirement::Nobody => TwoFactorRequirement::Nobody,
                 TotpRequirement::Admins => TwoFactorRequirement::Admins,
                 TotpRequirement::Everyone => TwoFactorRequirement::Everyone,
             };
-            console.auth.set_login_policy(&permit, LoginPolicy { second_factor }).await?;
+            auth.set_login_policy(&permit, LoginPolicy { second_factor }).await?;
         }
         UserCommand::List => list_users(console).await?,
         UserCommand::Sessions => list_sessions(console).await?,

@@ -42,11 +42,10 @@ fn is_page_load(method: &Method, path: &str) -> bool {
 /// Whether the browser reports that the request is same-origin. Other clients send neither header, and they cannot be
 /// tricked into sending a cookie.
 fn is_same_origin(headers: &HeaderMap) -> bool {
-    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    let site_ok = text("sec-fetch-site".parse::<http::HeaderName>().unwrap_or(header::ORIGIN))
-        .is_none_or(|site| matches!(site, "same-origin" | "none"));
-    let host = text(header::HOST).unwrap_or_default();
-    let origin_ok = text(header::ORIGIN).is_none_or(|origin| {
+    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
+    let site_ok = text("sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
+    let host = text(header::HOST.as_str()).unwrap_or_default();
+    let origin_ok = text(header::ORIGIN.as_str()).is_none_or(|origin| {
         let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
         authority.is_some_and(|authority| authority.eq_ignore_ascii_case(host))
     });

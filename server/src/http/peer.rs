@@ -114,7 +114,7 @@ mod tests {
         };
         assert_eq!(client("192.0.2.9", "1.2.3.4"), "192.0.2.9");
         assert_eq!(client("10.0.0.1", "1.2.3.4"), "1.2.3.4");
-        assert_eq!(client("10.0.0.1", "6.6.6.6, 1.2.3.4, 10.0.0.2"), "1.2.3.4", "a client's own claim is not believed");
+        assert_eq!(client("10.0.0.1", "6.6.6.6, 1.2.3.4, 10.0.0.2"), "1.2.3.4", "client-supplied entries are ignored");
         assert_eq!(client("10.0.0.1", "6.6.6.6, junk"), "10.0.0.1");
     }
 }

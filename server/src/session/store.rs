@@ -32,25 +32,19 @@ impl DbSessionStore {
         let now = self.0.now();
         let login = login_from_data(&record.data);
         let data = serde_json::to_vec(&record.data).map_err(|error| Error::Encode(error.to_string()))?;
-        let (id, created_at) = (row_id(&record.id), now);
         // Without a `Login`, this is a pending login. It has no user and expires with the second-factor step.
-        let Some(Login { public_id, user, logged_in_at, last_seen: seen_at, source, browser, .. }) = login else {
-            let (public_id, expires_at) = (new_public_id(), now.plus_millis(PENDING_LOGIN_TTL_MILLIS));
-            let (source, browser) = (String::new(), String::new());
-            return Ok(SessionRow {
-                id,
-                public_id,
-                user: None,
-                data,
-                created_at,
-                expires_at,
-                seen_at: now,
-                source,
-                browser,
-            });
+        let (public_id, user, expires_at, seen_at, source, browser) = match login {
+            Some(Login { public_id, user, logged_in_at, last_seen, source, browser, .. }) => {
+                let expires_at =
+                    now.plus_millis(IDLE_TIMEOUT_MILLIS).min(logged_in_at.plus_millis(MAX_LIFETIME_MILLIS));
+                (public_id, Some(user), expires_at, last_seen, source, browser)
+            }
+            None => {
+                (new_public_id(), None, now.plus_millis(PENDING_LOGIN_TTL_MILLIS), now, String::new(), String::new())
+            }
         };
-        let expires_at = now.plus_millis(IDLE_TIMEOUT_MILLIS).min(logged_in_at.plus_millis(MAX_LIFETIME_MILLIS));
-        Ok(SessionRow { id, public_id, user: Some(user), data, created_at, expires_at, seen_at, source, browser })
+        let (id, created_at) = (row_id(&record.id), now);
+        Ok(SessionRow { id, public_id, user, data, created_at, expires_at, seen_at, source, browser })
     }
 }
 
