@@ -1,12 +1,7 @@
 //! Audit log delivery to syslog and webhooks: content, order, and unavailable receivers.
 
 use crate::support::App;
-use axum::body::Bytes;
-use axum::extract::State;
-use axum::http::HeaderMap;
-use axum::response::IntoResponse;
-use axum::{Router, routing};
-use hmac::{Hmac, Mac};
+use crate::webhook::{WebhookReceiver, assert_signed};
 use quorate_core::actor::Actor;
 use quorate_core::permit::act;
 use quorate_domain::audit::{AuditEvent, AuditPage};
@@ -18,8 +13,6 @@ use reqwest::StatusCode;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use sha2::Sha256;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -35,7 +28,13 @@ type ReceivedLines = Arc<Mutex<Vec<String>>>;
 /// Returns the newest audit records and the delivery status, without adding an audit record.
 async fn page(app: &App) -> AuditPage {
     let permit = app.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console.audit.audit_page(&permit, None, 200).await.expect("a page")
+    app.console.audit.audit_page(&permit, None, 200).await.expect("page")
+}
+
+/// Waits until the delivery problem contains all of `parts`.
+async fn wait_for_problem(app: &App, parts: &[&str]) {
+    let matches = |page: AuditPage| parts.iter().all(|part| page.shipping[0].problem.contains(part));
+    until(TIMEOUT, parts[0], async || matches(page(app).await)).await;
 }
 
 /// Reads the stream to its end and appends its RFC 6587 frames to `received`.
@@ -46,7 +45,7 @@ async fn read_frames(mut stream: impl AsyncRead + Unpin, received: &ReceivedLine
     }
     let mut rest = bytes.as_slice();
     while let Some(space) = rest.iter().position(|byte| *byte == b' ') {
-        let length: usize = std::str::from_utf8(&rest[..space]).expect("digits").parse().expect("a length");
+        let length: usize = std::str::from_utf8(&rest[..space]).expect("digits").parse().expect("length");
         let (line, after) = rest[space + 1..].split_at(length);
         received.lock().expect("lock").push(String::from_utf8(line.to_vec()).expect("UTF-8"));
         rest = after;
@@ -63,12 +62,12 @@ fn seqs(received: &ReceivedLines) -> Vec<i64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn syslog_server_receives_every_record_in_order_after_an_outage() {
     // Bound but not listening: connections are refused, and no other test can take the port.
-    let socket = TcpSocket::new_v4().expect("a socket");
+    let socket = TcpSocket::new_v4().expect("socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("port");
     let server = format!("tcp://{}", socket.local_addr().expect("address"));
     let app = App::with_settings(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
     app.add_user("admin", Role::Admin).await;
-    until(TIMEOUT, "the page says that nothing arrives", async || {
+    until(TIMEOUT, "the delivery failure is shown", async || {
         let shipping = &page(&app).await.shipping[0];
         shipping.problem.contains("Connecting failed") && shipping.failing_since.is_some() && shipping.shipped == 0
     })
@@ -93,13 +92,10 @@ async fn syslog_server_receives_every_record_in_order_after_an_outage() {
     let seqs = seqs(&received);
     assert!(seqs.iter().copied().eq(1..=seqs.len() as i64), "{seqs:?}");
     let lines = received.lock().expect("lock").clone();
-    assert!(
-        lines[0].starts_with("<110>1 ") && lines[0].contains(" quorate - audit [quorate@32473 seq=\"1\""),
-        "{}",
-        lines[0]
-    );
-    let otto = page(&app).await.events.into_iter().find(|row| row.object == "otto").expect("a row");
-    assert!(lines.iter().any(|line| line.contains(&format!("hash=\"{}\"", otto.hash))), "with its hash");
+    assert!(lines[0].starts_with("<110>1 "), "{}", lines[0]);
+    assert!(lines[0].contains(" quorate - audit [quorate@32473 seq=\"1\""), "{}", lines[0]);
+    let otto = page(&app).await.events.into_iter().find(|row| row.object == "otto").expect("row");
+    assert!(lines.iter().any(|line| line.contains(&format!("hash=\"{}\"", otto.hash))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,10 +129,7 @@ async fn syslog_over_tls_verifies_the_server_certificate() {
     };
     let wrong_ca_app = start_app(&Pki::new("others")).await;
     wrong_ca_app.add_user("admin", Role::Admin).await;
-    until(TIMEOUT, "an unknown authority is refused", async || {
-        page(&wrong_ca_app).await.shipping[0].problem.contains("TLS failed")
-    })
-    .await;
+    wait_for_problem(&wrong_ca_app, &["TLS failed"]).await;
     assert!(received.lock().expect("lock").is_empty());
     let app = start_app(&pki).await;
     app.add_user("admin", Role::Admin).await;
@@ -152,52 +145,17 @@ async fn syslog_over_udp_sends_one_record_per_datagram() {
     let server = format!("udp://{}", socket.local_addr().expect("address"));
     let _app = App::with_settings(|settings| settings.audit_syslog = Some(server.parse().expect("server"))).await;
     let mut datagram = vec![0; 65_536];
-    let length = tokio::time::timeout(TIMEOUT, socket.recv(&mut datagram)).await.expect("in time").expect("a datagram");
+    let length = tokio::time::timeout(TIMEOUT, socket.recv(&mut datagram)).await.expect("timeout").expect("datagram");
     let line = String::from_utf8(datagram[..length].to_vec()).expect("UTF-8");
     assert!(line.starts_with("<110>1 ") && line.contains("seq=\"1\"") && line.contains("vault.create"), "{line}");
 }
 
-/// A webhook server that records each batch and returns a configurable response.
-#[derive(Clone)]
-struct WebhookReceiver {
-    response: Arc<Mutex<(StatusCode, Option<String>)>>,
-    batches: Arc<Mutex<Vec<(HeaderMap, Bytes)>>>,
-}
-
-impl WebhookReceiver {
-    async fn listen(status: StatusCode, location: Option<String>) -> (Self, SocketAddr) {
-        let receiver = Self { response: Arc::new(Mutex::new((status, location))), batches: Arc::default() };
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-        let address = listener.local_addr().expect("address");
-        let app = Router::new().route("/in/s3cret", routing::post(Self::receive)).with_state(receiver.clone());
-        tokio::spawn(async move { axum::serve(listener, app).await });
-        (receiver, address)
-    }
-
-    async fn receive(State(this): State<Self>, headers: HeaderMap, body: Bytes) -> axum::response::Response {
-        this.batches.lock().expect("lock").push((headers, body));
-        let (status, location) = this.response.lock().expect("lock").clone();
-        match location {
-            Some(to) => (status, [("location", to)]).into_response(),
-            None => status.into_response(),
-        }
-    }
-
-    fn respond_with(&self, status: StatusCode) {
-        *self.response.lock().expect("lock") = (status, None);
-    }
-
-    fn count(&self) -> usize {
-        self.batches.lock().expect("lock").len()
-    }
-}
-
-async fn app_with_webhook(address: SocketAddr) -> (App, tempfile::TempDir) {
+async fn app_with_webhook(receiver: &WebhookReceiver) -> (App, tempfile::TempDir) {
     let dir = tempfile::tempdir().expect("dir");
     let secret = dir.path().join("secret");
     std::fs::write(&secret, format!("{SECRET}\n")).expect("write");
     let app = App::with_settings(|settings: &mut Settings| {
-        settings.audit_webhook = Some(format!("http://{address}/in/s3cret").parse().expect("url"));
+        settings.audit_webhook = Some(receiver.url.parse().expect("url"));
         settings.audit_webhook_secret = Some(secret);
     })
     .await;
@@ -207,54 +165,40 @@ async fn app_with_webhook(address: SocketAddr) -> (App, tempfile::TempDir) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_receives_signed_batches_and_rejected_batches_are_retried() {
-    let (receiver, address) = WebhookReceiver::listen(StatusCode::SERVICE_UNAVAILABLE, None).await;
-    let (app, _dir) = app_with_webhook(address).await;
-    until(TIMEOUT, "the refusal is shown", async || page(&app).await.shipping[0].problem.contains("returned HTTP 503"))
-        .await;
+    let receiver = WebhookReceiver::start().await;
+    receiver.respond_with(StatusCode::SERVICE_UNAVAILABLE);
+    let (app, _dir) = app_with_webhook(&receiver).await;
+    wait_for_problem(&app, &["returned HTTP 503"]).await;
     let failing_page = page(&app).await;
-    assert_eq!(failing_page.shipping[0].target, format!("http://{address}"), "the path may hold a secret");
+    assert_eq!(failing_page.shipping[0].target, format!("http://{}", receiver.address), "the path may hold a secret");
     assert!(failing_page.shipping[0].waiting > 0 && failing_page.shipping[0].shipped == 0);
     receiver.respond_with(StatusCode::NO_CONTENT);
-    let rejected_count = receiver.count();
     until(TIMEOUT, "all rows arrived", async || {
         let page = page(&app).await;
         page.shipping[0].problem.is_empty() && page.shipping[0].waiting == 0
     })
     .await;
 
-    let batches = receiver.batches.lock().expect("lock").clone();
     let mut rows: Vec<AuditEvent> = Vec::new();
-    for (headers, body) in &batches[rejected_count..] {
+    for (headers, body) in receiver.accepted() {
         assert_eq!(headers["content-type"], "application/x-ndjson");
-        let signature = headers["quorate-signature"].to_str().expect("text");
-        let (t, v1) = signature.strip_prefix("t=").and_then(|s| s.split_once(",v1=")).expect("both parts");
-        let mut mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).expect("any length");
-        mac.update(format!("{t}.").as_bytes());
-        mac.update(body);
-        let expected: String = mac.finalize().into_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(v1, expected);
-        let text = std::str::from_utf8(body).expect("UTF-8");
-        rows.extend(text.lines().map(|line| serde_json::from_str::<AuditEvent>(line).expect("a row")));
+        assert_signed(&headers, &body, SECRET);
+        rows.extend(body.lines().map(|line| serde_json::from_str::<AuditEvent>(line).expect("row")));
     }
     let mut stored = page(&app).await.events;
     stored.reverse();
-    assert_eq!(rows, stored[..rows.len()], "every row as it is kept, in order, from the first on");
+    assert_eq!(rows, stored[..rows.len()], "all rows arrive unchanged and in order");
     assert!(!rows.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_redirect_is_not_followed() {
-    let (redirect_target, target_address) = WebhookReceiver::listen(StatusCode::OK, None).await;
-    let location = Some(format!("http://{target_address}/in/s3cret"));
-    let (receiver, address) = WebhookReceiver::listen(StatusCode::TEMPORARY_REDIRECT, location).await;
-    let (app, _dir) = app_with_webhook(address).await;
-    until(TIMEOUT, "the redirect is shown", async || {
-        let problem = page(&app).await.shipping[0].problem.clone();
-        problem.contains("307") && problem.contains("not followed")
-    })
-    .await;
+    let (receiver, redirect_target) = (WebhookReceiver::start().await, WebhookReceiver::start().await);
+    receiver.redirect_to(&redirect_target.url);
+    let (app, _dir) = app_with_webhook(&receiver).await;
+    wait_for_problem(&app, &["307", "not followed"]).await;
     assert!(receiver.count() > 0);
     assert_eq!(redirect_target.count(), 0);
-    let connection = TcpStream::connect(target_address).await;
-    assert!(connection.is_ok(), "it was there to be followed to");
+    let connection = TcpStream::connect(redirect_target.address).await;
+    assert!(connection.is_ok(), "the redirect target must be reachable");
 }

@@ -1,11 +1,12 @@
 //! The certificate API against a real etcd that requires client certificates.
 
-use crate::support::App;
+use crate::support::{Api, App};
 use quorate_core::clock::{Clock, SystemClock, TestClock};
 use quorate_domain::Role;
 use quorate_etcd::RawCredentials;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{CALL_TIMEOUT, SecuredEtcd};
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::pki::{PemPair, Pki};
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 struct AdoptedCluster {
     app: App,
     etcd: SecuredEtcd,
-    token: String,
+    api: Api,
     id: String,
 }
 
@@ -23,29 +24,21 @@ impl AdoptedCluster {
         let mut etcd = SecuredEtcd::start().await;
         // etcd validates the issued certificates against the real time.
         let clock = TestClock::new(SystemClock.now());
-        let app = App::open(tempfile::tempdir().expect("a directory"), clock, |_| {}).await;
+        let app = App::open(tempfile::tempdir().expect("directory"), clock, |_| {}).await;
         app.add_user("admin", Role::Admin).await;
-        let token = app.token(Role::Admin, true).await;
-        let post = async |path: &str, body: Value| app.api(&token, Method::POST, path, body).await.1;
+        let api = app.api_as(Role::Admin, true).await;
         let RawCredentials { ca, certificate, key, .. } = etcd.credentials();
-        let access =
-            post("/credentials", json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()})).await;
-        let params = json!({"name": "orders", "endpoint": etcd.process_mut().client_url(), "access": access["id"]});
-        let plan = post("/plans", json!({"kind": "adopt_cluster", "params": params})).await;
-        let start = json!({"kind": "adopt_cluster", "params": plan["params"], "digest": plan["digest"]});
-        app.wait_until_done(&token, &text(&post("/operations", start).await["operation"])).await;
-        let id = text(&app.api(&token, Method::GET, "/clusters", Value::Null).await.1[0]["id"]);
-        Self { app, etcd, token, id }
+        let credentials = json!({"ca": ca, "certificate": certificate, "key": key.expose_secret()});
+        let id = api.adopt("orders", etcd.process_mut().client_url(), credentials).await;
+        Self { app, etcd, api, id }
     }
 
     async fn call(&self, method: Method, path: &str, body: Value) -> (StatusCode, Value) {
-        self.app.api(&self.token, method, &format!("/clusters/{}{path}", self.id), body).await
+        self.api.call(method, &format!("/clusters/{}{path}", self.id), body).await
     }
 
     async fn call_ok(&self, method: Method, path: &str, body: Value) -> Value {
-        let (status, response) = self.call(method, path, body).await;
-        assert!(status.is_success(), "{path}: {status} {response}");
-        response
+        self.call(method, path, body).await.assert_success()
     }
 
     async fn assert_rejected(&self, method: Method, path: &str, body: Value, reason: &str) {
@@ -117,7 +110,7 @@ async fn certificate_list_shows_served_certificates_and_uploads_are_validated() 
     let listed = async || {
         let list = cluster.call_ok(Method::GET, "/certificates", Value::Null).await;
         let row = |entry: &Value| format!("{} {}", text(&entry["usage"]), entry["validity"].as_str().unwrap_or("none"));
-        list.as_array().unwrap().iter().map(row).collect::<Vec<_>>()
+        list.items().map(row).collect::<Vec<_>>()
     };
     assert_eq!(listed().await, ["client valid", "console valid", "ca valid"]);
     cluster.etcd.serve(&other_pki.expired_member(&["elsewhere"]));

@@ -3,7 +3,8 @@
 mod accounts;
 mod backup_restore;
 
-use crate::support::PASSWORD;
+use crate::support::{Api, PASSWORD};
+use quorate_testkit::app::text;
 use reqwest::StatusCode;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -39,6 +40,31 @@ fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+fn stdout_text(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Asserts that a command succeeded, and returns its standard output.
+#[track_caller]
+fn assert_ok(output: &Output) -> String {
+    assert!(output.status.success(), "{}", stderr_text(output));
+    stdout_text(output)
+}
+
+/// Asserts that a command failed with an error that contains `expected`.
+#[track_caller]
+fn assert_fails(output: &Output, expected: &str) {
+    assert!(!output.status.success() && stderr_text(output).contains(expected), "{expected}: {}", stderr_text(output));
+}
+
+fn add_user(dir: &Path, name: &str, role: &str) {
+    assert_ok(&run_with_stdin(dir, &["user", "add", "--name", name, "--role", role, "--password-stdin"], PASSWORD));
+}
+
+fn create_token(dir: &Path) -> String {
+    assert_ok(&run(dir, &["token", "create", "--name", "ci", "--role", "admin"])).trim().to_owned()
+}
+
 /// A `quorate serve` process that is killed on drop.
 struct ServeProcess {
     process: Child,
@@ -54,7 +80,7 @@ fn wait_for_line(log: &Receiver<String>, expected: &str) -> Option<String> {
             Ok(line) if line.contains(expected) => return Some(line),
             Ok(_) => {}
             Err(RecvTimeoutError::Disconnected) => return None,
-            Err(RecvTimeoutError::Timeout) => panic!("the console does not say: {expected}"),
+            Err(RecvTimeoutError::Timeout) => panic!("the log lacks: {expected}"),
         }
     }
 }
@@ -66,7 +92,7 @@ impl ServeProcess {
 
     fn start_with(dir: &Path, extra_args: &[&str]) -> Self {
         // Another test may take the port that was free a moment ago.
-        (0..3).find_map(|_| Self::try_start(dir, extra_args)).expect("the console comes up")
+        (0..3).find_map(|_| Self::try_start(dir, extra_args)).expect("console start")
     }
 
     fn try_start(dir: &Path, extra_args: &[&str]) -> Option<Self> {
@@ -91,15 +117,14 @@ impl ServeProcess {
         assert!(status.success());
     }
 
-    fn exits_within(&mut self, limit: Duration) -> bool {
-        let deadline = Instant::now() + limit;
-        while Instant::now() < deadline {
-            if self.process.try_wait().expect("wait").is_some() {
-                return true;
-            }
+    /// Sends `signal` and asserts that the process exits within five seconds.
+    fn stop(&mut self, signal: &str) {
+        self.signal(signal);
+        let deadline = Instant::now() + Duration::from_secs(5);
+        while self.process.try_wait().expect("wait").is_none() {
+            assert!(Instant::now() < deadline, "the console still runs after {signal}");
             std::thread::park_timeout(Duration::from_millis(20));
         }
-        false
     }
 }
 
@@ -118,23 +143,16 @@ fn temp_dir() -> TempDir {
 fn cli_creates_users_and_tokens_while_the_console_runs() {
     let dir = temp_dir();
     let mut serve = ServeProcess::start(dir.path());
-    let added =
-        run_with_stdin(dir.path(), &["user", "add", "--name", "anna", "--role", "admin", "--password-stdin"], PASSWORD);
-    assert!(added.status.success(), "{}", stderr_text(&added));
+    add_user(dir.path(), "anna", "admin");
     let token = run(dir.path(), &["token", "create", "--name", "ci", "--role", "admin"]);
-    assert!(token.status.success(), "{}", stderr_text(&token));
+    assert_ok(&token);
     let token = String::from_utf8(token.stdout).expect("text");
     assert!(token.starts_with("quorate_") && token.trim_end().len() == 51 && token.ends_with('\n'), "{token}");
     let weak = run_with_stdin(dir.path(), &["user", "passwd", "--name", "anna", "--password-stdin"], "password1234\n");
-    assert!(!weak.status.success() && stderr_text(&weak).contains("too common"), "{}", stderr_text(&weak));
+    assert_fails(&weak, "too common");
     let duplicate = run_with_stdin(dir.path(), &["user", "add", "--name", "ANNA", "--role", "viewer"], PASSWORD);
-    assert!(
-        !duplicate.status.success() && stderr_text(&duplicate).contains("already exists"),
-        "{}",
-        stderr_text(&duplicate)
-    );
-    serve.signal("-TERM");
-    assert!(serve.exits_within(Duration::from_secs(5)));
+    assert_fails(&duplicate, "already exists");
+    serve.stop("-TERM");
 }
 
 #[test]
@@ -149,8 +167,7 @@ fn setup_link_is_written_to_a_private_file_without_a_terminal() {
     let link = std::fs::read_to_string(&file).expect("link");
     assert!(link.contains("/setup#"), "{link}");
     assert_eq!(std::fs::metadata(&file).expect("stat").permissions().mode() & 0o777, 0o600);
-    serve.signal("-INT");
-    assert!(serve.exits_within(Duration::from_secs(5)));
+    serve.stop("-INT");
 }
 
 #[test]
@@ -159,42 +176,32 @@ fn startup_reports_a_busy_port_a_locked_directory_and_a_wrong_key() {
     let address = busy.local_addr().expect("address").to_string();
     let first_dir = temp_dir();
     let output = run(first_dir.path(), &["serve", "--listen", &address]);
-    assert!(!output.status.success());
-    assert!(
-        stderr_text(&output).contains("--listen") && stderr_text(&output).contains(&address),
-        "{}",
-        stderr_text(&output)
-    );
+    assert_fails(&output, "--listen");
+    assert_fails(&output, &address);
 
     let second_dir = temp_dir();
     let _serve = ServeProcess::start(second_dir.path());
     let second = run(second_dir.path(), &["serve", "--listen", "127.0.0.1:0"]);
-    assert!(!second.status.success(), "{}", stderr_text(&second));
-    assert!(stderr_text(&second).contains(&second_dir.path().display().to_string()), "{}", stderr_text(&second));
+    assert_fails(&second, &second_dir.path().display().to_string());
 
     let key = first_dir.path().join("master.key");
     let correct_key = std::fs::read(&key).expect("key");
-    std::fs::rename(&key, first_dir.path().join("elsewhere")).expect("away");
-    let missing = run(first_dir.path(), &["migrate"]);
-    assert!(!missing.status.success() && stderr_text(&missing).contains("master.key"), "{}", stderr_text(&missing));
-    assert!(!key.exists(), "no new key beside a database that has one");
+    std::fs::rename(&key, first_dir.path().join("elsewhere")).expect("rename");
+    assert_fails(&run(first_dir.path(), &["migrate"]), "master.key");
+    assert!(!key.exists(), "no key is generated for an existing database");
     let other_dir = temp_dir();
     assert!(run(other_dir.path(), &["migrate"]).status.success());
     std::fs::copy(other_dir.path().join("master.key"), &key).expect("wrong key");
-    let wrong = run(first_dir.path(), &["migrate"]);
-    assert!(!wrong.status.success() && stderr_text(&wrong).contains("key"), "{}", stderr_text(&wrong));
+    assert_fails(&run(first_dir.path(), &["migrate"]), "key");
     std::fs::write(&key, correct_key).expect("right key");
-    let retried = run(first_dir.path(), &["migrate"]);
-    assert!(retried.status.success(), "nothing was overwritten: {}", stderr_text(&retried));
+    assert_ok(&run(first_dir.path(), &["migrate"]));
 }
 
 #[test]
 fn plain_http_is_allowed_only_on_loopback() {
     let dir = temp_dir();
-    let output = run(dir.path(), &["serve", "--listen", "0.0.0.0:0"]);
-    assert!(!output.status.success() && stderr_text(&output).contains("--tls-self-signed"), "{}", stderr_text(&output));
-    let output = run(dir.path(), &["serve", "--listen", "0.0.0.0:0", "--tls-self-signed"]);
-    assert!(!output.status.success() && stderr_text(&output).contains("--public-url"), "{}", stderr_text(&output));
+    assert_fails(&run(dir.path(), &["serve", "--listen", "0.0.0.0:0"]), "--tls-self-signed");
+    assert_fails(&run(dir.path(), &["serve", "--listen", "0.0.0.0:0", "--tls-self-signed"]), "--public-url");
 }
 
 #[test]
@@ -211,17 +218,12 @@ fn healthcheck_succeeds_while_the_console_is_ready() {
     let mut serve = ServeProcess::start(dir.path());
     let address = serve.address.clone();
     let check = ["healthcheck", "--listen", address.as_str()];
-    let ready = run(dir.path(), &check);
-    assert!(ready.status.success(), "{}", stderr_text(&ready));
-    serve.signal("-TERM");
-    assert!(serve.exits_within(Duration::from_secs(5)));
+    assert_ok(&run(dir.path(), &check));
+    serve.stop("-TERM");
     let after_stop = run(dir.path(), &check);
     assert_eq!(after_stop.status.code(), Some(1));
-    assert!(
-        stderr_text(&after_stop).contains("not ready") && stderr_text(&after_stop).contains(&address),
-        "{}",
-        stderr_text(&after_stop)
-    );
+    assert_fails(&after_stop, "not ready");
+    assert_fails(&after_stop, &address);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -229,8 +231,7 @@ async fn passwd_changes_the_password_of_a_running_console_and_ends_the_sessions(
     const NEW_PASSWORD: &str = "river glass mint oak";
     let dir = temp_dir();
     let serve = ServeProcess::start(dir.path());
-    let add = ["user", "add", "--name", "anna", "--role", "viewer", "--password-stdin"];
-    assert!(run_with_stdin(dir.path(), &add, PASSWORD).status.success());
+    add_user(dir.path(), "anna", "viewer");
     let browser = reqwest::Client::builder().cookie_store(true).build().expect("client");
     let rpc = async |name: &str, body: Value| {
         let request = browser.post(format!("http://{}/rpc/{name}", serve.address)).header("accept", "application/json");
@@ -238,7 +239,7 @@ async fn passwd_changes_the_password_of_a_running_console_and_ends_the_sessions(
             Value::String(fields) => request.header("content-type", "application/x-www-form-urlencoded").body(fields),
             body => request.json(&body),
         };
-        request.send().await.expect("answer")
+        request.send().await.expect("response")
     };
     let log_in = async |password: &str| {
         let fields = format!("name=anna&password={}", password.replace(' ', "+"));
@@ -249,11 +250,10 @@ async fn passwd_changes_the_password_of_a_running_console_and_ends_the_sessions(
     assert_eq!(current_session().await["name"], "anna");
 
     let missing = run_with_stdin(dir.path(), &["user", "passwd", "--name", "otto", "--password-stdin"], NEW_PASSWORD);
-    assert!(!missing.status.success() && stderr_text(&missing).contains("otto"), "{}", stderr_text(&missing));
-    let changed = run_with_stdin(dir.path(), &["user", "passwd", "--name", "anna", "--password-stdin"], NEW_PASSWORD);
-    assert!(changed.status.success(), "{}", stderr_text(&changed));
+    assert_fails(&missing, "otto");
+    assert_ok(&run_with_stdin(dir.path(), &["user", "passwd", "--name", "anna", "--password-stdin"], NEW_PASSWORD));
 
-    assert_eq!(current_session().await, Value::Null, "its sessions ended");
+    assert_eq!(current_session().await, Value::Null);
     assert_eq!(log_in(PASSWORD).await, StatusCode::UNAUTHORIZED);
     assert_eq!(log_in(NEW_PASSWORD).await, StatusCode::OK);
 }
@@ -262,39 +262,27 @@ async fn passwd_changes_the_password_of_a_running_console_and_ends_the_sessions(
 fn healthcheck_uses_tls_when_the_console_does() {
     let dir = temp_dir();
     let mut serve = ServeProcess::start_with(dir.path(), &["--tls-self-signed"]);
-    let ready = run(dir.path(), &["healthcheck", "--listen", &serve.address]);
-    assert!(ready.status.success(), "{}", stderr_text(&ready));
+    assert_ok(&run(dir.path(), &["healthcheck", "--listen", &serve.address]));
     let file = dir.path().join("self-signed.pem");
-    assert_eq!(std::fs::metadata(&file).expect("made").permissions().mode() & 0o777, 0o600);
-    let certificate = CertificateDer::from_pem_slice(&std::fs::read(&file).expect("read")).expect("a certificate");
+    assert_eq!(std::fs::metadata(&file).expect("certificate file").permissions().mode() & 0o777, 0o600);
+    let certificate = CertificateDer::from_pem_slice(&std::fs::read(&file).expect("read")).expect("certificate");
     let fingerprint: Vec<String> = Sha256::digest(&certificate).iter().map(|byte| format!("{byte:02X}")).collect();
-    let line = wait_for_line(&serve.log, "serving this certificate").expect("a line");
-    assert!(line.contains(&fingerprint.join(":")), "people compare it with what their browser shows: {line}");
+    let line = wait_for_line(&serve.log, "serving this certificate").expect("line");
+    assert!(line.contains(&fingerprint.join(":")), "the fingerprint is logged: {line}");
     serve.signal("-HUP");
-    let ready = run(dir.path(), &["healthcheck", "--listen", &serve.address]);
-    assert!(ready.status.success(), "a hang-up takes certificates over and ends nothing: {}", stderr_text(&ready));
-    serve.signal("-TERM");
-    assert!(serve.exits_within(Duration::from_secs(5)));
+    assert_ok(&run(dir.path(), &["healthcheck", "--listen", &serve.address]));
+    serve.stop("-TERM");
 }
 
 #[test]
 fn incomplete_tls_flags_and_an_invalid_certificate_are_reported() {
     let dir = temp_dir();
-    let without_key = run(dir.path(), &["serve", "--tls-cert", "cert.pem"]);
-    assert!(
-        !without_key.status.success() && stderr_text(&without_key).contains("--tls-key"),
-        "{}",
-        stderr_text(&without_key)
-    );
+    assert_fails(&run(dir.path(), &["serve", "--tls-cert", "cert.pem"]), "--tls-key");
     let file = dir.path().join("none.pem");
     std::fs::write(&file, "nonsense").expect("write");
     let name = file.display().to_string();
     let invalid_cert = run(dir.path(), &["serve", "--listen", "127.0.0.1:0", "--tls-cert", &name, "--tls-key", &name]);
-    assert!(
-        !invalid_cert.status.success() && stderr_text(&invalid_cert).contains("none.pem"),
-        "{}",
-        stderr_text(&invalid_cert)
-    );
+    assert_fails(&invalid_cert, "none.pem");
 }
 
 #[test]
@@ -313,33 +301,28 @@ async fn audit_verify_reports_tampered_and_missing_records() {
     use sqlx::sqlite::SqliteConnectOptions;
     let dir = temp_dir();
     for name in ["anna", "otto", "nora"] {
-        let add = ["user", "add", "--name", name, "--role", "admin", "--password-stdin"];
-        assert!(run_with_stdin(dir.path(), &add, PASSWORD).status.success());
+        add_user(dir.path(), name, "admin");
     }
     let verify = |anchor: &str| run(dir.path(), &["audit", "verify", "--from-anchor", anchor]);
-    let stdout_text = |output: &Output| String::from_utf8_lossy(&output.stdout).into_owned();
-    let intact = run(dir.path(), &["audit", "verify"]);
-    assert!(intact.status.success(), "{}", stderr_text(&intact));
-    let head =
-        stdout_text(&intact).lines().find_map(|line| line.strip_prefix("head: ").map(str::to_owned)).expect("a head");
-    assert!(verify(&head).status.success());
-    let bad_anchor = verify("nonsense");
-    assert!(
-        !bad_anchor.status.success() && stderr_text(&bad_anchor).contains("anchor"),
-        "{}",
-        stderr_text(&bad_anchor)
-    );
 
-    let mut conn = SqliteConnectOptions::new().filename(dir.path().join("quorate.db")).connect().await.expect("opens");
+    let intact = run(dir.path(), &["audit", "verify"]);
+    assert_ok(&intact);
+    let head =
+        stdout_text(&intact).lines().find_map(|line| line.strip_prefix("head: ").map(str::to_owned)).expect("head");
+    assert!(verify(&head).status.success());
+    assert_fails(&verify("nonsense"), "anchor");
+
+    let mut conn =
+        SqliteConnectOptions::new().filename(dir.path().join("quorate.db")).connect().await.expect("database");
     let tamper = "DROP TRIGGER audit_is_append_only_update; UPDATE audit SET object = 'eve' WHERE seq = 2";
-    sqlx::raw_sql(tamper).execute(&mut conn).await.expect("tampered");
+    sqlx::raw_sql(tamper).execute(&mut conn).await.expect("update");
     let altered = verify(&head);
     assert_eq!(altered.status.code(), Some(1));
     assert!(stdout_text(&altered).contains("Hash mismatch at entry 2:"), "{}", stdout_text(&altered));
     let truncation = "UPDATE audit SET object = 'otto' WHERE seq = 2; DROP TRIGGER audit_is_append_only_delete; \
                DELETE FROM audit WHERE seq = 3; UPDATE sqlite_sequence SET seq = 2 WHERE name = 'audit'";
-    sqlx::raw_sql(truncation).execute(&mut conn).await.expect("cut off");
-    assert!(run(dir.path(), &["audit", "verify"]).status.success(), "without an anchor nobody can tell");
+    sqlx::raw_sql(truncation).execute(&mut conn).await.expect("truncate");
+    assert!(run(dir.path(), &["audit", "verify"]).status.success(), "truncation is undetectable without an anchor");
     let truncation = verify(&head);
     assert_eq!(truncation.status.code(), Some(1));
     assert!(stdout_text(&truncation).contains("Entry 3 is missing"), "{}", stdout_text(&truncation));
@@ -348,36 +331,24 @@ async fn audit_verify_reports_tampered_and_missing_records() {
 #[tokio::test(flavor = "multi_thread")]
 async fn master_key_rotates_only_while_stopped_and_keeps_secrets() {
     let dir = temp_dir();
-    let add = ["user", "add", "--name", "anna", "--role", "admin", "--password-stdin"];
-    assert!(run_with_stdin(dir.path(), &add, PASSWORD).status.success());
-    let token = run(dir.path(), &["token", "create", "--name", "ci", "--role", "admin"]);
-    let token = String::from_utf8(token.stdout).expect("text").trim().to_owned();
-    let ssh_key = async |serve: &ServeProcess| {
-        let url = format!("http://{}/api/v1/ssh-key", serve.address);
-        let response = reqwest::Client::new().get(url).bearer_auth(&token).send().await.expect("answer");
-        response.json::<Value>().await.expect("json")["public_key"].as_str().expect("a key").to_owned()
-    };
+    add_user(dir.path(), "anna", "admin");
+    let token = create_token(dir.path());
+    let ssh_key =
+        async |serve: &ServeProcess| text(&Api::new(&serve.address, &token).get("/ssh-key").await["public_key"]);
     let mut serve = ServeProcess::start(dir.path());
     let before = ssh_key(&serve).await;
-    let while_running = run(dir.path(), &["secrets", "rotate"]);
-    assert!(
-        !while_running.status.success() && stderr_text(&while_running).contains("stop it first"),
-        "{}",
-        stderr_text(&while_running)
-    );
-    serve.signal("-TERM");
-    assert!(serve.exits_within(Duration::from_secs(5)));
+    assert_fails(&run(dir.path(), &["secrets", "rotate"]), "stop it first");
+    serve.stop("-TERM");
 
     let key = dir.path().join("master.key");
     let old_key = std::fs::read(&key).expect("key");
-    let rotated = run(dir.path(), &["secrets", "rotate"]);
-    assert!(rotated.status.success(), "{}", stderr_text(&rotated));
+    assert_ok(&run(dir.path(), &["secrets", "rotate"]));
     assert_ne!(std::fs::read(&key).expect("key"), old_key);
     let old_key_path = dir.path().join("master.key.old");
-    assert_eq!(std::fs::read(&old_key_path).expect("kept"), old_key);
+    assert_eq!(std::fs::read(&old_key_path).expect("old key"), old_key);
     let serve = ServeProcess::start(dir.path());
-    assert_eq!(ssh_key(&serve).await, before, "what was sealed opens");
-    assert!(!old_key_path.exists(), "the start shows that the new key is good");
+    assert_eq!(ssh_key(&serve).await, before, "secrets still decrypt");
+    assert!(!old_key_path.exists(), "a successful start deletes the old key");
 }
 
 #[test]
@@ -386,22 +357,15 @@ fn commands_accept_a_master_key_outside_the_data_directory() {
     let key = etc.path().join("the.key");
     std::fs::write(&key, "ab".repeat(32)).expect("write");
     let name = key.display().to_string();
-    let with_key = run(dir.path(), &["migrate", "--master-key", &name]);
-    assert!(with_key.status.success(), "{}", stderr_text(&with_key));
+    assert_ok(&run(dir.path(), &["migrate", "--master-key", &name]));
     assert!(!dir.path().join("master.key").exists());
-    let without_key = run(dir.path(), &["migrate"]);
-    assert!(
-        !without_key.status.success() && stderr_text(&without_key).contains("master key"),
-        "{}",
-        stderr_text(&without_key)
-    );
+    assert_fails(&run(dir.path(), &["migrate"]), "master key");
 }
 
 #[test]
 fn cli_creates_lists_and_revokes_expiring_tokens() {
     let dir = temp_dir();
-    let add = ["user", "add", "--name", "anna", "--role", "admin", "--password-stdin"];
-    assert!(run_with_stdin(dir.path(), &add, PASSWORD).status.success());
+    add_user(dir.path(), "anna", "admin");
     assert!(run(dir.path(), &["user", "add-service", "bot", "operator"]).status.success());
     let token = |args: &[&str]| run(dir.path(), &[&["token"], args].concat());
     let create = |extra_args: &[&str]| token(&[&["create", "--name", "ci"], extra_args].concat());
@@ -419,7 +383,7 @@ fn cli_creates_lists_and_revokes_expiring_tokens() {
     assert_eq!(
         anna[1..],
         ["ci", "anna", "admin,destructive", "all", "never", "never", "-", "cli"],
-        "a person owns what is nobody's"
+        "the default owner is a person"
     );
 
     for (args, expected_error) in [
@@ -429,15 +393,11 @@ fn cli_creates_lists_and_revokes_expiring_tokens() {
         (&["--role", "viewer", "--cluster", "nowhere"][..], "nowhere"),
     ] {
         let rejected = create(args);
-        assert!(
-            !rejected.status.success() && stderr_text(&rejected).contains(expected_error),
-            "{args:?}: {}",
-            stderr_text(&rejected)
-        );
+        assert_fails(&rejected, expected_error);
         assert!(rejected.stdout.is_empty(), "{args:?}");
     }
     assert!(token(&["revoke", bot[0]]).status.success());
     let after = list_tokens();
     assert!(after.lines().count() == 1 && after.starts_with(anna[0]), "{after}");
-    assert!(!token(&["revoke", bot[0]]).status.success(), "it is not there any more");
+    assert!(!token(&["revoke", bot[0]]).status.success());
 }

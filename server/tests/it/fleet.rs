@@ -1,8 +1,9 @@
 //! Fleet features over HTTP, on a real adopted cluster: labels, filters, maintenance windows and metrics.
 
-use crate::keys::{ClusterFixture, error_field};
+use crate::keys::ClusterFixture;
 use crate::support::{send_json, until};
 use quorate_domain::Role;
+use quorate_testkit::json::{ReplyExt, start_body};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -17,30 +18,25 @@ impl ClusterFixture {
     }
 
     async fn set_labels(&self, labels: Value) -> (StatusCode, Value) {
-        send_json(self.cluster_request(Role::Operator, Method::PUT, "/labels", &[]).json(&labels)).await
+        self.send(Role::Operator, Method::PUT, "/labels", &labels).await
     }
 
     async fn set_maintenance(&self, role: Role, body: Value) -> (StatusCode, Value) {
-        send_json(self.cluster_request(role, Method::PUT, "/maintenance", &[]).json(&body)).await
+        self.send(role, Method::PUT, "/maintenance", &body).await
     }
 
     async fn end_maintenance(&self, role: Role) -> StatusCode {
-        send_json(self.cluster_request(role, Method::DELETE, "/maintenance", &[])).await.0
+        self.query(role, Method::DELETE, "/maintenance", &[]).await.0
     }
 
     /// Tries to start an ordinary operation, which deletes one key.
     async fn try_operation(&self) -> (StatusCode, Value) {
         // The key already exists if the previous attempt was rejected.
         let key = json!({"key": "/gone/a", "seen": "0", "value": "x"});
-        send_json(self.cluster_request(Role::Admin, Method::PUT, "/keys/value", &[]).json(&key)).await;
+        self.send(Role::Admin, Method::PUT, "/keys/value", &key).await;
         let params = json!({"cluster": self.cluster, "prefix": "/gone/"});
-        let plan = self.json(Method::POST, "/plans", json!({"kind": "delete_keys", "params": params})).await;
-        let start = json!({
-            "kind": "delete_keys",
-            "params": plan["params"],
-            "digest": plan["digest"],
-            "confirm": plan["confirm"],
-        });
+        let plan = self.admin.plan("delete_keys", params).await;
+        let start = start_body("delete_keys", &plan);
         send_json(self.request(Role::Admin, Method::POST, "/operations").json(&start)).await
     }
 
@@ -59,14 +55,13 @@ async fn cluster_labels_are_stored_shown_and_filterable() {
     let fixture = ClusterFixture::new(1).await;
     let (status, labels) = fixture.set_labels(json!(["team=db", " env=prod "])).await;
     assert_eq!((status, &labels), (StatusCode::OK, &json!(["env=prod", "team=db"])));
-    until("the view has them", async || fixture.get("", &[]).await["notes"]["labels"] == labels).await;
+    until("the view shows the labels", async || fixture.get("", &[]).await["notes"]["labels"] == labels).await;
     for (filter, expected_count) in
         [("env=prod", 1), ("-env=prod", 0), ("env=test", 0), ("orders healthy", 1), ("team= m0", 1), ("x", 0)]
     {
         assert_eq!(fixture.count_matching(filter).await, expected_count, "{filter}");
     }
-    let (status, problem) = fixture.set_labels(json!(["env"])).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "labels"));
+    fixture.set_labels(json!(["env"])).await.assert_invalid("labels");
     let row = fixture.app.audit_log().await.into_iter().find(|row| row.starts_with("cluster.labels|ok|"));
     assert!(row.as_ref().is_some_and(|row| row.ends_with("|orders|env=prod, team=db")), "{row:?}");
 }
@@ -75,19 +70,18 @@ async fn cluster_labels_are_stored_shown_and_filterable() {
 async fn saved_filters_are_private_to_each_user() {
     let fixture = ClusterFixture::new(1).await;
     let save = async |role, name: &str, query: &str| {
-        send_json(fixture.request(role, Method::PUT, "/filters").json(&json!({"name": name, "query": query}))).await
+        fixture.send_as(role, Method::PUT, "/filters", &json!({"name": name, "query": query})).await
     };
     let (status, filters) = save(Role::Viewer, "mine", "env=prod").await;
     assert_eq!((status, filters), (StatusCode::OK, json!([{"name": "mine", "query": "env=prod"}])));
     let (_, filters) = save(Role::Viewer, "Mine", " env=test  x ").await;
-    assert_eq!(filters, json!([{"name": "Mine", "query": "env=test x"}]), "in place of the one of its name");
-    let (_, admin_filters) = send_json(fixture.request(Role::Admin, Method::GET, "/filters")).await;
+    assert_eq!(filters, json!([{"name": "Mine", "query": "env=test x"}]), "names are case-insensitive");
+    let (_, admin_filters) = fixture.get_as(Role::Admin, "/filters").await;
     assert_eq!(admin_filters, json!([]));
-    let (status, problem) = save(Role::Viewer, "", "").await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "name"));
+    save(Role::Viewer, "", "").await.assert_invalid("name");
     let delete =
         async |role| send_json(fixture.request(role, Method::DELETE, "/filters").query(&[("name", "mine")])).await;
-    assert_eq!(delete(Role::Admin).await.0, StatusCode::NOT_FOUND, "it is another user's");
+    assert_eq!(delete(Role::Admin).await.0, StatusCode::NOT_FOUND, "the filter belongs to another user");
     assert_eq!(delete(Role::Viewer).await, (StatusCode::OK, json!([])));
 }
 
@@ -95,28 +89,24 @@ async fn saved_filters_are_private_to_each_user() {
 async fn maintenance_window_blocks_other_users_until_it_ends() {
     let fixture = ClusterFixture::new(1).await;
     let window = json!({"until": fixture.now() + HOUR, "reason": "new disks"});
-    let (status, response) = fixture.set_maintenance(Role::Operator, window.clone()).await;
-    assert_eq!(status, StatusCode::OK, "{response}");
-    let (status, problem) = fixture.try_operation().await;
-    assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+    fixture.set_maintenance(Role::Operator, window.clone()).await.assert_status(StatusCode::OK);
+    let problem = fixture.try_operation().await.assert_status(StatusCode::CONFLICT);
     let title = problem["title"].as_str().unwrap_or_default();
     assert!(title.contains("maintenance window on orders until") && title.ends_with(": new disks"), "{title}");
     let (status, problem) = fixture.set_maintenance(Role::Admin, window.clone()).await;
-    assert_eq!(status, StatusCode::CONFLICT, "one at a time: {problem}");
-    let snapshot_response =
-        send_json(fixture.cluster_request(Role::Admin, Method::POST, "/snapshots", &[]).json(&json!({}))).await;
-    assert!(snapshot_response.0.is_success(), "snapshots go on: {}", snapshot_response.1);
+    assert_eq!(status, StatusCode::CONFLICT, "windows cannot overlap: {problem}");
+    let snapshot_response = fixture.send(Role::Admin, Method::POST, "/snapshots", &json!({})).await;
+    assert!(snapshot_response.0.is_success(), "snapshots are not blocked: {}", snapshot_response.1);
     assert_eq!(fixture.end_maintenance(Role::Viewer).await, StatusCode::FORBIDDEN);
     assert_eq!(fixture.end_maintenance(Role::Admin).await, StatusCode::NO_CONTENT);
     assert_eq!(fixture.end_maintenance(Role::Admin).await, StatusCode::NOT_FOUND);
 
     // A window does not block its owner, and it expires automatically.
     assert_eq!(fixture.set_maintenance(Role::Admin, window.clone()).await.0, StatusCode::OK);
-    let (status, started) = fixture.try_operation().await;
-    assert_eq!(status, StatusCode::ACCEPTED, "{started}");
+    let started = fixture.try_operation().await.assert_status(StatusCode::ACCEPTED);
     fixture.wait_until_done(&started).await;
     fixture.app.clock.advance(HOUR);
-    until("it is over", async || fixture.get("", &[]).await["notes"]["maintenance"].is_null()).await;
+    until("the window has expired", async || fixture.get("", &[]).await["notes"]["maintenance"].is_null()).await;
     let rows: Vec<String> =
         fixture.app.audit_log().await.into_iter().filter(|row| row.starts_with("maintenance.")).rev().collect();
     let actions: Vec<&str> = rows.iter().filter_map(|row| row.split('|').next()).collect();
@@ -130,24 +120,24 @@ async fn scheduled_maintenance_window_starts_on_time() {
     let fixture = ClusterFixture::new(1).await;
     let planned = json!({"from": fixture.now() + HOUR, "until": fixture.now() + 2 * HOUR, "reason": "kernel"});
     assert_eq!(fixture.set_maintenance(Role::Operator, planned).await.0, StatusCode::OK);
-    assert_eq!(fixture.try_operation().await.0, StatusCode::ACCEPTED, "not yet");
-    until("the cluster is free", async || fixture.get("", &[]).await["operation"].is_null()).await;
+    assert_eq!(fixture.try_operation().await.0, StatusCode::ACCEPTED);
+    until("the operation has ended", async || fixture.get("", &[]).await["operation"].is_null()).await;
     fixture.app.clock.advance(HOUR);
     assert_eq!(fixture.try_operation().await.0, StatusCode::CONFLICT);
     let invalid = json!({"until": fixture.now(), "reason": ""});
     assert_eq!(fixture.end_maintenance(Role::Operator).await, StatusCode::NO_CONTENT);
-    let (status, problem) = fixture.set_maintenance(Role::Operator, invalid).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "until"));
+    let problem = fixture.set_maintenance(Role::Operator, invalid).await.assert_invalid("until");
     assert_eq!(problem["fields"][1]["field"], "reason");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_endpoint_exports_cluster_state() {
     let fixture = ClusterFixture::new(3).await;
-    let has_metric = async |line: &str| fixture.metrics().await.lines().any(|actual| actual == line);
-    until("all answer", async || has_metric("quorate_cluster_members{cluster=\"orders\",state=\"answering\"} 3").await)
-        .await;
-    until("backups are known", async || has_metric("quorate_cluster_backup_missing{cluster=\"orders\"} 1").await).await;
+    let wait_for_metric = async |line: &str| {
+        until(line, async || fixture.metrics().await.lines().any(|actual| actual == line)).await;
+    };
+    wait_for_metric("quorate_cluster_members{cluster=\"orders\",state=\"answering\"} 3").await;
+    wait_for_metric("quorate_cluster_backup_missing{cluster=\"orders\"} 1").await;
     // The view lags behind finished operations, and a slow member or an election changes it for a moment.
     for line in [
         "quorate_clusters 1",
@@ -157,12 +147,12 @@ async fn metrics_endpoint_exports_cluster_state() {
         "quorate_cluster_health{cluster=\"orders\",level=\"healthy\"} 1",
         "quorate_cluster_maintenance{cluster=\"orders\"} 0",
     ] {
-        until(line, async || has_metric(line).await).await;
+        wait_for_metric(line).await;
     }
-    assert!(fixture.metrics().await.contains("quorate_http_requests_total"), "the console's own are there, too");
+    assert!(fixture.metrics().await.contains("quorate_http_requests_total"), "console metrics are missing");
     let window = json!({"until": fixture.now() + HOUR, "reason": "new disks"});
     assert_eq!(fixture.set_maintenance(Role::Operator, window).await.0, StatusCode::OK);
-    until("it is told", async || has_metric("quorate_cluster_maintenance{cluster=\"orders\"} 1").await).await;
+    wait_for_metric("quorate_cluster_maintenance{cluster=\"orders\"} 1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +164,7 @@ async fn trend_covers_the_last_hour_in_steps() {
         let points = trend["db_kib"].as_array().expect("points").clone();
         (points.len(), points.iter().filter(|point| !point.is_null()).count())
     };
-    until("there is a point", async || point_counts().await == (60, 1)).await;
+    until("the first point appears", async || point_counts().await == (60, 1)).await;
     fixture.app.clock.advance(60_000);
-    until("there is another", async || point_counts().await == (60, 2)).await;
+    until("the second point appears", async || point_counts().await == (60, 2)).await;
 }

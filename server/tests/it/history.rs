@@ -1,13 +1,14 @@
 //! Metric history of a real cluster, over HTTP.
 
 use crate::keys::ClusterFixture;
-use crate::support::{send_json, until};
+use crate::support::until;
 use quorate_domain::Role;
+use quorate_testkit::json::ValueExt;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 fn values(history: &Value, metric: &str) -> Vec<Value> {
-    let series = history["series"].as_array().expect("series").iter().find(|series| series["metric"] == metric);
+    let series = history["series"].items().find(|series| series["metric"] == metric);
     series.and_then(|series| series["values"].as_array()).cloned().unwrap_or_default()
 }
 
@@ -26,9 +27,8 @@ async fn members_are_sampled_without_a_browser_and_missing_data_is_null() {
         let marks = history["marks"].as_array().expect("marks");
         assert!(marks.iter().any(|mark| mark["operation"].is_string()), "the adoption is marked: {marks:?}");
     }
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Viewer, Method::GET, "/metrics", &[("range", "1y")])).await;
+    let (status, problem) = fixture.query(Role::Viewer, Method::GET, "/metrics", &[("range", "1y")]).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
-    let unknown = send_json(fixture.request(Role::Viewer, Method::GET, "/clusters/c-none/metrics")).await;
+    let unknown = fixture.get_as(Role::Viewer, "/clusters/c-none/metrics").await;
     assert_eq!(unknown.0, StatusCode::NOT_FOUND);
 }

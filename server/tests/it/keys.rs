@@ -1,6 +1,5 @@
 //! The key API over HTTP, on a real etcd cluster that is adopted without hosts. These tests cover encodings, large
-//! numbers
-//! and races end to end. Pure rules have unit tests next to their code.
+//! numbers and races end to end. Pure rules have unit tests next to their code.
 
 mod crash;
 mod edge_cases;
@@ -15,18 +14,22 @@ mod roles;
 mod snapshots;
 mod soak_kubernetes;
 
-use crate::support::{App, send_json, until};
+use crate::support::{Api, App, send_json};
 use quorate_domain::Role;
 use quorate_testkit::etcd::EtcdCluster;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
+
+type Query<'a> = &'a [(&'a str, &'a str)];
 
 /// A console with one adopted cluster, and an API token for each of the three roles.
 pub(crate) struct ClusterFixture {
     pub(crate) app: App,
     etcd: EtcdCluster,
     pub(crate) cluster: String,
-    tokens: [String; 3],
+    apis: [Api; 3],
+    pub(crate) admin: Api,
     pub(crate) http: Client,
 }
 
@@ -39,88 +42,64 @@ impl ClusterFixture {
     /// Adopts a running cluster with `credentials`, which may be null.
     pub(crate) async fn with_cluster(etcd: EtcdCluster, credentials: Value) -> Self {
         let app = App::with_users().await;
-        let tokens = [
-            app.token(Role::Viewer, true).await,
-            app.token(Role::Operator, true).await,
-            app.token(Role::Admin, true).await,
+        let apis = [
+            app.api_as(Role::Viewer, true).await,
+            app.api_as(Role::Operator, true).await,
+            app.api_as(Role::Admin, true).await,
         ];
-        let mut fixture = Self { app, etcd, cluster: String::new(), tokens, http: Client::new() };
-        fixture.adopt(credentials).await;
-        fixture
-    }
-
-    async fn adopt(&mut self, credentials: Value) {
-        self.cluster = self.adopt_cluster("orders", &self.etcd, credentials).await;
-    }
-
-    /// Adopts another cluster and returns its ID.
-    pub(crate) async fn adopt_cluster(&self, name: &str, etcd: &EtcdCluster, credentials: Value) -> String {
-        self.adopt_endpoint(name, etcd.member(0).client_url(), credentials).await
-    }
-
-    async fn adopt_endpoint(&self, name: &str, endpoint: &str, credentials: Value) -> String {
-        let mut params = json!({"name": name, "endpoint": endpoint});
-        if !credentials.is_null() {
-            params["access"] = self.json(Method::POST, "/credentials", credentials).await["id"].clone();
-        }
-        let plan = self.json(Method::POST, "/plans", json!({"kind": "adopt_cluster", "params": params})).await;
-        let start = json!({"kind": "adopt_cluster", "params": plan["params"], "digest": plan["digest"]});
-        let started = self.json(Method::POST, "/operations", start).await;
-        self.wait_until_done(&started).await;
-        let clusters = self.json(Method::GET, "/clusters", Value::Null).await;
-        let mut clusters = clusters.as_array().expect("clusters").iter();
-        let cluster = clusters.find(|cluster| cluster["name"] == name).expect("it is listed");
-        let cluster = cluster["id"].as_str().expect("an id").to_owned();
-        let path = format!("/clusters/{cluster}");
-        until("the cluster is seen", async || !self.json(Method::GET, &path, Value::Null).await["leader"].is_null())
-            .await;
-        cluster
+        let admin = apis[2].clone();
+        let cluster = admin.adopt("orders", etcd.member(0).client_url(), credentials).await;
+        Self { app, etcd, cluster, apis, admin, http: Client::new() }
     }
 
     /// Waits until the operation that this response started is done.
     pub(crate) async fn wait_until_done(&self, started: &Value) {
-        self.app.wait_until_done(&self.tokens[2], started["operation"].as_str().expect("an id")).await;
+        self.admin.wait_until_done(started["operation"].expect_str()).await;
+    }
+
+    pub(crate) fn api(&self, role: Role) -> &Api {
+        &self.apis[Role::ALL.iter().position(|candidate| *candidate == role).expect("role")]
     }
 
     pub(crate) fn request(&self, role: Role, method: Method, path: &str) -> RequestBuilder {
-        let token = &self.tokens[Role::ALL.iter().position(|candidate| *candidate == role).expect("a role")];
-        self.http.request(method, self.app.url(&format!("/api/v1{path}"))).bearer_auth(token)
-    }
-
-    /// Sends a request as admin, asserts success and returns the JSON response. A null `body` is not sent.
-    pub(crate) async fn json(&self, method: Method, path: &str, body: Value) -> Value {
-        let mut request = self.request(Role::Admin, method, path);
-        if !body.is_null() {
-            request = request.json(&body);
-        }
-        let response = request.send().await.expect(path);
-        let status = response.status();
-        let response_body = response.json().await.unwrap_or(Value::Null);
-        assert!(status.is_success(), "{path}: {status} {response_body}");
-        response_body
+        self.api(role).request(method, path)
     }
 
     /// Builds a request for a path under `/clusters/{id}`.
-    pub(crate) fn cluster_request(
-        &self,
-        role: Role,
-        method: Method,
-        path: &str,
-        query: &[(&str, &str)],
-    ) -> RequestBuilder {
+    pub(crate) fn cluster_request(&self, role: Role, method: Method, path: &str, query: Query<'_>) -> RequestBuilder {
         self.request(role, method, &format!("/clusters/{}{path}", self.cluster)).query(query)
     }
 
+    /// Sends a request with a JSON body to a cluster path.
+    pub(crate) async fn send(&self, role: Role, method: Method, path: &str, body: &Value) -> (StatusCode, Value) {
+        send_json(self.cluster_request(role, method, path, &[]).json(body)).await
+    }
+
+    /// Sends a request with query parameters to a cluster path.
+    pub(crate) async fn query(&self, role: Role, method: Method, path: &str, query: Query<'_>) -> (StatusCode, Value) {
+        send_json(self.cluster_request(role, method, path, query)).await
+    }
+
+    /// Sends a request with a JSON body to a path under `/api/v1`.
+    pub(crate) async fn send_as(&self, role: Role, method: Method, path: &str, body: &Value) -> (StatusCode, Value) {
+        send_json(self.request(role, method, path).json(body)).await
+    }
+
+    /// Sends a GET for a path under `/api/v1`.
+    pub(crate) async fn get_as(&self, role: Role, path: &str) -> (StatusCode, Value) {
+        send_json(self.request(role, Method::GET, path)).await
+    }
+
     /// Sends a GET for a cluster path as admin and asserts success.
-    pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Value {
-        let (status, response) = send_json(self.cluster_request(Role::Admin, Method::GET, path, query)).await;
+    pub(crate) async fn get(&self, path: &str, query: Query<'_>) -> Value {
+        let (status, response) = self.query(Role::Admin, Method::GET, path, query).await;
         assert_eq!(status, StatusCode::OK, "{path} {query:?}: {response}");
         response
     }
 
     /// Sends a POST for a cluster path as admin.
     async fn post(&self, path: &str, body: Value) -> (StatusCode, Value) {
-        send_json(self.cluster_request(Role::Admin, Method::POST, path, &[]).json(&body)).await
+        self.send(Role::Admin, Method::POST, path, &body).await
     }
 
     /// Writes a key as admin. A `mod_revision` of 0 creates the key.
@@ -129,18 +108,18 @@ impl ClusterFixture {
     }
 
     async fn put_with(&self, body: Value) -> (StatusCode, Value) {
-        send_json(self.cluster_request(Role::Admin, Method::PUT, "/keys/value", &[]).json(&body)).await
+        self.send(Role::Admin, Method::PUT, "/keys/value", &body).await
     }
 
     /// Creates a key as admin and returns its revision.
-    async fn create_key(&self, key: &str, value: &str) -> u64 {
+    pub(crate) async fn create_key(&self, key: &str, value: &str) -> u64 {
         let (status, response) = self.put(key, 0, value).await;
         assert_eq!((status, &response["outcome"]), (StatusCode::OK, &json!("done")), "{key}: {response}");
         parse_u64(&response["revision"])
     }
 
     async fn get_raw(&self, key: &str) -> Response {
-        self.cluster_request(Role::Admin, Method::GET, "/keys/value/raw", &[("key", key)]).send().await.expect("answer")
+        self.cluster_request(Role::Admin, Method::GET, "/keys/value/raw", &[("key", key)]).send().await.expect(key)
     }
 
     /// Reads the raw value of `key` as admin.
@@ -157,10 +136,8 @@ impl ClusterFixture {
         loop {
             let mut query = vec![("prefix", prefix), ("separator", separator), ("limit", limit)];
             query.extend(after.as_deref().map(|after| ("after", after)));
-            let (status, page) = send_json(self.cluster_request(role, Method::GET, "/keys", &query)).await;
-            assert_eq!(status, StatusCode::OK, "{page}");
-            let entries = page["entries"].as_array().expect("entries");
-            names.extend(entries.iter().map(|entry| entry["name"].as_str().expect("a name").to_owned()));
+            let page = self.query(role, Method::GET, "/keys", &query).await.assert_status(StatusCode::OK);
+            names.extend(page["entries"].items().map(|entry| entry["name"].expect_str().to_owned()));
             after = page["next"].as_str().map(str::to_owned);
             if after.is_none() {
                 return names;
@@ -171,7 +148,7 @@ impl ClusterFixture {
 
 /// Parses a 64-bit number that the API encodes as a JSON string.
 fn parse_u64(value: &Value) -> u64 {
-    value.as_str().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{value} is no 64-bit number"))
+    value.as_str().and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{value} is not a 64-bit number"))
 }
 
 /// Returns the name of the first invalid field in a problem response.

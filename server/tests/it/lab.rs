@@ -58,14 +58,11 @@ mod upgrade_clients;
 mod uploaded_snapshots;
 mod urls;
 
-use quorate_testkit::app::{App, text};
+use crate::support::start_process;
+use quorate_testkit::app::{App, OPERATION_TIMEOUT as TIMEOUT, text};
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use serde_json::{Value, json};
-use std::time::Duration;
 use tempfile::TempDir;
-
-/// An install takes seconds; a loaded machine may take much longer.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Leased lab hosts, registered with a dedicated console process.
 pub(crate) struct LabEnv {
@@ -82,25 +79,48 @@ impl LabEnv {
     }
 
     pub(crate) async fn with_login(hosts: usize, login: &str, environment: &[(&str, &str)]) -> Self {
+        let mut env = Self::unauthorized(hosts, environment).await;
+        env.authorize().await;
+        let targets: Vec<_> = env.lab.hosts().iter().map(|host| (host.target(login), host.name.clone())).collect();
+        env.host_ids = env.app.register(&targets).await;
+        env
+    }
+
+    /// Leases hosts that authorize the console's SSH key, and registers none of them.
+    async fn unregistered(hosts: usize) -> Self {
+        let env = Self::unauthorized(hosts, &[]).await;
+        env.authorize().await;
+        env
+    }
+
+    /// Leases hosts and starts a console that cannot log in to them yet.
+    async fn unauthorized(hosts: usize, environment: &[(&str, &str)]) -> Self {
         let lab = Lab::lease(hosts).await;
-        let dir = tempfile::tempdir().expect("a directory");
-        let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), environment).await;
-        let key = text(&app.get("/ssh-key").await["public_key"]);
-        lab.authorize(&key).await;
-        let targets: Vec<(String, String)> = lab.hosts().iter().map(|h| (h.target(login), h.name.clone())).collect();
-        let ids = app.register(&targets).await;
-        Self { app, lab, host_ids: ids, _dir: dir }
+        let (dir, app) = start_process(environment).await;
+        Self { app, lab, host_ids: Vec::new(), _dir: dir }
+    }
+
+    async fn authorize(&self) {
+        self.lab.authorize(&text(&self.app.get("/ssh-key").await["public_key"])).await;
     }
 
     /// Returns the parameters to install a cluster on all hosts from the lab's mirror.
     pub(crate) fn install_params(&self, name: &str) -> Value {
-        let members: Vec<Value> = self
-            .host_ids
-            .iter()
-            .zip(self.lab.hosts())
-            .map(|(id, host)| json!({"host": id, "name": host.name}))
-            .collect();
+        let hosts = self.host_ids.iter().zip(self.lab.hosts());
+        let members: Vec<Value> = hosts.map(|(id, host)| json!({"host": id, "name": host.name})).collect();
         json!({"name": name, "members": members, "version": "3.5.16", "download_url": self.lab.mirror()})
+    }
+
+    /// Installs the cluster `demo` on all hosts, and returns the details of the operation.
+    async fn install(&self) -> Value {
+        self.app.run("install_cluster", self.install_params("demo")).await
+    }
+
+    /// Returns the install parameters of `demo`, with the fields of `changes` replaced.
+    fn install_params_with(&self, changes: &Value) -> Value {
+        let mut params = self.install_params("demo");
+        params.as_object_mut().expect("object").extend(changes.as_object().expect("object").clone());
+        params
     }
 
     /// Asserts that every host has the standard installation and that all members are healthy and listed.
@@ -130,8 +150,7 @@ async fn assert_host(lab: &Lab, host: &LabHost) {
     assert!(conf.contains("initial-cluster-state: 'existing'"), "{conf}");
     let unit = lab.exec(host, "systemctl is-active etcd; systemctl is-enabled etcd").await;
     assert_eq!(unit, "active\nenabled\n", "on {}", host.name);
-    let leftovers = lab
-        .exec(host, "ls /var/lib/quorate-host/releases /var/lib/quorate-host/jobs 2>/dev/null | grep -v : || true")
-        .await;
-    assert_eq!(leftovers.trim(), "", "nothing of the archive or of jobs is left on {}", host.name);
+    let script = "ls /var/lib/quorate-host/releases /var/lib/quorate-host/jobs 2>/dev/null | grep -v : || true";
+    let leftovers = lab.exec(host, script).await;
+    assert_eq!(leftovers.trim(), "", "leftover archives or jobs on {}", host.name);
 }

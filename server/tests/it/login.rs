@@ -1,12 +1,10 @@
 //! Initial setup, login, throttling and the end of sessions.
 
 use crate::sign_on::{oidc_settings, save_oidc_settings};
-use crate::support::{App, PASSWORD};
+use crate::support::{App, PASSWORD, assert_contains_all, cookie_pair, read_stream};
 use quorate_core::LoginOutcome;
-use quorate_core::actor::Actor;
-use quorate_core::permit::act;
-use quorate_domain::{Role, Scope};
-use quorate_testkit::oidc_provider::CLIENT_SECRET;
+use quorate_domain::Role;
+use quorate_testkit::json::ValueExt;
 use reqwest::StatusCode;
 use secrecy::SecretString;
 use serde_json::{Value, json};
@@ -21,13 +19,13 @@ async fn setup_code_creates_exactly_one_admin() {
         browser.form("setup", &[("code", "aaaa-bbbb-cccc-dddd"), ("name", "anna"), ("password", PASSWORD)]).await;
     assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
     let weak = browser.form("setup", &[("code", &code), ("name", "anna"), ("password", "password1234")]).await;
-    assert_eq!(weak.status(), StatusCode::UNPROCESSABLE_ENTITY, "and the code stays good");
+    assert_eq!(weak.status(), StatusCode::UNPROCESSABLE_ENTITY, "weak password");
     let fields = [("code", code.as_str()), ("name", "anna"), ("password", PASSWORD)];
     let (first, second) = tokio::join!(browser.form("setup", &fields), async {
         app.browser().form("setup", &[("code", &code), ("name", "otto"), ("password", PASSWORD)]).await.status()
     });
     let successes = [first.status(), second].iter().filter(|status| **status == StatusCode::OK).count();
-    assert_eq!(successes, 1, "two who try at once get one account between them");
+    assert_eq!(successes, 1, "exactly one concurrent setup succeeds");
     assert!(!app.console.auth.setup_needed().await.expect("setup"));
     assert!(app.console.auth.issue_setup_code().await.expect("code").is_none());
 }
@@ -60,7 +58,7 @@ async fn pages_redirect_to_setup_or_login() {
 async fn unknown_name_and_wrong_password_get_the_same_response() {
     let app = App::with_users().await;
     let disabled = app.user_id("viewer").await;
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     app.console.auth.set_disabled(&permit, &disabled, true).await.expect("disabled");
     let mut responses = Vec::new();
     for (name, password) in [("admin", "wrong password 1"), ("nobody", PASSWORD), ("viewer", PASSWORD)] {
@@ -72,7 +70,7 @@ async fn unknown_name_and_wrong_password_get_the_same_response() {
     let audit = app.audit_log().await;
     let failed: Vec<_> = audit.iter().filter(|row| row.starts_with("session.login|failed")).collect();
     assert_eq!(failed.len(), 3, "{audit:?}");
-    assert!(!audit.iter().any(|row| row.contains("nobody")), "what was typed as a name may be a password");
+    assert!(!audit.iter().any(|row| row.contains("nobody")), "an unknown name may be a mistyped password");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,9 +80,9 @@ async fn login_attempts_are_throttled_and_the_delay_is_reported() {
         assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     }
     let throttled = app.browser().log_in("admin", PASSWORD).await;
-    assert_eq!(throttled.status(), StatusCode::TOO_MANY_REQUESTS, "the right password does not help either");
+    assert_eq!(throttled.status(), StatusCode::TOO_MANY_REQUESTS, "the correct password is throttled too");
     let problem: Value = throttled.json().await.expect("json");
-    assert!(problem["title"].as_str().expect("title").contains("1 second"), "{problem}");
+    assert!(problem["title"].expect_str().contains("1 second"), "{problem}");
     assert_eq!(app.browser().log_in("operator", PASSWORD).await.status(), StatusCode::OK);
     app.clock.advance(1000);
     assert_eq!(app.browser().log_in("admin", PASSWORD).await.status(), StatusCode::OK);
@@ -105,11 +103,7 @@ async fn session_cookie_is_host_only_and_http_only() {
     let cookie = cookie_of(&plain, None).await;
     let name = format!("quorate-{}=", plain.address.port());
     assert!(cookie.starts_with(&name) && !cookie.contains("Secure"), "{cookie}");
-    let tls = App::with_settings(|settings| {
-        settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
-        settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")];
-    })
-    .await;
+    let tls = App::behind_tls_proxy().await;
     tls.add_user("anna", Role::Viewer).await;
     let cookie = cookie_of(&tls, Some("quorate.example.net")).await;
     assert!(cookie.starts_with("__Host-quorate=") && cookie.contains("Secure"), "{cookie}");
@@ -122,20 +116,20 @@ async fn login_rotates_the_session_id_and_logout_ends_the_session() {
     let app = App::with_users().await;
     let browser = app.logged_in("admin").await;
     let first = browser.log_in("admin", PASSWORD).await;
-    let old_cookie = first.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    let old_cookie = cookie_pair(&first);
     let second = browser.log_in("admin", PASSWORD).await;
-    let new_cookie = second.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    let new_cookie = cookie_pair(&second);
     assert_ne!(old_cookie, new_cookie);
     let session_for = async |cookie: &str| {
         let request = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", cookie);
         request.send().await.expect("session").json::<Value>().await.expect("json")
     };
-    assert_eq!(session_for(&old_cookie).await, Value::Null, "the old id is dead");
+    assert_eq!(session_for(&old_cookie).await, Value::Null);
     assert_eq!(session_for(&new_cookie).await["name"], "admin");
     let logout = browser.form("logout", &[]).await;
     assert_eq!(logout.status(), StatusCode::OK);
-    assert_eq!(logout.headers()["clear-site-data"], "\"storage\"", "what pages kept goes, too");
-    assert_eq!(session_for(&new_cookie).await, Value::Null, "logout ends it on the server");
+    assert_eq!(logout.headers()["clear-site-data"], "\"storage\"", "logout clears browser storage");
+    assert_eq!(session_for(&new_cookie).await, Value::Null);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,47 +137,27 @@ async fn reauthentication_rotates_the_session_id_and_keeps_streams_open() {
     let app = App::with_users().await;
     let browser = app.browser();
     let response = browser.log_in("admin", PASSWORD).await;
-    let old_cookie =
-        response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
-    let stream = browser.get("/events").header("accept", "text/event-stream").send().await;
-    let mut stream = stream.expect("events");
-    let listed: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
+    let old_cookie = cookie_pair(&response);
+    let mut stream = browser.events().await;
+    let listed = browser.rpc_json("own_sessions", json!({})).await;
     let reauthenticated = browser.rpc("reauthenticate", json!({"password": PASSWORD})).await;
     let new_cookie = reauthenticated.headers()["set-cookie"].to_str().expect("text").to_owned();
-    assert!(
-        !new_cookie.starts_with(&old_cookie) && new_cookie.contains("HttpOnly") && new_cookie.contains("Path=/"),
-        "{new_cookie}"
-    );
-    assert_eq!(browser.rpc("enrol", json!({})).await.status(), StatusCode::OK, "it counts in this browser");
+    assert!(!new_cookie.starts_with(&old_cookie), "{new_cookie}");
+    assert!(new_cookie.contains("HttpOnly") && new_cookie.contains("Path=/"), "{new_cookie}");
+    assert_eq!(browser.call("enrol", json!({})).await, StatusCode::OK);
     let stolen = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
     let stolen: Value = stolen.send().await.expect("session").json().await.expect("json");
-    assert_eq!(stolen, Value::Null, "whoever had the old id is nobody");
-    let listed_after: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
-    assert_eq!(
-        (listed_after[0]["id"].clone(), &listed_after[0]["this"]),
-        (listed[0]["id"].clone(), &json!(true)),
-        "one session"
-    );
+    assert_eq!(stolen, Value::Null);
+    let listed_after = browser.rpc_json("own_sessions", json!({})).await;
+    assert_eq!((listed_after[0]["id"].clone(), &listed_after[0]["this"]), (listed[0]["id"].clone(), &json!(true)));
 
     // The stream's session is rechecked several times during this wait. The stream must end with the session, and not
     // before.
-    let read_until = async |stream: &mut reqwest::Response, expected: &str, max_seconds: u64| {
-        let mut received = String::new();
-        let read = async {
-            while let Ok(Some(chunk)) = stream.chunk().await {
-                received.push_str(&String::from_utf8_lossy(&chunk));
-                if received.contains(expected) {
-                    return;
-                }
-            }
-        };
-        let _ = tokio::time::timeout(std::time::Duration::from_secs(max_seconds), read).await;
-        received
-    };
-    let received = read_until(&mut stream, "event: goodbye", 5).await;
+
+    let received = read_stream(&mut stream, "event: goodbye", 5).await;
     assert!(received.contains("event: hello") && !received.contains("event: goodbye"), "{received}");
     assert_eq!(browser.form("logout", &[]).await.status(), StatusCode::OK);
-    assert!(read_until(&mut stream, "event: goodbye", 10).await.contains("event: goodbye"));
+    assert!(read_stream(&mut stream, "event: goodbye", 10).await.contains("event: goodbye"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,9 +165,8 @@ async fn late_response_to_the_old_session_id_keeps_the_new_cookie() {
     let app = App::with_users().await;
     let browser = app.browser();
     let response = browser.log_in("admin", PASSWORD).await;
-    let old_cookie =
-        response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
-    assert_eq!(browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
+    let old_cookie = cookie_pair(&response);
+    browser.reauthenticate().await;
     // Simulate a request that this browser sent earlier and that is handled only now.
     let late = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", &old_cookie);
     let late = late.send().await.expect("session");
@@ -201,14 +174,9 @@ async fn late_response_to_the_old_session_id_keeps_the_new_cookie() {
 
     let logout = browser.form("logout", &[]).await;
     let cleared_cookie = logout.headers()["set-cookie"].to_str().expect("text");
-    let name = old_cookie.split('=').next().expect("a name");
-    assert!(cleared_cookie.starts_with(&format!("{name}=;")), "whoever logs out gives it back: {cleared_cookie}");
-    assert!(
-        cleared_cookie.contains("Max-Age=0")
-            && cleared_cookie.contains("HttpOnly")
-            && cleared_cookie.contains("Path=/"),
-        "{cleared_cookie}"
-    );
+    let name = old_cookie.split('=').next().expect("name");
+    assert!(cleared_cookie.starts_with(&format!("{name}=;")), "logout clears the cookie: {cleared_cookie}");
+    assert_contains_all(cleared_cookie, &["Max-Age=0", "HttpOnly", "Path=/"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,15 +184,15 @@ async fn unresponsive_oidc_provider_does_not_block_password_login() {
     let app = App::with_users().await;
     let silent_listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
     let issuer = format!("http://{}", silent_listener.local_addr().expect("address"));
-    save_oidc_settings(&app, oidc_settings(&issuer), CLIENT_SECRET).await;
+    save_oidc_settings(&app, oidc_settings(&issuer)).await;
     let (sso_browser, password_browser) = (app.browser(), app.browser());
     let log_in = async {
-        let _connection = silent_listener.accept().await.expect("the provider is asked");
+        let _connection = silent_listener.accept().await.expect("provider connection");
         password_browser.log_in("admin", PASSWORD).await.status()
     };
     tokio::select! {
         status = log_in => assert_eq!(status, StatusCode::OK),
-        sso_response = sso_browser.page("/login/oidc") => panic!("the password waited until then: {}", sso_response.status()),
+        sso_response = sso_browser.page("/login/oidc") => panic!("the password login was blocked: {}", sso_response.status()),
     }
 }
 
@@ -232,9 +200,8 @@ async fn unresponsive_oidc_provider_does_not_block_password_login() {
 async fn ended_session_cannot_be_reauthenticated() {
     let app = App::with_users().await;
     let (browser, other) = (app.logged_in("operator").await, app.logged_in("operator").await);
-    assert_eq!(other.rpc("end_own_session", json!({"id": null})).await.status(), StatusCode::OK);
-    let reauthenticated = browser.rpc("reauthenticate", json!({"password": PASSWORD})).await;
-    assert_eq!(reauthenticated.status(), StatusCode::UNAUTHORIZED);
+    assert_eq!(other.call("end_own_session", json!({"id": null})).await, StatusCode::OK);
+    assert_eq!(browser.call("reauthenticate", json!({"password": PASSWORD})).await, StatusCode::UNAUTHORIZED);
     assert!(browser.user_name().await.is_none() && other.user_name().await.is_some());
 }
 
@@ -245,11 +212,11 @@ async fn sessions_end_when_idle_or_after_twelve_hours() {
     app.clock.advance(29 * 60 * 1000);
     assert!(idle.user_name().await.is_some());
     app.clock.advance(29 * 60 * 1000);
-    assert!(idle.user_name().await.is_some(), "a request counts");
+    assert!(idle.user_name().await.is_some(), "a request resets the idle timeout");
     app.clock.advance(29 * 60 * 1000);
-    assert_eq!(idle.rpc("list_clusters", json!({"filter": "", "page": 1})).await.status(), StatusCode::OK);
+    assert_eq!(idle.call("list_clusters", json!({"filter": "", "page": 1})).await, StatusCode::OK);
     app.clock.advance(60 * 1000 + 1);
-    assert!(idle.user_name().await.is_none(), "the reload of an open page does not count");
+    assert!(idle.user_name().await.is_none(), "a background refresh is not activity");
     let busy = app.logged_in("admin").await;
     for _ in 0..(12 * 60 / 20 - 1) {
         app.clock.advance(20 * 60 * 1000);
@@ -262,17 +229,17 @@ async fn sessions_end_when_idle_or_after_twelve_hours() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_end_on_a_password_or_role_change_or_a_disabled_account() {
     let app = App::with_users().await;
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     let (first, second) = (app.logged_in("operator").await, app.logged_in("operator").await);
     let change = json!({"current": PASSWORD, "new": "river glass mint oak"});
-    assert_eq!(first.rpc("change_password", change).await.status(), StatusCode::OK);
+    assert_eq!(first.call("change_password", change).await, StatusCode::OK);
     assert!(second.user_name().await.is_none(), "a new password ends the other sessions");
     assert_eq!(app.browser().log_in("operator", PASSWORD).await.status(), StatusCode::UNAUTHORIZED);
     let browser = app.browser();
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::OK);
     let operator = app.user_id("operator").await;
     app.console.auth.set_role(&permit, &operator, Role::Viewer).await.expect("role");
-    assert!(browser.user_name().await.is_none(), "another role ends sessions");
+    assert!(browser.user_name().await.is_none(), "a role change ends sessions");
     assert_eq!(browser.log_in("operator", "river glass mint oak").await.status(), StatusCode::OK);
     app.console.auth.set_disabled(&permit, &operator, true).await.expect("disabled");
     assert!(browser.user_name().await.is_none(), "disabling ends sessions");
@@ -282,7 +249,7 @@ async fn sessions_end_on_a_password_or_role_change_or_a_disabled_account() {
 #[tokio::test(flavor = "multi_thread")]
 async fn last_admin_cannot_be_demoted_or_disabled() {
     let app = App::with_users().await;
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     let admin = app.user_id("admin").await;
     assert!(app.console.auth.set_role(&permit, &admin, Role::Operator).await.is_err());
     assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_err());
@@ -294,9 +261,8 @@ async fn last_admin_cannot_be_demoted_or_disabled() {
 async fn an_invited_user_chooses_a_password_once() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
-    let code: Value =
-        admin.rpc("invite_user", json!({"name": "nora", "role": "operator"})).await.json().await.expect("json");
-    let code = code["code"].as_str().expect("code").to_uppercase();
+    let code = admin.rpc_json("invite_user", json!({"name": "nora", "role": "operator"})).await;
+    let code = code["code"].expect_str().to_uppercase();
     let fields = [("code", code.as_str()), ("password", "river glass mint oak")];
     let browser = app.browser();
     assert_eq!(browser.form("invite", &fields).await.status(), StatusCode::OK);
@@ -309,21 +275,15 @@ async fn reauthentication_is_valid_for_five_minutes() {
     let app = App::with_users().await;
     let login = app.console.auth.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
     let LoginOutcome::Complete(identity) = login else { panic!("no second factor") };
-    let actor = |until| async move { until };
-    let fresh = app
-        .console
-        .auth
-        .actor_for_session(&identity.user, identity.auth_epoch, None, "")
-        .await
-        .expect("read")
-        .expect("actor");
+    let session = async |until| {
+        let actor = app.console.auth.actor_for_session(&identity.user, identity.auth_epoch, until, "").await;
+        actor.expect("read").expect("actor")
+    };
+    let fresh = session(None).await;
     assert!(app.console.auth.check_dangerous(&fresh, "x").await.is_err());
     assert!(app.console.auth.reauthenticate(&fresh, SecretString::from("wrong password 1"), None).await.is_err());
     let until = app.console.auth.reauthenticate(&fresh, SecretString::from(PASSWORD), None).await.expect("until");
-    let until = actor(until).await;
-    let reauthenticated =
-        app.console.auth.actor_for_session(&identity.user, identity.auth_epoch, Some(until), "").await.expect("read");
-    let reauthenticated = reauthenticated.expect("actor");
+    let reauthenticated = session(Some(until)).await;
     assert!(app.console.auth.check_dangerous(&reauthenticated, "x").await.is_ok());
     app.clock.advance(5 * 60 * 1000);
     assert!(app.console.auth.check_dangerous(&reauthenticated, "x").await.is_err());

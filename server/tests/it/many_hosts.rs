@@ -1,56 +1,39 @@
 //! Bulk host features that need no real host: labels, filters, bulk checks and event history. Nothing listens on the
 //! addresses of these hosts.
 
-use crate::support::{App, until};
-use quorate_domain::Role;
+use crate::support::{Api, App, until};
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 struct HostsFixture {
     app: App,
-    token: String,
+    api: Api,
     ids: Vec<String>,
 }
 
 impl HostsFixture {
     /// Registers the hosts `h1`, `h2`, … with these labels.
     async fn with_labels(labels: &[&[&str]]) -> Self {
-        let app = App::with_users().await;
-        let token = app.token(Role::Admin, false).await;
+        let (app, api) = App::with_api().await;
         let host_entry = |(n, labels): (usize, &&[&str])| json!({"target": format!("root@127.0.0.{}:9", n + 1), "name": format!("h{}", n + 1), "labels": labels});
         let entries: Vec<Value> = labels.iter().enumerate().map(host_entry).collect();
-        let (status, rows) = app.api(&token, Method::POST, "/hosts", json!({ "hosts": entries })).await;
-        assert_eq!(status, StatusCode::CREATED, "{rows}");
-        let ids = rows.as_array().expect("rows").iter().map(|row| row["id"].as_str().expect("id").to_owned()).collect();
-        Self { app, token, ids }
-    }
-
-    async fn call(&self, method: Method, path: &str, body: Value) -> (StatusCode, Value) {
-        self.app.api(&self.token, method, path, body).await
+        let rows = api.try_post("/hosts", json!({ "hosts": entries })).await.assert_status(StatusCode::CREATED);
+        let ids = rows.items().map(|row| row["id"].expect_str().to_owned()).collect();
+        Self { app, api, ids }
     }
 
     async fn matching_names(&self, filter: &str) -> String {
-        let (status, rows) = self.call(Method::GET, &format!("/hosts?filter={filter}"), Value::Null).await;
-        assert_eq!(status, StatusCode::OK, "{rows}");
-        let names: Vec<&str> = rows.as_array().expect("rows").iter().filter_map(|row| row["name"].as_str()).collect();
+        let rows = self.api.get(&format!("/hosts?filter={filter}")).await;
+        let names: Vec<&str> = rows.items().filter_map(|row| row["name"].as_str()).collect();
         names.join(" ")
     }
 
     /// Returns a host's events, newest first.
     async fn events(&self, host: usize, query: &str) -> Vec<Value> {
-        let (status, events) =
-            self.call(Method::GET, &format!("/hosts/{}/events{query}", self.ids[host]), Value::Null).await;
-        assert_eq!(status, StatusCode::OK, "{events}");
+        let events = self.api.get(&format!("/hosts/{}/events{query}", self.ids[host])).await;
         events.as_array().expect("events").clone()
     }
-
-    async fn sweep_status(&self) -> Value {
-        self.call(Method::GET, "/hosts/checks", Value::Null).await.1
-    }
-}
-
-fn error_field(problem: &Value) -> &str {
-    problem["fields"][0]["field"].as_str().unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,20 +45,17 @@ async fn hosts_are_labelled_singly_or_in_bulk_and_filtered_by_label() {
         assert_eq!(hosts.matching_names(filter).await, expected, "{filter}");
     }
     let labels = format!("/hosts/{}/labels", hosts.ids[2]);
-    let (status, stored) = hosts.call(Method::PUT, &labels, json!(["team=db", " env=test "])).await;
+    let (status, stored) = hosts.api.try_put(&labels, json!(["team=db", " env=test "])).await;
     assert_eq!((status, stored), (StatusCode::OK, json!(["env=test", "team=db"])));
-    let (status, problem) = hosts.call(Method::PUT, &labels, json!(["env"])).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "labels"));
+    hosts.api.try_put(&labels, json!(["env"])).await.assert_invalid("labels");
 
-    let label = async |body: Value| hosts.call(Method::POST, "/hosts/labels", body).await;
+    let label = async |body: Value| hosts.api.try_post("/hosts/labels", body).await;
     let (status, result) = label(json!({"filter": "env=prod", "set": ["env=stage"], "drop": ["rack"]})).await;
     assert_eq!((status, result), (StatusCode::OK, json!({"changed": 2})));
-    assert_eq!(
-        (hosts.matching_names("env=stage").await, hosts.matching_names("rack=").await),
-        ("h1 h2".into(), String::new())
-    );
+    assert_eq!(hosts.matching_names("env=stage").await, "h1 h2");
+    assert_eq!(hosts.matching_names("rack=").await, "");
     let (_, result) = label(json!({"hosts": [hosts.ids[0]], "filter": "env=", "set": ["env=stage"]})).await;
-    assert_eq!(result, json!({"changed": 0}), "it has that already");
+    assert_eq!(result, json!({"changed": 0}));
     for (body, expected_field) in [
         (json!({"set": ["a=b"]}), "filter"),
         (json!({"filter": "nowhere", "set": ["a=b"]}), "filter"),
@@ -83,16 +63,10 @@ async fn hosts_are_labelled_singly_or_in_bulk_and_filtered_by_label() {
         (json!({"filter": "", "drop": ["a=b"]}), "drop"),
         (json!({"filter": ""}), "set"),
     ] {
-        let (status, problem) = label(body.clone()).await;
-        assert_eq!(
-            (status, error_field(&problem)),
-            (StatusCode::UNPROCESSABLE_ENTITY, expected_field),
-            "{body}: {problem}"
-        );
+        label(body.clone()).await.assert_invalid(expected_field);
     }
-    let (status, _) = label(json!({"hosts": ["h-none"], "set": ["a=b"]})).await;
-    assert_eq!(status, StatusCode::NOT_FOUND);
-    assert_eq!(hosts.matching_names("a=b").await, "", "what is refused changes nothing");
+    label(json!({"hosts": ["h-none"], "set": ["a=b"]})).await.assert_status(StatusCode::NOT_FOUND);
+    assert_eq!(hosts.matching_names("a=b").await, "", "a rejected request changes nothing");
     let rows: Vec<String> =
         hosts.app.audit_log().await.into_iter().filter(|row| row.starts_with("host.labels|ok|")).collect();
     assert_eq!(rows.len(), 3, "{rows:?}");
@@ -103,31 +77,29 @@ async fn hosts_are_labelled_singly_or_in_bulk_and_filtered_by_label() {
 async fn invalid_label_is_reported_on_its_host_entry() {
     let hosts = HostsFixture::with_labels(&[&[]]).await;
     let body = json!({"hosts": [{"target": "root@127.0.0.8:9"}, {"target": "root@127.0.0.9:9", "labels": ["env"]}]});
-    let (status, problem) = hosts.call(Method::POST, "/hosts", body).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "hosts.1.labels"), "{problem}");
+    hosts.api.try_post("/hosts", body).await.assert_invalid("hosts.1.labels");
     assert_eq!(hosts.matching_names("").await, "h1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bulk_check_finishes_when_all_hosts_are_unreachable() {
     let hosts = HostsFixture::with_labels(&[&["env=prod"], &["env=prod"], &[]]).await;
-    assert_eq!(hosts.sweep_status().await, json!({"done": 0, "of": 0, "failed": 0, "running": false}));
+    assert_eq!(hosts.api.get("/hosts/checks").await, json!({"done": 0, "of": 0, "failed": 0, "running": false}));
     let wait_for_sweep = async |total: u32| {
-        until("the look has ended", async || {
-            hosts.sweep_status().await == json!({"done": total, "of": total, "failed": total, "running": false})
+        until("the sweep ends", async || {
+            hosts.api.get("/hosts/checks").await
+                == json!({"done": total, "of": total, "failed": total, "running": false})
         })
         .await;
     };
-    let (status, started) = hosts.call(Method::POST, "/hosts/checks", json!({})).await;
+    let (status, started) = hosts.api.try_post("/hosts/checks", json!({})).await;
     assert_eq!((status, &started["running"]), (StatusCode::ACCEPTED, &json!(true)), "{started}");
     wait_for_sweep(3).await;
-    let (status, _) = hosts.call(Method::POST, "/hosts/checks", json!({"filter": "env=prod"})).await;
-    assert_eq!(status, StatusCode::ACCEPTED);
+    hosts.api.try_post("/hosts/checks", json!({"filter": "env=prod"})).await.assert_status(StatusCode::ACCEPTED);
     wait_for_sweep(2).await;
     assert_eq!(hosts.matching_names("check=no_way_in").await, "h1 h2 h3");
-    let (status, problem) = hosts.call(Method::POST, "/hosts/checks", json!({"filter": "check=clock"})).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "filter"));
-    let (status, sweep) = hosts.call(Method::DELETE, "/hosts/checks", Value::Null).await;
+    hosts.api.try_post("/hosts/checks", json!({"filter": "check=clock"})).await.assert_invalid("filter");
+    let (status, sweep) = hosts.api.call(Method::DELETE, "/hosts/checks", Value::Null).await;
     assert_eq!((status, &sweep["done"]), (StatusCode::OK, &json!(2)), "there is nothing to cancel");
     let rows = hosts.app.audit_log().await;
     assert!(
@@ -140,13 +112,12 @@ async fn bulk_check_finishes_when_all_hosts_are_unreachable() {
 async fn host_events_record_each_change_and_its_actor() {
     let hosts = HostsFixture::with_labels(&[&[], &[]]).await;
     let has_lost_event = async || hosts.events(0, "").await.iter().any(|event| event["kind"] == "lost");
-    until("its port was found closed", has_lost_event).await;
+    until("the host is unreachable", has_lost_event).await;
     let path = format!("/hosts/{}", hosts.ids[0]);
-    hosts.call(Method::PUT, &format!("{path}/labels"), json!(["env=prod"])).await;
+    hosts.api.try_put(&format!("{path}/labels"), json!(["env=prod"])).await;
     let edit = json!({"name": "db1", "target": "ops@127.0.0.1:9", "elevation": "sudo", "jump": hosts.ids[1]});
-    let (status, row) = hosts.call(Method::PUT, &path, edit).await;
-    assert_eq!(status, StatusCode::OK, "{row}");
-    let (status, _) = hosts.call(Method::PUT, &format!("{path}/sudo-password"), json!({"password": "hush"})).await;
+    hosts.api.try_put(&path, edit).await.assert_status(StatusCode::OK);
+    let (status, _) = hosts.api.try_put(&format!("{path}/sudo-password"), json!({"password": "hush"})).await;
     assert_eq!(status, StatusCode::NO_CONTENT);
 
     let events = hosts.events(0, "").await;
@@ -165,8 +136,7 @@ async fn host_events_record_each_change_and_its_actor() {
     assert!(!json!(events).to_string().contains("hush"));
 
     let first = hosts.events(0, "?limit=1").await;
-    let older = hosts.events(0, &format!("?before={}", first[0]["mark"].as_str().expect("a mark"))).await;
+    let older = hosts.events(0, &format!("?before={}", first[0]["mark"].expect_str())).await;
     assert_eq!([first, older].concat(), events);
-    let (status, problem) = hosts.call(Method::GET, &format!("{path}/events?before=x"), Value::Null).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "before"));
+    hosts.api.call(Method::GET, &format!("{path}/events?before=x"), Value::Null).await.assert_invalid("before");
 }

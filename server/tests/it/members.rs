@@ -2,8 +2,8 @@
 
 use crate::keys::ClusterFixture;
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
-use reqwest::Method;
 use secrecy::ExposeSecret;
 use serde_json::json;
 
@@ -19,15 +19,11 @@ async fn learner_is_promoted_when_etcd_authentication_is_enabled() {
     let fixture = ClusterFixture::with_cluster(etcd, credentials).await;
     let member = async || {
         let view = fixture.get("", &[]).await;
-        let members = view["members"].as_array().expect("members");
-        members.iter().find(|member| member["name"] == name).cloned().unwrap_or_default()
+        view["members"].items().find(|member| member["name"] == name).cloned().unwrap_or_default()
     };
-    until(SETTLE_TIMEOUT, "it is listed", async || member().await["role"] == "learner").await;
+    until(SETTLE_TIMEOUT, "the learner is listed", async || member().await["role"] == "learner").await;
 
     let params = json!({"cluster": fixture.cluster, "member": member().await["id"]});
-    let plan = fixture.json(Method::POST, "/plans", json!({"kind": "promote_member", "params": params})).await;
-    let start = json!({"kind": "promote_member", "params": plan["params"], "digest": plan["digest"]});
-    let started = fixture.json(Method::POST, "/operations", start).await;
-    fixture.wait_until_done(&started).await;
-    until(SETTLE_TIMEOUT, "the screen shows its vote", async || member().await["role"] == "voter").await;
+    fixture.admin.run("promote_member", params).await;
+    until(SETTLE_TIMEOUT, "the member is a voter", async || member().await["role"] == "voter").await;
 }

@@ -16,7 +16,7 @@ async fn requests_for_unknown_host_names_are_rejected() {
         assert_eq!(status("evil.example", path).await, StatusCode::FORBIDDEN, "{path}");
         assert_ne!(status("localhost:3000", path).await, StatusCode::FORBIDDEN, "{path}");
     }
-    assert_eq!(status("evil.example", "/healthz").await, StatusCode::OK, "a balancer knows the address only");
+    assert_eq!(status("evil.example", "/healthz").await, StatusCode::OK, "load balancers probe by address");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,18 +95,14 @@ async fn page_uses_the_nonce_from_its_csp_header() {
     let policy = response.headers()["content-security-policy"].to_str().expect("text").to_owned();
     let nonce = policy.split("'nonce-").nth(1).and_then(|rest| rest.split('\'').next()).expect("nonce");
     let page = response.text().await.expect("page");
-    assert!(page.contains(&format!("nonce=\"{nonce}\"")), "no script of the page would run");
+    assert!(page.contains(&format!("nonce=\"{nonce}\"")), "scripts need the nonce");
     assert!(!page.contains(" style=\""), "inline styles do not work under this policy");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hsts_header_is_sent_when_the_public_url_is_https() {
-    let app = App::with_settings(|settings| {
-        settings.public_url = Some("https://quorate.example.net".parse().expect("url"));
-        settings.trusted_proxy = vec!["127.0.0.1".parse().expect("address")];
-    })
-    .await;
-    let response = Client::new().get(app.url("/healthz")).send().await.expect("answer");
+    let app = App::behind_tls_proxy().await;
+    let response = Client::new().get(app.url("/healthz")).send().await.expect("response");
     assert!(response.headers()["strict-transport-security"].to_str().expect("text").contains("max-age=31536000"));
 }
 
@@ -115,11 +111,11 @@ async fn rejects_unauthenticated_rpc_calls_and_oversized_bodies() {
     let app = App::with_users().await;
     let anonymous = app.browser();
     for name in ["hosts", "users", "fleet", "start", "no_such_function"] {
-        assert_eq!(anonymous.rpc(name, serde_json::json!({})).await.status(), StatusCode::UNAUTHORIZED, "{name}");
+        assert_eq!(anonymous.call(name, serde_json::json!({})).await, StatusCode::UNAUTHORIZED, "{name}");
     }
     let token = app.token(Role::Admin, false).await;
     let large = Client::new().post(app.url("/api/v1/hosts")).bearer_auth(token).body(vec![b'x'; 2 << 20]);
-    let large = large.header("content-type", "application/json").send().await.expect("answer");
+    let large = large.header("content-type", "application/json").send().await.expect("response");
     assert_eq!(large.status(), StatusCode::PAYLOAD_TOO_LARGE);
 }
 
@@ -142,7 +138,7 @@ async fn merge_accepts_the_maximum_size_and_requires_read_access() {
     let request = Client::new().post(app.url(&format!("/api/v1/clusters/{id}/keys/merge")));
     let query = serde_json::json!({"base": "a\nb\n", "mine": "A\nb\n", "theirs": "x".repeat(MAX_MERGE_BYTES)});
     let request = request.bearer_auth(app.token(Role::Operator, false).await).json(&query);
-    assert_eq!(request.send().await.expect("an answer").status(), StatusCode::OK);
+    assert_eq!(request.send().await.expect("response").status(), StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,7 +180,7 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
         assert_eq!(header(&response, "content-type").as_deref(), Some("image/svg+xml"));
         assert_eq!(header(&response, "cache-control").as_deref(), Some("no-cache"));
         assert_eq!(header(&response, "vary").as_deref(), Some("accept-encoding"));
-        let tag = header(&response, "etag").expect("a tag");
+        let tag = header(&response, "etag").expect("tag");
         assert!(tag.len() > 2 && tag.starts_with('"') && tag.ends_with('"'), "{tag} is not a strong tag");
         let body = response.bytes().await.expect("body");
         assert_eq!(body.starts_with(b"<svg"), encoding.is_none(), "{accept}");
@@ -201,11 +197,7 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
         seen_tags.push(tag);
     }
     let precompressed = get("/favicon.svg.br", &[]).await;
-    assert_ne!(
-        header(&precompressed, "content-type").as_deref(),
-        Some("image/svg+xml"),
-        "twins have no address of their own"
-    );
-    let posted = Client::new().post(app.url(icon)).send().await.expect("answer");
+    assert_ne!(header(&precompressed, "content-type").as_deref(), Some("image/svg+xml"), "no direct URL");
+    let posted = Client::new().post(app.url(icon)).send().await.expect("response");
     assert_eq!(posted.status(), StatusCode::METHOD_NOT_ALLOWED);
 }

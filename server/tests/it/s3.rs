@@ -1,43 +1,32 @@
 //! S3 backup storage through the API: session tokens, a private CA, Object Lock and the AWS credential chain.
 
-use crate::support::App;
+use crate::support::{Api, App};
 use quorate_domain::Role;
 use quorate_testkit::app::text;
+use quorate_testkit::json::ReplyExt;
 use quorate_testkit::pki::Pki;
 use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, Requirements, SECRET_ACCESS_KEY, Server};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::{Value, json};
 
-struct ApiClient {
-    app: App,
-    token: String,
+async fn with_allowed_buckets(buckets: &[String]) -> (App, Api) {
+    let app = App::with_settings(|settings| settings.aws_credential_buckets = buckets.to_vec()).await;
+    app.add_user("admin", Role::Admin).await;
+    let api = app.api_as(Role::Admin, true).await;
+    (app, api)
 }
 
-impl ApiClient {
-    async fn with_allowed_buckets(buckets: &[String]) -> Self {
-        let app = App::with_settings(|settings| settings.aws_credential_buckets = buckets.to_vec()).await;
-        app.add_user("admin", Role::Admin).await;
-        Self { token: app.token(Role::Admin, true).await, app }
-    }
-
-    async fn call_ok(&self, method: Method, path: &str, body: &Value) -> Value {
-        let (status, response) = self.app.api(&self.token, method, path, body.clone()).await;
-        assert!(status.is_success(), "{status} {response}");
-        response
-    }
-
+impl Api {
     /// Returns the message with which creating the storage fails at `field`.
-    async fn creation_error(&self, body: &Value, field: &str) -> String {
-        let (status, problem) = self.app.api(&self.token, Method::POST, "/vaults", body.clone()).await;
-        let expected = (StatusCode::UNPROCESSABLE_ENTITY, &json!(field));
-        assert_eq!((status, &problem["fields"][0]["field"]), expected, "{problem}");
+    async fn storage_error(&self, body: &Value, field: &str) -> String {
+        let problem = self.try_post("/vaults", body.clone()).await.assert_invalid(field);
         text(&problem["fields"][0]["message"])
     }
 
     /// Creates the storage, checks that its stored settings work, and returns its path.
-    async fn create(&self, body: &Value) -> String {
-        let path = format!("/vaults/{}", text(&self.call_ok(Method::POST, "/vaults", body).await["id"]));
-        assert_eq!(self.call_ok(Method::POST, &format!("{path}/try"), &json!({})).await["problem"], "");
+    async fn create_storage(&self, body: &Value) -> String {
+        let path = format!("/vaults/{}", text(&self.post("/vaults", body.clone()).await["id"]));
+        assert_eq!(self.post(&format!("{path}/try"), json!({})).await["problem"], "");
         path
     }
 }
@@ -52,20 +41,20 @@ fn storage_body(scheme: &str, server: &Server) -> Value {
 async fn a_session_token_is_stored_with_its_key_and_never_returned() {
     const TOKEN: &str = "temporary-token";
     let server = Server::requiring(Requirements { session_token: Some(TOKEN), ..Requirements::default() }).await;
-    let (api, mut body) = (ApiClient::with_allowed_buckets(&[]).await, storage_body("http", &server));
-    assert!(api.creation_error(&body, "session_token").await.contains("InvalidToken"));
+    let ((app, api), mut body) = (with_allowed_buckets(&[]).await, storage_body("http", &server));
+    assert!(api.storage_error(&body, "session_token").await.contains("InvalidToken"));
     body["session_token"] = json!("two\u{1}parts");
-    assert!(api.creation_error(&body, "session_token").await.contains("invalid character"));
+    assert!(api.storage_error(&body, "session_token").await.contains("invalid character"));
     body["session_token"] = json!(format!("{TOKEN}\n"));
-    let path = api.create(&body).await;
+    let path = api.create_storage(&body).await;
 
-    let renamed = api.call_ok(Method::PUT, &path, &json!({"name": "renamed", "place": body["place"]})).await;
-    let visible = format!("{renamed} {:?}", api.app.audit_log().await);
+    let renamed = api.call_ok(Method::PUT, &path, json!({"name": "renamed", "place": body["place"]})).await;
+    let visible = format!("{renamed} {:?}", app.audit_log().await);
     assert!(!visible.contains(TOKEN) && !visible.contains(SECRET_ACCESS_KEY), "{visible}");
-    let (_, problem) = api.app.api(&api.token, Method::PUT, &path, storage_body("http", &server)).await;
+    let (_, problem) = api.try_put(&path, storage_body("http", &server)).await;
     assert_eq!(problem["fields"][0]["field"], "session_token", "a new key drops the old token: {problem}");
     body["secret_access_key"] = Value::Null;
-    assert!(api.creation_error(&body, "session_token").await.contains("Enter the secret access key"));
+    assert!(api.storage_error(&body, "session_token").await.contains("Enter the secret access key"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +62,7 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
     let (pki, other_ca) = (Pki::new("storage CA"), Pki::new("other CA").ca_pem());
     let tls = Some(pki.member(&["127.0.0.1"]));
     let server = Server::requiring(Requirements { tls, ..Requirements::default() }).await;
-    let (api, mut body) = (ApiClient::with_allowed_buckets(&[]).await, storage_body("https", &server));
+    let ((_app, api), mut body) = (with_allowed_buckets(&[]).await, storage_body("https", &server));
     for (pem, expected) in [
         ("", "unknown CA"),
         (&other_ca, "unknown CA"),
@@ -82,21 +71,21 @@ async fn an_endpoint_with_a_private_ca_is_trusted_only_with_its_certificate() {
         (&pki.client("key").key, "Remove the private key"),
     ] {
         body["place"]["ca_certificate"] = json!(pem);
-        let message = api.creation_error(&body, "ca_certificate").await;
+        let message = api.storage_error(&body, "ca_certificate").await;
         assert!(message.contains(expected), "{message}");
     }
     let indented_bundle = format!("\u{feff}{other_ca}# comment\n{}", pki.ca_pem()).replace('\n', "\r\n  ");
     body["place"]["ca_certificate"] = json!(indented_bundle);
-    api.create(&body).await;
+    api.create_storage(&body).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
     let server = Server::requiring(Requirements { object_lock: true, ..Requirements::default() }).await;
-    let (api, mut body) = (ApiClient::with_allowed_buckets(&[]).await, storage_body("http", &server));
-    assert!(api.creation_error(&body, "checksums").await.contains("requires upload checksums"));
+    let ((_app, api), mut body) = (with_allowed_buckets(&[]).await, storage_body("http", &server));
+    assert!(api.storage_error(&body, "checksums").await.contains("requires upload checksums"));
     body["place"]["checksums"] = json!(true);
-    api.create(&body).await;
+    api.create_storage(&body).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,14 +94,15 @@ async fn the_credential_chain_needs_the_configuration_and_replaces_the_stored_ke
     let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});
     let (body, entry) = (json!({"name": "remote", "place": location}), format!("{endpoint}/{BUCKET}"));
-    let message = ApiClient::with_allowed_buckets(&[]).await.creation_error(&body, "credentials").await;
+    let (_app, api) = with_allowed_buckets(&[]).await;
+    let message = api.storage_error(&body, "credentials").await;
     assert!(message.contains(&format!("Add \"{entry}\" to aws_credential_buckets")), "{message}");
 
-    let api = ApiClient::with_allowed_buckets(&[entry]).await;
-    let path = api.create(&with_key).await;
-    assert_eq!(api.call_ok(Method::PUT, &path, &body).await["place"]["credentials"], "aws_chain");
-    assert!(api.app.audit_log().await.iter().any(|row| row.contains("with the AWS credential chain")));
+    let (app, api) = with_allowed_buckets(&[entry]).await;
+    let path = api.create_storage(&with_key).await;
+    assert_eq!(api.call_ok(Method::PUT, &path, body).await["place"]["credentials"], "aws_chain");
+    assert!(app.audit_log().await.iter().any(|row| row.contains("with the AWS credential chain")));
     let without_secret = json!({"name": "remote", "place": with_key["place"]});
-    let (_, problem) = api.app.api(&api.token, Method::PUT, &path, without_secret).await;
+    let (_, problem) = api.try_put(&path, without_secret).await;
     assert_eq!(problem["fields"][0]["field"], "secret_access_key", "the stored key was deleted: {problem}");
 }

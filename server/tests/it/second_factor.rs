@@ -1,10 +1,9 @@
 //! Two-factor authentication: a password alone grants nothing, codes are single-use, and accounts can be recovered.
 
-use crate::support::{App, Browser, PASSWORD};
-use quorate_core::actor::Actor;
-use quorate_core::permit::act;
+use crate::support::{App, Browser, PASSWORD, cookie_pair};
+use quorate_domain::Role;
 use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
-use quorate_domain::{Role, Scope};
+use quorate_testkit::json::ValueExt;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use totp_rs::{Algorithm, Secret, TOTP};
@@ -14,25 +13,23 @@ const STEP_MILLIS: i64 = 30_000;
 /// Returns the code that an authenticator app with `key` shows `steps` time steps from now.
 pub fn totp_code(app: &App, key: &str, steps: i64) -> String {
     let secret = Secret::Encoded(key.replace(' ', "")).to_bytes().expect("base32");
-    let totp = TOTP::new(Algorithm::SHA1, 6, 0, 30, secret).expect("a key");
+    let totp = TOTP::new(Algorithm::SHA1, 6, 0, 30, secret).expect("key");
     let seconds = (app.console.now().0 + steps * STEP_MILLIS) / 1000;
     totp.generate(u64::try_from(seconds).expect("after 1970"))
 }
 
 fn recovery_codes(response: &Value) -> Vec<String> {
-    let codes = response["codes"].as_array().expect("codes");
-    codes.iter().map(|code| code.as_str().expect("text").to_owned()).collect()
+    response["codes"].items().map(|code| code.expect_str().to_owned()).collect()
 }
 
 /// Enrolls a second factor for `name`. Returns the TOTP key, the recovery codes and the browser that enrolled.
 async fn enrol<'a>(app: &'a App, name: &str) -> (String, Vec<String>, Browser<'a>) {
     let browser = app.logged_in(name).await;
-    assert_eq!(browser.rpc("enrol", json!({})).await.status(), StatusCode::FORBIDDEN, "the password comes first");
-    assert_eq!(browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
-    let enrollment: Value = browser.rpc("enrol", json!({})).await.json().await.expect("json");
-    let key = enrollment["key"].as_str().expect("a key").to_owned();
-    let wrong = browser.rpc("confirm_enrolment", json!({"code": "000000"})).await;
-    assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(browser.call("enrol", json!({})).await, StatusCode::FORBIDDEN, "needs re-authentication");
+    browser.reauthenticate().await;
+    let enrollment = browser.rpc_json("enrol", json!({})).await;
+    let key = enrollment["key"].expect_str().to_owned();
+    assert_eq!(browser.call("confirm_enrolment", json!({"code": "000000"})).await, StatusCode::UNPROCESSABLE_ENTITY);
     let confirmed = browser.rpc("confirm_enrolment", json!({"code": totp_code(app, &key, 0)})).await;
     assert_eq!(confirmed.status(), StatusCode::OK);
     let recovery = recovery_codes(&confirmed.json().await.expect("json"));
@@ -52,8 +49,13 @@ async fn finish_login(browser: &Browser<'_>, code: &str) -> StatusCode {
     browser.form("finish_login", &[("code", code), ("next", "/")]).await.status()
 }
 
-async fn require_second_factor(app: &App, required_for: TwoFactorRequirement) {
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+/// Finishes the login with the code that is `steps` time steps from now.
+async fn enter_code(browser: &Browser<'_>, key: &str, steps: i64) -> StatusCode {
+    finish_login(browser, &totp_code(browser.app, key, steps)).await
+}
+
+pub async fn require_second_factor(app: &App, required_for: TwoFactorRequirement) {
+    let permit = app.manage_users().await;
     app.console.auth.set_login_policy(&permit, LoginPolicy { second_factor: required_for }).await.expect("set");
 }
 
@@ -61,7 +63,7 @@ async fn require_second_factor(app: &App, required_for: TwoFactorRequirement) {
 async fn password_alone_grants_nothing_and_totp_codes_are_single_use() {
     let app = App::with_users().await;
     let (key, _, enrolled_browser) = enrol(&app, "operator").await;
-    assert!(enrolled_browser.user_name().await.is_some(), "whoever sets it up stays logged in");
+    assert!(enrolled_browser.user_name().await.is_some());
     let browser = pending_login(&app, "operator", "code").await;
     assert_eq!(browser.user_name().await, None);
     assert_eq!(browser.page("/login/code").await.status(), StatusCode::OK);
@@ -72,36 +74,24 @@ async fn password_alone_grants_nothing_and_totp_codes_are_single_use() {
     }
     assert_eq!(browser.page("/events").await.status(), StatusCode::UNAUTHORIZED);
     for name in ["hosts", "fleet", "change_password", "enrol", "own_sessions", "reauthenticate", "tokens"] {
-        assert_eq!(browser.rpc(name, json!({})).await.status(), StatusCode::UNAUTHORIZED, "{name}");
+        assert_eq!(browser.call(name, json!({})).await, StatusCode::UNAUTHORIZED, "{name}");
     }
-    assert_eq!(browser.rpc("begin_enrolment", json!({})).await.status(), StatusCode::UNAUTHORIZED, "there is one");
+    assert_eq!(browser.call("begin_enrolment", json!({})).await, StatusCode::UNAUTHORIZED, "already enrolled");
 
-    assert_eq!(
-        finish_login(&browser, &totp_code(&app, &key, 0)).await,
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "it confirmed the factor"
-    );
+    assert_eq!(enter_code(&browser, &key, 0).await, StatusCode::UNPROCESSABLE_ENTITY, "used for enrollment");
     app.clock.advance(STEP_MILLIS);
     let current_code = totp_code(&app, &key, 0);
     assert_eq!(finish_login(&browser, &current_code).await, StatusCode::OK);
     assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
     let other = pending_login(&app, "operator", "code").await;
     assert_eq!(finish_login(&other, &current_code).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
-    assert_eq!(
-        finish_login(&other, &totp_code(&app, &key, -1)).await,
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "older than the last one"
-    );
-    assert_eq!(
-        finish_login(&other, &totp_code(&app, &key, 2)).await,
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "two steps off"
-    );
-    assert_eq!(finish_login(&other, &totp_code(&app, &key, 1)).await, StatusCode::OK, "a clock that is fast");
+    assert_eq!(enter_code(&other, &key, -1).await, StatusCode::UNPROCESSABLE_ENTITY, "older than the last code");
+    assert_eq!(enter_code(&other, &key, 2).await, StatusCode::UNPROCESSABLE_ENTITY, "two steps off");
+    assert_eq!(enter_code(&other, &key, 1).await, StatusCode::OK, "one step ahead");
     app.clock.advance(10 * STEP_MILLIS);
     let slow = pending_login(&app, "operator", "code").await;
-    assert_eq!(finish_login(&slow, &totp_code(&app, &key, -2)).await, StatusCode::UNPROCESSABLE_ENTITY);
-    assert_eq!(finish_login(&slow, &totp_code(&app, &key, -1)).await, StatusCode::OK, "a clock that is slow");
+    assert_eq!(enter_code(&slow, &key, -2).await, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(enter_code(&slow, &key, -1).await, StatusCode::OK, "one step behind");
     let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("session.login|ok|operator|operator|with a code")), "{audit:?}");
     assert!(audit.iter().any(|row| row.starts_with("session.login|failed|operator|operator|wrong code")), "{audit:?}");
@@ -116,21 +106,20 @@ async fn recovery_codes_are_single_use_and_renewal_invalidates_old_ones() {
     assert_eq!(
         finish_login(&browser, &recovery[0].to_uppercase().replace('-', "+")).await,
         StatusCode::OK,
-        "as it is typed"
+        "normalized"
     );
     let other = pending_login(&app, "operator", "code").await;
     assert_eq!(finish_login(&other, &recovery[0]).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
-    let state: Value = enrolled_browser.rpc("second_factor", json!({})).await.json().await.expect("json");
+    let state = enrolled_browser.rpc_json("second_factor", json!({})).await;
     assert_eq!((&state["recovery_codes"], &state["required"]), (&json!(9), &json!(false)));
-    let renewed =
-        recovery_codes(&enrolled_browser.rpc("renew_recovery_codes", json!({})).await.json().await.expect("json"));
+    let renewed = recovery_codes(&enrolled_browser.rpc_json("renew_recovery_codes", json!({})).await);
     assert_eq!(renewed.len(), 10);
-    assert_eq!(finish_login(&other, &recovery[1]).await, StatusCode::UNPROCESSABLE_ENTITY, "of the old ones");
+    assert_eq!(finish_login(&other, &recovery[1]).await, StatusCode::UNPROCESSABLE_ENTITY, "an old recovery code");
     assert_eq!(finish_login(&other, &renewed[1]).await, StatusCode::OK);
     app.clock.advance(STEP_MILLIS);
     let totp_login = pending_login(&app, "operator", "code").await;
-    assert_eq!(finish_login(&totp_login, &totp_code(&app, &key, 0)).await, StatusCode::OK, "codes by time go on");
-    assert_eq!(enrolled_browser.rpc("remove_second_factor", json!({})).await.status(), StatusCode::OK);
+    assert_eq!(enter_code(&totp_login, &key, 0).await, StatusCode::OK, "TOTP still works");
+    assert_eq!(enrolled_browser.call("remove_second_factor", json!({})).await, StatusCode::OK);
     app.logged_in("operator").await;
 }
 
@@ -143,11 +132,11 @@ async fn code_guessing_is_throttled_even_after_a_new_password_login() {
     for _ in 0..5 {
         assert_eq!(finish_login(&browser, "000000").await, StatusCode::UNPROCESSABLE_ENTITY);
     }
-    assert_eq!(finish_login(&browser, &totp_code(&app, &key, 0)).await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(enter_code(&browser, &key, 0).await, StatusCode::TOO_MANY_REQUESTS);
     let second_login = pending_login(&app, "operator", "code").await;
-    assert_eq!(finish_login(&second_login, &totp_code(&app, &key, 0)).await, StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(enter_code(&second_login, &key, 0).await, StatusCode::TOO_MANY_REQUESTS);
     app.clock.advance(1000);
-    assert_eq!(finish_login(&second_login, &totp_code(&app, &key, 0)).await, StatusCode::OK);
+    assert_eq!(enter_code(&second_login, &key, 0).await, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,19 +145,15 @@ async fn pending_login_ends_on_timeout_revocation_or_a_disabled_account() {
     let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
     let late = pending_login(&app, "operator", "code").await;
     app.clock.advance(10 * 60 * 1000);
-    assert_eq!(finish_login(&late, &totp_code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED, "too late");
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    assert_eq!(enter_code(&late, &key, 0).await, StatusCode::UNAUTHORIZED, "timed out");
+    let permit = app.manage_users().await;
     let user = app.user_id("operator").await;
     let revoked = pending_login(&app, "operator", "code").await;
     app.console.auth.end_sessions(&permit, &user).await.expect("ended");
-    assert_eq!(
-        finish_login(&revoked, &totp_code(&app, &key, 0)).await,
-        StatusCode::UNAUTHORIZED,
-        "its sessions were ended"
-    );
+    assert_eq!(enter_code(&revoked, &key, 0).await, StatusCode::UNAUTHORIZED);
     let disabled = pending_login(&app, "operator", "code").await;
     app.console.auth.set_disabled(&permit, &user, true).await.expect("disabled");
-    assert_eq!(finish_login(&disabled, &totp_code(&app, &key, 0)).await, StatusCode::UNAUTHORIZED);
+    assert_eq!(enter_code(&disabled, &key, 0).await, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,17 +161,15 @@ async fn each_login_step_rotates_the_session_id() {
     let app = App::with_users().await;
     let (key, _, _enrolled_browser) = enrol(&app, "operator").await;
     app.clock.advance(STEP_MILLIS);
-    let cookie = |response: &reqwest::Response| {
-        response.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("a pair").to_owned()
-    };
+
     let browser = app.browser();
-    let pending_cookie = cookie(&browser.log_in("operator", PASSWORD).await);
+    let pending_cookie = cookie_pair(&browser.log_in("operator", PASSWORD).await);
     let finished = browser.form("finish_login", &[("code", &totp_code(&app, &key, 0)), ("next", "/")]).await;
     assert_eq!(finished.status(), StatusCode::OK);
-    assert_ne!(pending_cookie, cookie(&finished));
+    assert_ne!(pending_cookie, cookie_pair(&finished));
     let request = app.browser().client.post(app.url("/rpc/session")).json(&json!({})).header("cookie", pending_cookie);
-    let session: Value = request.send().await.expect("answer").json().await.expect("json");
-    assert_eq!(session, Value::Null, "whoever has the cookie of the first step has nothing");
+    let session: Value = request.send().await.expect("response").json().await.expect("json");
+    assert_eq!(session, Value::Null);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,32 +180,28 @@ async fn required_second_factor_must_be_enrolled_at_the_next_login() {
     app.logged_in("operator").await;
     pending_login(&app, "admin", "enrol").await;
     require_second_factor(&app, TwoFactorRequirement::Everyone).await;
-    assert!(existing_session.user_name().await.is_some(), "whoever is logged in stays so");
+    assert!(existing_session.user_name().await.is_some());
     let browser = pending_login(&app, "operator", "enrol").await;
     assert_eq!(browser.page("/login/enrol").await.status(), StatusCode::OK);
-    assert_eq!(browser.rpc("hosts", json!({})).await.status(), StatusCode::UNAUTHORIZED);
-    assert_eq!(finish_login(&browser, "000000").await, StatusCode::UNAUTHORIZED, "there is nothing to show yet");
+    assert_eq!(browser.call("hosts", json!({})).await, StatusCode::UNAUTHORIZED);
+    assert_eq!(finish_login(&browser, "000000").await, StatusCode::UNAUTHORIZED, "not enrolled yet");
     let early = browser.rpc("finish_enrolment", json!({"code": "000000"})).await;
-    assert_eq!(early.status(), StatusCode::CONFLICT, "it was not begun");
-    let enrollment: Value = browser.rpc("begin_enrolment", json!({})).await.json().await.expect("json");
-    let key = enrollment["key"].as_str().expect("a key");
-    let page = browser.page("/login/enrol").await.text().await.expect("html");
-    assert!(!page.contains(key) && !page.contains(&key.replace(' ', "")), "no page's source holds a key");
-    let wrong = browser.rpc("finish_enrolment", json!({"code": "000000"})).await;
-    assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(early.status(), StatusCode::CONFLICT, "enrollment has not started");
+    let enrollment = browser.rpc_json("begin_enrolment", json!({})).await;
+    let key = enrollment["key"].expect_str();
+    let page = browser.html("/login/enrol").await;
+    assert!(!page.contains(key) && !page.contains(&key.replace(' ', "")), "the HTML leaks the key");
+    assert_eq!(browser.call("finish_enrolment", json!({"code": "000000"})).await, StatusCode::UNPROCESSABLE_ENTITY);
     let finished = browser.rpc("finish_enrolment", json!({"code": totp_code(&app, key, 0)})).await;
     assert_eq!(finished.status(), StatusCode::OK);
     assert_eq!(recovery_codes(&finished.json().await.expect("json")).len(), 10);
     assert_eq!(browser.user_name().await.as_deref(), Some("operator"));
-    assert_eq!(
-        browser.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(),
-        StatusCode::UNPROCESSABLE_ENTITY
-    );
+    assert_eq!(browser.call("reauthenticate", json!({"password": PASSWORD})).await, StatusCode::UNPROCESSABLE_ENTITY);
     app.clock.advance(STEP_MILLIS);
     let credentials = json!({"password": PASSWORD, "code": totp_code(&app, key, 0)});
-    assert_eq!(browser.rpc("reauthenticate", credentials.clone()).await.status(), StatusCode::OK);
-    assert_eq!(browser.rpc("reauthenticate", credentials).await.status(), StatusCode::UNPROCESSABLE_ENTITY, "replayed");
-    assert_eq!(browser.rpc("remove_second_factor", json!({})).await.status(), StatusCode::CONFLICT, "it is asked for");
+    assert_eq!(browser.call("reauthenticate", credentials.clone()).await, StatusCode::OK);
+    assert_eq!(browser.call("reauthenticate", credentials).await, StatusCode::UNPROCESSABLE_ENTITY, "replayed");
+    assert_eq!(browser.call("remove_second_factor", json!({})).await, StatusCode::CONFLICT, "the policy requires it");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -233,34 +212,30 @@ async fn admin_can_reset_a_second_factor_but_an_invitation_cannot_bypass_it() {
     let admin = app.logged_in("admin").await;
     let user = app.user_id("operator").await;
     let reset = async || admin.rpc("reset_password", json!({"user": user})).await;
-    assert_eq!(
-        reset().await.status(),
-        StatusCode::FORBIDDEN,
-        "whoever has the link is that user: the own password first"
-    );
-    assert!(enrolled_browser.user_name().await.is_some(), "nothing happened");
-    assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
+    assert_eq!(reset().await.status(), StatusCode::FORBIDDEN, "needs re-authentication");
+    assert!(enrolled_browser.user_name().await.is_some());
+    admin.reauthenticate().await;
     let link: Value = reset().await.json().await.expect("json");
     app.clock.advance(5 * 60 * 1000);
-    let fields = [("code", link["code"].as_str().expect("a code")), ("password", "river glass mint oak")];
+    let fields = [("code", link["code"].expect_str()), ("password", "river glass mint oak")];
     let browser = app.browser();
     let step: Value = browser.form("invite", &fields).await.json().await.expect("json");
-    assert_eq!((step, browser.user_name().await), (json!("code"), None), "the second factor is asked for all the same");
-    assert_eq!(finish_login(&browser, &totp_code(&app, &key, 0)).await, StatusCode::OK);
+    assert_eq!((step, browser.user_name().await), (json!("code"), None), "the code is still required");
+    assert_eq!(enter_code(&browser, &key, 0).await, StatusCode::OK);
     assert!(enrolled_browser.user_name().await.is_none());
-    let users: Value = admin.rpc("users", json!({})).await.json().await.expect("json");
+    let users = admin.rpc_json("users", json!({})).await;
     let has_second_factor = |users: &Value| {
         let users = users["users"].as_array().expect("users").clone();
-        users.iter().find(|row| row["name"] == "operator").expect("a row")["second_factor"].clone()
+        users.iter().find(|row| row["name"] == "operator").expect("row")["second_factor"].clone()
     };
     assert_eq!(has_second_factor(&users), true);
-    let reset = async |target: &_| admin.rpc("reset_second_factor", json!({"user": target})).await.status();
-    assert_eq!(reset(&user).await, StatusCode::FORBIDDEN, "the own password comes first");
-    assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
-    assert_eq!(reset(&app.user_id("admin").await).await, StatusCode::CONFLICT, "not the own one");
+    let reset = async |target: &_| admin.call("reset_second_factor", json!({"user": target})).await;
+    assert_eq!(reset(&user).await, StatusCode::FORBIDDEN, "needs re-authentication");
+    admin.reauthenticate().await;
+    assert_eq!(reset(&app.user_id("admin").await).await, StatusCode::CONFLICT, "the admin's own factor");
     assert_eq!(reset(&user).await, StatusCode::OK);
-    assert!(browser.user_name().await.is_none(), "its sessions end");
-    assert_eq!(reset(&user).await, StatusCode::CONFLICT, "there is none any more");
+    assert!(browser.user_name().await.is_none());
+    assert_eq!(reset(&user).await, StatusCode::CONFLICT, "already reset");
     let password_only = app.browser();
     let step: Value = password_only.log_in("operator", "river glass mint oak").await.json().await.expect("json");
     assert_eq!((step, password_only.user_name().await.as_deref()), (json!("done"), Some("operator")));
@@ -275,7 +250,7 @@ async fn token_works_without_a_code_but_cannot_change_the_second_factor() {
     let app = App::with_users().await;
     let (_, _, _enrolled_browser) = enrol(&app, "admin").await;
     let token = app.token(Role::Admin, true).await;
-    let actor = app.console.auth.actor_for_token(&token, "").await.expect("read").expect("an actor");
+    let actor = app.console.auth.actor_for_token(&token, "").await.expect("read").expect("actor");
     assert!(app.console.auth.enrol_own_second_factor(&actor).await.is_err());
     assert!(app.console.auth.renew_recovery_codes(&actor).await.is_err());
     assert!(app.console.auth.remove_own_second_factor(&actor).await.is_err());
@@ -288,22 +263,18 @@ async fn password_change_needs_a_code_and_does_not_bypass_the_policy() {
     app.clock.advance(STEP_MILLIS);
     let new_password = "river glass mint oak";
     let without_code = browser.rpc("change_password", json!({"current": PASSWORD, "new": new_password})).await;
-    assert_eq!(
-        without_code.status(),
-        StatusCode::UNPROCESSABLE_ENTITY,
-        "a stolen session and the password are not enough"
-    );
+    assert_eq!(without_code.status(), StatusCode::UNPROCESSABLE_ENTITY, "a code is required");
     let wrong =
         browser.rpc("change_password", json!({"current": PASSWORD, "new": new_password, "code": "000000"})).await;
     assert_eq!(wrong.status(), StatusCode::UNPROCESSABLE_ENTITY);
     let body = json!({"current": PASSWORD, "new": new_password, "code": totp_code(&app, &key, 0)});
-    let step: Value = browser.rpc("change_password", body).await.json().await.expect("json");
+    let step = browser.rpc_json("change_password", body).await;
     assert_eq!((step, browser.user_name().await.as_deref()), (json!("done"), Some("operator")));
 
     let viewer = app.logged_in("viewer").await;
     require_second_factor(&app, TwoFactorRequirement::Everyone).await;
     let body = json!({"current": PASSWORD, "new": new_password});
-    let step: Value = viewer.rpc("change_password", body).await.json().await.expect("json");
+    let step = viewer.rpc_json("change_password", body).await;
     assert_eq!((step, viewer.user_name().await), (json!("enrol"), None));
 }
 
@@ -326,10 +297,7 @@ async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
     }
     let (operator, second, disabled_admin) =
         (app.user_id("operator").await, app.user_id("second").await, app.user_id("gone").await);
-    assert_eq!(
-        admin.rpc("set_disabled", json!({"user": disabled_admin, "disabled": true})).await.status(),
-        StatusCode::OK
-    );
+    assert_eq!(admin.call("set_disabled", json!({"user": disabled_admin, "disabled": true})).await, StatusCode::OK);
     let calls = [
         ("invite_user", json!({"name": "nora", "role": "admin"})),
         ("set_role", json!({"user": operator, "role": "admin"})),
@@ -342,10 +310,10 @@ async fn granting_admin_or_changing_the_policy_needs_reauthentication() {
         assert_eq!(response.status(), StatusCode::FORBIDDEN, "{name}");
         assert!(response.text().await.expect("text").contains("reauthenticate"), "{name}");
     }
-    assert_eq!(admin.rpc("invite_user", json!({"name": "otto", "role": "viewer"})).await.status(), StatusCode::OK);
-    assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
+    assert_eq!(admin.call("invite_user", json!({"name": "otto", "role": "viewer"})).await, StatusCode::OK);
+    admin.reauthenticate().await;
     for (name, body) in calls {
-        assert_eq!(admin.rpc(name, body).await.status(), StatusCode::OK, "{name}");
+        assert_eq!(admin.call(name, body).await, StatusCode::OK, "{name}");
     }
     let audit = app.audit_log().await;
     for (action, object) in

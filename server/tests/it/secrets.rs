@@ -1,13 +1,13 @@
 //! Secrets never leak: marker secrets are entered wherever possible, and then searched for in every output.
 
-use crate::support::{App, PASSWORD};
+use crate::support::{App, PASSWORD, assert_contains_all, collect_stream};
 use quorate_domain::Role;
 use quorate_domain::auth::tokens::CreateToken;
-use reqwest::{Client, Method, Response, StatusCode};
+use quorate_testkit::json::ValueExt;
+use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use std::io;
 use std::sync::{Arc, Mutex};
-use tokio::task::JoinHandle;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// Captures everything that this process logs, at trace level.
@@ -37,18 +37,6 @@ fn contains_text(haystack: &[u8], needle: &str) -> bool {
     haystack.windows(needle.len()).any(|window| window == needle.as_bytes())
 }
 
-/// Reads an event stream in the background until it ends.
-fn collect_stream(mut stream: Response) -> JoinHandle<String> {
-    assert_eq!(stream.status(), StatusCode::OK);
-    tokio::spawn(async move {
-        let mut received = Vec::new();
-        while let Ok(Some(chunk)) = stream.chunk().await {
-            received.extend_from_slice(&chunk);
-        }
-        String::from_utf8_lossy(&received).into_owned()
-    })
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_never_leak() {
     let logged = CapturedLog::default();
@@ -67,8 +55,7 @@ async fn secrets_never_leak() {
     let session = admin.log_in("anna", PASSWORD).await;
     let cookie = session.headers()["set-cookie"].to_str().expect("text").to_owned();
     let cookie = cookie.split(';').next().and_then(|pair| pair.split_once('=')).expect("pair").1.to_owned();
-    let event_stream = admin.get("/events").header("accept", "text/event-stream").send().await.expect("events");
-    let event_stream = collect_stream(event_stream);
+    let event_stream = collect_stream(admin.events().await);
     let hosts = json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "h", "elevation": "sudo_password"}], "sudo_password": markers[1], "lines": {"known_hosts": ""}});
     let added = admin.rpc("add_hosts", hosts).await;
     assert!(added.status().is_success(), "{}", added.text().await.expect("text"));
@@ -94,7 +81,7 @@ async fn secrets_never_leak() {
         responses.push(read.text().await.expect(path));
     }
     let list: Value = serde_json::from_str(&responses[0]).expect("hosts");
-    let id = list[0]["id"].as_str().expect("id").to_owned();
+    let id = list[0]["id"].expect_str().to_owned();
     for (method, path, body) in [
         (Method::PUT, format!("hosts/{id}/sudo-password"), json!({"password": markers[1]})),
         (Method::PUT, format!("hosts/{id}/sudo-password"), json!({"password": [markers[1]]})),
@@ -103,24 +90,21 @@ async fn secrets_never_leak() {
         (Method::GET, format!("hosts/{id}"), Value::Null),
     ] {
         let request = client.request(method, app.url(&format!("/api/v1/{path}"))).bearer_auth(&token).json(&body);
-        responses.push(request.send().await.expect("answer").text().await.expect("text"));
+        responses.push(request.send().await.expect("response").text().await.expect("text"));
     }
     for page in ["/", "/hosts", "/audit", "/settings", "/settings/users", "/settings/tokens", "/settings/ssh-key"] {
-        responses.push(admin.page(page).await.text().await.expect(page));
+        responses.push(admin.html(page).await);
     }
     admin.rpc("change_password", change).await;
-    responses.push(app.browser().page("/login").await.text().await.expect("login"));
+    responses.push(app.browser().html("/login").await);
     markers.extend([token.as_str(), cookie.as_str()]);
     app.stop.cancel();
     let event_stream = event_stream.await.expect("the stream was read");
-    assert!(
-        event_stream.contains("event: hello") && event_stream.contains("event: host_changed"),
-        "the stream was caught: {event_stream}"
-    );
+    assert_contains_all(&event_stream, &["event: hello", "event: host_changed"]);
     responses.push(event_stream);
 
     let logs = logged.0.lock().expect("lock").clone();
-    assert!(!logs.is_empty(), "the log was caught");
+    assert!(!logs.is_empty(), "the log is empty");
     let mut files = Vec::new();
     for entry in std::fs::read_dir(app.data_dir()).expect("directory") {
         let path = entry.expect("entry").path();
@@ -128,14 +112,14 @@ async fn secrets_never_leak() {
             files.push((path.display().to_string(), std::fs::read(&path).expect("file")));
         }
     }
-    assert!(files.iter().any(|(_, bytes)| bytes.starts_with(b"SQLite format 3")), "the database was looked at");
+    assert!(files.iter().any(|(_, bytes)| bytes.starts_with(b"SQLite format 3")), "the database was not read");
     for marker in markers {
         assert!(!contains_text(&logs, marker), "{marker} is in the log");
         for (name, bytes) in &files {
             assert!(!contains_text(bytes, marker), "{marker} is in {name}");
         }
         for response in &responses {
-            assert!(!response.contains(marker), "{marker} is in an answer: {response}");
+            assert!(!response.contains(marker), "{marker} is in a response: {response}");
         }
     }
     for (name, bytes) in &files {

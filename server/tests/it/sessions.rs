@@ -6,12 +6,13 @@ use quorate_core::permit::{Permit, act};
 use quorate_core::{Console, CoreError};
 use quorate_domain::auth::users::UserState;
 use quorate_domain::{Role, Scope, UserId};
+use quorate_testkit::json::ValueExt;
 use reqwest::{Client, Method, StatusCode};
 use secrecy::SecretString;
 use serde_json::{Value, json};
 
 async fn own_sessions(browser: &crate::support::Browser<'_>) -> Vec<Value> {
-    let sessions: Value = browser.rpc("own_sessions", json!({})).await.json().await.expect("json");
+    let sessions = browser.rpc_json("own_sessions", json!({})).await;
     sessions.as_array().expect("rows").clone()
 }
 
@@ -27,50 +28,36 @@ async fn users_list_and_end_their_own_sessions() {
     let current: Vec<&Value> = rows.iter().filter(|row| row["this"] == true).collect();
     assert_eq!(current.len(), 1);
     let second_id =
-        own_sessions(&second).await.into_iter().find(|row| row["this"] == true).expect("its own")["id"].clone();
-    assert_eq!(other_user.rpc("end_own_session", json!({"id": second_id})).await.status(), StatusCode::NOT_FOUND);
+        own_sessions(&second).await.into_iter().find(|row| row["this"] == true).expect("current session")["id"].clone();
+    assert_eq!(other_user.call("end_own_session", json!({"id": second_id})).await, StatusCode::NOT_FOUND);
     assert!(second.user_name().await.is_some());
-    assert_eq!(first.rpc("end_own_session", json!({"id": second_id})).await.status(), StatusCode::OK);
+    assert_eq!(first.call("end_own_session", json!({"id": second_id})).await, StatusCode::OK);
     assert!(second.user_name().await.is_none() && third.user_name().await.is_some());
-    assert_eq!(first.rpc("end_own_session", json!({"id": null})).await.status(), StatusCode::OK);
-    assert!(
-        third.user_name().await.is_none()
-            && first.user_name().await.is_some()
-            && other_user.user_name().await.is_some()
-    );
+    assert_eq!(first.call("end_own_session", json!({"id": null})).await, StatusCode::OK);
+    assert!(third.user_name().await.is_none());
+    assert!(first.user_name().await.is_some() && other_user.user_name().await.is_some());
     let text = serde_json::to_string(&rows).expect("text");
     let cookie = app.browser().log_in("operator", PASSWORD).await;
     let cookie = cookie.headers()["set-cookie"].to_str().expect("text").to_owned();
-    let id = cookie.split(['=', ';']).nth(1).expect("an id");
-    assert!(!text.contains(id), "what a list says is no cookie");
+    let id = cookie.split(['=', ';']).nth(1).expect("id");
+    assert!(!text.contains(id), "the list leaks a session ID");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admin_lists_and_ends_the_sessions_of_all_users() {
-    let app = App::with_users().await;
+    let (app, api) = App::with_api().await;
     let (operator, viewer) = (app.logged_in("operator").await, app.logged_in("viewer").await);
-    let token = app.token(Role::Admin, false).await;
-    let call = async |method: Method, path: &str| {
-        Client::new()
-            .request(method, app.url(&format!("/api/v1{path}")))
-            .bearer_auth(&token)
-            .send()
-            .await
-            .expect("answer")
-    };
-    let sessions: Value = call(Method::GET, "/sessions").await.json().await.expect("json");
+    let delete = async |path: &str| api.call(Method::DELETE, path, Value::Null).await.0;
+    let sessions = api.get("/sessions").await;
     assert_eq!(sessions.as_array().expect("rows").len(), 2, "{sessions}");
     let user = app.user_id("operator").await;
-    let rows: Value = call(Method::GET, &format!("/users/{user}/sessions")).await.json().await.expect("json");
-    let id = rows[0]["id"].as_str().expect("an id");
+    let rows = api.get(&format!("/users/{user}/sessions")).await;
+    let id = rows[0]["id"].expect_str();
     let other_user = app.user_id("viewer").await;
-    assert_eq!(
-        call(Method::DELETE, &format!("/users/{other_user}/sessions/{id}")).await.status(),
-        StatusCode::NOT_FOUND
-    );
-    assert_eq!(call(Method::DELETE, &format!("/users/{user}/sessions/{id}")).await.status(), StatusCode::NO_CONTENT);
+    assert_eq!(delete(&format!("/users/{other_user}/sessions/{id}")).await, StatusCode::NOT_FOUND);
+    assert_eq!(delete(&format!("/users/{user}/sessions/{id}")).await, StatusCode::NO_CONTENT);
     assert!(operator.user_name().await.is_none() && viewer.user_name().await.is_some());
-    assert_eq!(call(Method::DELETE, &format!("/users/{other_user}/sessions")).await.status(), StatusCode::NO_CONTENT);
+    assert_eq!(delete(&format!("/users/{other_user}/sessions")).await, StatusCode::NO_CONTENT);
     assert!(viewer.user_name().await.is_none());
     let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("session.end|ok|token:admin (admin)|operator|")), "{audit:?}");
@@ -81,19 +68,19 @@ async fn admin_lists_and_ends_the_sessions_of_all_users() {
 async fn users_page_shows_active_sessions_to_an_admin() {
     let app = App::with_users().await;
     let (admin, operator) = (app.logged_in("admin").await, app.logged_in("operator").await);
-    let html = admin.page("/settings/users").await.text().await.expect("html");
+    let html = admin.html("/settings/users").await;
     assert!(html.contains("Active sessions") && html.contains("All sessions"));
-    let page: Value = admin.rpc("users", json!({})).await.json().await.expect("json");
+    let page = admin.rpc_json("users", json!({})).await;
     let session_of = |name: &str| {
-        let sessions = page["sessions"].as_array().expect("sessions").iter();
+        let sessions = page["sessions"].items();
         let matching: Vec<Value> = sessions.filter(|row| row["name"] == name).cloned().collect();
         assert_eq!(matching.len(), 1, "{page}");
         matching[0].clone()
     };
     assert_eq!((&session_of("admin")["this"], &session_of("operator")["this"]), (&json!(true), &json!(false)));
     let end = json!({"user": session_of("operator")["user"], "id": session_of("operator")["id"]});
-    assert_eq!(operator.rpc("end_session", end.clone()).await.status(), StatusCode::FORBIDDEN);
-    assert_eq!(admin.rpc("end_session", end).await.status(), StatusCode::OK);
+    assert_eq!(operator.call("end_session", end.clone()).await, StatusCode::FORBIDDEN);
+    assert_eq!(admin.call("end_session", end).await, StatusCode::OK);
     assert!(operator.user_name().await.is_none() && admin.user_name().await.is_some());
 }
 
@@ -102,29 +89,27 @@ async fn invitation_is_renewed_or_withdrawn_and_a_deleted_user_loses_access() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
     let invite = async || -> String {
-        let code: Value =
-            admin.rpc("invite_user", json!({"name": "nora", "role": "viewer"})).await.json().await.expect("json");
-        code["code"].as_str().expect("a code").to_owned()
+        let code = admin.rpc_json("invite_user", json!({"name": "nora", "role": "viewer"})).await;
+        code["code"].expect_str().to_owned()
     };
     let first = invite().await;
     let nora = app.user_id("nora").await;
-    assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
-    let second: Value = admin.rpc("reset_password", json!({"user": nora})).await.json().await.expect("json");
+    admin.reauthenticate().await;
+    let second = admin.rpc_json("reset_password", json!({"user": nora})).await;
     let redeem = async |code: &str| {
         app.browser().form("invite", &[("code", code), ("password", "river glass mint oak")]).await.status()
     };
-    assert_eq!(redeem(&first).await, StatusCode::UNPROCESSABLE_ENTITY, "the renewed one counts");
-    assert_eq!(admin.rpc("delete_user", json!({"user": nora})).await.status(), StatusCode::OK);
-    assert_eq!(redeem(second["code"].as_str().expect("a code")).await, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(redeem(&first).await, StatusCode::UNPROCESSABLE_ENTITY, "superseded code");
+    assert_eq!(admin.call("delete_user", json!({"user": nora})).await, StatusCode::OK);
+    assert_eq!(redeem(second["code"].expect_str()).await, StatusCode::UNPROCESSABLE_ENTITY);
     let operator = app.logged_in("operator").await;
     let token = app.token(Role::Operator, false).await;
     let user = app.user_id("operator").await;
-    assert_eq!(admin.rpc("delete_user", json!({"user": user})).await.status(), StatusCode::OK);
+    assert_eq!(admin.call("delete_user", json!({"user": user})).await, StatusCode::OK);
     assert!(operator.user_name().await.is_none());
-    let api = Client::new().get(app.url("/api/v1/hosts")).bearer_auth(token).send().await.expect("answer");
+    let api = Client::new().get(app.url("/api/v1/hosts")).bearer_auth(token).send().await.expect("response");
     assert_eq!(api.status(), StatusCode::UNAUTHORIZED);
-    let self_delete = admin.rpc("delete_user", json!({"user": app.user_id("admin").await})).await;
-    assert_eq!(self_delete.status(), StatusCode::CONFLICT);
+    assert_eq!(admin.call("delete_user", json!({"user": app.user_id("admin").await})).await, StatusCode::CONFLICT);
     let audit = app.audit_log().await;
     assert!(audit.iter().any(|row| row.starts_with("user.withdraw|ok|admin|nora")), "{audit:?}");
     assert!(audit.iter().any(|row| row.starts_with("user.delete|ok|admin|operator")), "{audit:?}");
@@ -159,14 +144,14 @@ async fn concurrent_removal_of_two_admins_leaves_one() {
         let app = App::start().await;
         app.add_user("anna", Role::Admin).await;
         app.add_user("otto", Role::Admin).await;
-        let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+        let permit = app.manage_users().await;
         let (anna, otto) = (app.user_id("anna").await, app.user_id("otto").await);
         let (first, second) = tokio::join!(
             remove_admin(&app.console, &permit, removal, &anna),
             remove_admin(&app.console, &permit, removal, &otto)
         );
         assert_eq!(usize::from(first.is_ok()) + usize::from(second.is_ok()), 1, "{removal:?}");
-        let error = first.err().or(second.err()).expect("one was refused");
+        let error = first.err().or(second.err()).expect("one error");
         assert!(error.to_string().contains("only admin"), "{error}");
         let view = app.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
         let users = app.console.auth.users(&view).await.expect("users");
@@ -184,7 +169,7 @@ async fn login_flood_throttles_only_its_address_and_only_temporarily() {
     let log_in = async |from: &str, name: &str, password: &str| {
         let request = Client::new().post(app.url("/rpc/login")).header("x-forwarded-for", from);
         let request = request.header("accept", "application/json");
-        request.json(&json!({"name": name, "password": password})).send().await.expect("answer").status()
+        request.json(&json!({"name": name, "password": password})).send().await.expect("response").status()
     };
     let mut throttled = 0;
     for n in 0..200 {
@@ -201,7 +186,7 @@ async fn login_flood_throttles_only_its_address_and_only_temporarily() {
         assert_eq!(log_in("198.51.100.7", name, PASSWORD).await, StatusCode::OK, "{name} from elsewhere");
     }
     app.clock.advance(15 * 60 * 1000);
-    assert_eq!(log_in("203.0.113.9", "admin", PASSWORD).await, StatusCode::OK, "no delay is longer");
+    assert_eq!(log_in("203.0.113.9", "admin", PASSWORD).await, StatusCode::OK, "the maximum delay has passed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -222,15 +207,11 @@ async fn login_flood_for_one_user_spares_other_users_and_known_browsers() {
         assert_eq!(app.browser().log_in(name, PASSWORD).await.status(), StatusCode::OK, "{name} from the same address");
     }
     let new_browser_login = async || app.browser().log_in("admin", PASSWORD).await.status();
-    assert_eq!(new_browser_login().await, StatusCode::TOO_MANY_REQUESTS, "a stranger with that name waits");
-    assert_eq!(
-        known_browser.log_in("admin", PASSWORD).await.status(),
-        StatusCode::OK,
-        "the browser that admin had before does not"
-    );
+    assert_eq!(new_browser_login().await, StatusCode::TOO_MANY_REQUESTS, "an unknown browser is throttled");
+    assert_eq!(known_browser.log_in("admin", PASSWORD).await.status(), StatusCode::OK, "known browser");
 
     // A user without a known browser can be unlocked from the console's machine.
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     app.console.auth.unlock_user(&permit, &app.user_id("admin").await).await.expect("unlocked");
     assert_eq!(app.browser().log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(new_browser_login().await, StatusCode::OK);
@@ -246,24 +227,20 @@ async fn known_browser_has_its_own_login_limit_for_its_own_user_only() {
         assert_eq!(known_browser.log_in("operator", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     }
     assert_eq!(known_browser.log_in("operator", PASSWORD).await.status(), StatusCode::TOO_MANY_REQUESTS);
-    assert_eq!(
-        app.browser().log_in("operator", PASSWORD).await.status(),
-        StatusCode::OK,
-        "elsewhere nothing was tried"
-    );
+    assert_eq!(app.browser().log_in("operator", PASSWORD).await.status(), StatusCode::OK, "another browser");
     for _ in 0..5 {
         assert_eq!(known_browser.log_in("admin", "wrong password 1").await.status(), StatusCode::UNAUTHORIZED);
     }
     assert_eq!(
         known_browser.log_in("admin", PASSWORD).await.status(),
         StatusCode::TOO_MANY_REQUESTS,
-        "it is a stranger to admin"
+        "unknown for admin"
     );
     // A forged cookie is ignored.
     let forged = format!("quorate-{}-known=eyJ1c2VyIjoidS1hIn0.AAAA", app.address.port());
     let body = json!({"name": "admin", "password": PASSWORD});
     let request = app.browser().client.post(app.url("/rpc/login")).header("cookie", forged).json(&body);
-    assert_eq!(request.send().await.expect("answer").status(), StatusCode::TOO_MANY_REQUESTS);
+    assert_eq!(request.send().await.expect("response").status(), StatusCode::TOO_MANY_REQUESTS);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,7 +253,7 @@ async fn password_change_invalidates_known_browsers() {
         assert_eq!(known_browser.log_in("operator", PASSWORD).await.status(), StatusCode::UNAUTHORIZED);
     }
     let new_browser_login = app.browser().log_in("operator", NEW_PASSWORD).await;
-    assert_eq!(new_browser_login.status(), StatusCode::TOO_MANY_REQUESTS, "they were counted as what they are");
+    assert_eq!(new_browser_login.status(), StatusCode::TOO_MANY_REQUESTS, "counted as an unknown browser");
 
     let (user, at) = (app.user_id("viewer").await, app.console.now());
     let is_known = async |payload: Value| {
@@ -284,10 +261,7 @@ async fn password_change_invalidates_known_browsers() {
         app.console.auth.known_browser(&text).await.expect("read").is_some()
     };
     assert!(is_known(json!({"user": user, "auth_epoch": 1, "id": "a", "at": at})).await);
-    assert!(
-        !is_known(json!({"user": user, "id": "a", "at": at})).await,
-        "as browsers kept it before there was an epoch in it"
-    );
+    assert!(!is_known(json!({"user": user, "id": "a", "at": at})).await, "legacy cookie without an epoch");
 }
 
 #[tokio::test(flavor = "multi_thread")]

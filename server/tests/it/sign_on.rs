@@ -1,12 +1,11 @@
 //! Single sign-on with a real OpenID Connect provider: who is admitted, with which role, and who is rejected.
 
-use crate::support::{App, Browser, PASSWORD};
-use quorate_core::actor::Actor;
+use crate::second_factor::require_second_factor;
+use crate::support::{App, Browser, PASSWORD, assert_contains_all, cookie_pair};
 use quorate_core::clock::{Clock, SystemClock};
-use quorate_core::permit::act;
 use quorate_domain::auth::oidc::{GroupRole, OidcSettings, PasswordLoginPolicy};
-use quorate_domain::auth::users::{LoginPolicy, TwoFactorRequirement};
-use quorate_domain::{Problem, Role, Scope};
+use quorate_domain::auth::users::TwoFactorRequirement;
+use quorate_domain::{Problem, Role};
 use quorate_store::DATABASE_FILE;
 use quorate_testkit::oidc_provider::{CLIENT_ID, CLIENT_SECRET, Provider, UserAgent};
 use reqwest::{Method, Response, StatusCode};
@@ -23,13 +22,22 @@ pub fn location(response: &Response) -> String {
 
 /// Returns the reason why the last single sign-on failed in this browser.
 pub async fn sign_on_error(browser: &Browser<'_>) -> String {
-    let offer: Value = browser.rpc("login_offer", json!({})).await.json().await.expect("json");
+    let offer = browser.rpc_json("login_offer", json!({})).await;
     let text = |key: &str| offer["refused"][key].as_str().unwrap_or_default().to_owned();
     format!("{} {}", text("title"), text("detail"))
 }
 
-pub async fn save_oidc_settings(app: &App, settings: OidcSettings, secret: &str) {
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+pub async fn assert_sign_on_error(browser: &Browser<'_>, expected: &str) {
+    let error = sign_on_error(browser).await;
+    assert!(error.contains(expected), "{expected}: {error}");
+}
+
+pub async fn save_oidc_settings(app: &App, settings: OidcSettings) {
+    save_oidc_secret(app, settings, CLIENT_SECRET).await;
+}
+
+async fn save_oidc_secret(app: &App, settings: OidcSettings, secret: &str) {
+    let permit = app.manage_users().await;
     app.console.auth.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
 }
 
@@ -53,7 +61,7 @@ pub async fn with_provider() -> (App, Provider) {
     app.clock.advance(SystemClock.now().0 - app.console.now().0);
     app.add_user("admin", Role::Admin).await;
     let provider = Provider::start(&app.url("/login/oidc/callback")).await;
-    save_oidc_settings(&app, oidc_settings(&provider.issuer), CLIENT_SECRET).await;
+    save_oidc_settings(&app, oidc_settings(&provider.issuer)).await;
     (app, provider)
 }
 
@@ -69,8 +77,8 @@ const REJECTED_URL: &str = "/login?refused=1&next=/hosts";
 /// Returns the number of session rows, including anonymous ones.
 async fn session_count(app: &App) -> i64 {
     let options = SqliteConnectOptions::new().filename(app.data_dir().join(DATABASE_FILE));
-    let mut conn = options.connect().await.expect("the file opens");
-    sqlx::query_scalar("SELECT COUNT(*) FROM sessions").fetch_one(&mut conn).await.expect("a number")
+    let mut conn = options.connect().await.expect("database");
+    sqlx::query_scalar("SELECT COUNT(*) FROM sessions").fetch_one(&mut conn).await.expect("number")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,39 +92,36 @@ async fn unfinished_sign_ons_store_nothing_and_block_nobody() {
         assert_eq!(location(&bogus_callback), "/login?refused=1&next=");
     }
     assert_eq!(session_count(&app).await, 0);
-    assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts", "from the same address");
+    assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
 
     // A login attempt is single-use, even if the browser keeps its cookie.
     let browser = app.browser();
     let redirect = browser.page("/login/oidc").await;
-    let attempt_cookie =
-        redirect.headers()["set-cookie"].to_str().expect("text").split(';').next().expect("pair").to_owned();
+    let attempt_cookie = cookie_pair(&redirect);
     let callback_url = UserAgent::default().log_in(&location(&redirect), "anna").await;
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/");
     let request =
         app.browser().client.get(&callback_url).header("cookie", attempt_cookie).header("sec-fetch-site", "cross-site");
-    assert_eq!(location(&request.send().await.expect("answer")), "/login?refused=1&next=/");
+    assert_eq!(location(&request.send().await.expect("response")), "/login?refused=1&next=/");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sign_on_creates_a_user_with_the_role_of_their_groups() {
     let (app, mut provider) = with_provider().await;
-    provider
-        .set_users(
-            json!({"anna": {"groups": ["ops", "people"], "sub": "7"}, "otto": {"groups": ["dba"], "idToken": true}}),
-        )
-        .await;
-    let page = app.browser().page("/login").await.text().await.expect("html");
-    assert!(page.contains("Log in with the house account") && page.contains("/login/oidc?next="), "without wasm");
+    let users =
+        json!({"anna": {"groups": ["ops", "people"], "sub": "7"}, "otto": {"groups": ["dba"], "idToken": true}});
+    provider.set_users(users).await;
+    let page = app.browser().html("/login").await;
+    assert!(page.contains("Log in with the house account") && page.contains("/login/oidc?next="));
 
     let browser = app.browser();
     let auth_url = location(&browser.page("/login/oidc?next=/hosts").await);
-    assert_eq!(session_count(&app).await, 0, "the browser keeps what is only begun");
+    assert_eq!(session_count(&app).await, 0, "a pending sign-on is stored only in the browser");
     for param in ["code_challenge_method=S256", "response_type=code", "nonce=", "state=", "scope=openid+profile+email"]
     {
         assert!(auth_url.contains(param), "{param} in {auth_url}");
     }
-    assert!(!auth_url.contains("prompt="), "somebody who is logged in there does not have to log in again");
+    assert!(!auth_url.contains("prompt="), "an existing provider session is reused");
     let callback_url = UserAgent::default().log_in(&auth_url, "anna").await;
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/hosts");
     assert_eq!(session_count(&app).await, 1);
@@ -124,15 +129,15 @@ async fn sign_on_creates_a_user_with_the_role_of_their_groups() {
     let anna = app.user("anna").await;
     assert_eq!((anna.role, anna.provider, anna.second_factor), (Role::Operator, true, false));
     let otto = app.browser();
-    assert_eq!(sign_on(&otto, "otto").await, "/hosts", "groups of the ID token count, too");
+    assert_eq!(sign_on(&otto, "otto").await, "/hosts", "groups from the ID token");
     assert_eq!(app.user("otto").await.role, Role::Admin);
 
     // The subject identifies the user. A name change at the provider is ignored.
     provider.set_users(json!({"anna": {"sub": "gone"}, "anne": {"groups": ["people"], "sub": "7"}})).await;
     assert_eq!(sign_on(&app.browser(), "anne").await, "/hosts");
     let anna = app.user("anna").await;
-    assert_eq!(anna.role, Role::Viewer, "the groups are other ones now");
-    assert!(browser.user_name().await.is_none(), "another role ends sessions");
+    assert_eq!(anna.role, Role::Viewer);
+    assert!(browser.user_name().await.is_none(), "a role change ends sessions");
     let audit = app.audit_log().await;
     for row in [
         format!("user.add|ok|anna|anna|as operator, by single sign-on with {}", provider.issuer),
@@ -155,21 +160,13 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
     // A local admin has the same name. Signing on must not take over that account.
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "admin").await, REJECTED_URL);
-    assert!(
-        sign_on_error(&browser).await.contains("user named admin already exists"),
-        "{}",
-        sign_on_error(&browser).await
-    );
+    assert_sign_on_error(&browser, "user named admin already exists").await;
     assert!(browser.user_name().await.is_none() && !app.user("admin").await.provider);
-    let page = browser.page(REJECTED_URL).await.text().await.expect("html");
-    assert!(page.contains("user named admin already exists"), "the page says it without wasm");
+    let page = browser.html(REJECTED_URL).await;
+    assert!(page.contains("user named admin already exists"));
 
     assert_eq!(sign_on(&browser, "nora").await, REJECTED_URL);
-    assert!(
-        sign_on_error(&browser).await.contains("did not return the groups claim groups"),
-        "{}",
-        sign_on_error(&browser).await
-    );
+    assert_sign_on_error(&browser, "did not return the groups claim groups").await;
 
     // Without a mapped group, sign-on fails and existing sessions end.
     assert_eq!(first.user_name().await.as_deref(), Some("anna"));
@@ -179,22 +176,19 @@ async fn rejected_sign_on_shows_the_reason_and_is_audited() {
         provider.set_users(groups(user_groups)).await;
         assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
         let message = sign_on_error(&browser).await;
-        assert!(
-            message.contains("None of your groups has access to this console") && message.contains(expected),
-            "{message}"
-        );
+        assert_contains_all(&message, &["None of your groups has access to this console", expected]);
     }
-    assert!(first.user_name().await.is_none(), "and sessions end");
+    assert!(first.user_name().await.is_none());
 
     provider.set_users(groups(json!(["ops"]))).await;
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     let anna = app.user_id("anna").await;
     app.console.auth.set_disabled(&permit, &anna, true).await.expect("disabled");
     assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
-    assert!(sign_on_error(&browser).await.contains("disabled"), "{}", sign_on_error(&browser).await);
-    assert!(app.console.auth.reset_password(&permit, &anna).await.is_err(), "there is none to reset");
+    assert_sign_on_error(&browser, "disabled").await;
+    assert!(app.console.auth.reset_password(&permit, &anna).await.is_err(), "the user has no password");
     app.console.auth.set_disabled(&permit, &anna, false).await.expect("enabled");
-    assert_eq!(sign_on(&browser, "anna").await, "/hosts", "enabled is active: there is no invitation to redeem");
+    assert_eq!(sign_on(&browser, "anna").await, "/hosts", "enabling needs no invitation");
 
     // The user declines at the provider. The provider's own description is not shown.
     let auth_url = location(&app.browser().page("/login/oidc").await);
@@ -234,37 +228,24 @@ async fn callback_is_single_use_bound_to_its_browser_and_expires() {
     };
     assert_rejected(&app.browser(), &callback_url).await;
     assert_rejected(&browser, &callback_url.replace("state=", "state=x")).await;
-    assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/", "in its own browser it is good, once");
+    assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/", "valid once, in its own browser");
     assert_eq!(browser.form("logout", &[]).await.status(), StatusCode::OK);
     assert_rejected(&browser, &callback_url).await;
 
     let late = start_sign_on(&browser).await;
     app.clock.advance(10 * 60 * 1000);
-    assert_eq!(
-        location(&browser.cross_site_get(&late).await),
-        "/login?refused=1&next=/",
-        "it knows where it was to go on to"
-    );
+    assert_eq!(location(&browser.cross_site_get(&late).await), "/login?refused=1&next=/");
     assert!(sign_on_error(&browser).await.contains("has expired") && browser.user_name().await.is_none());
 
     // The client ID changes between the start and the callback.
     let callback_url = start_sign_on(&browser).await;
-    save_oidc_settings(
-        &app,
-        OidcSettings { client_id: "other".into(), ..oidc_settings(&provider.issuer) },
-        CLIENT_SECRET,
-    )
-    .await;
+    save_oidc_settings(&app, OidcSettings { client_id: "other".into(), ..oidc_settings(&provider.issuer) }).await;
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/login?refused=1&next=/");
-    save_oidc_settings(&app, OidcSettings { enabled: false, ..oidc_settings(&provider.issuer) }, CLIENT_SECRET).await;
+    save_oidc_settings(&app, OidcSettings { enabled: false, ..oidc_settings(&provider.issuer) }).await;
     assert_eq!(location(&browser.page("/login/oidc").await), "/login?refused=1&next=/");
-    assert!(
-        sign_on_error(&browser).await.contains("Single sign-on is not enabled"),
-        "{}",
-        sign_on_error(&browser).await
-    );
-    let page = app.browser().page("/login").await.text().await.expect("html");
-    assert!(!page.contains("house account"), "and no button");
+    assert_sign_on_error(&browser, "Single sign-on is not enabled").await;
+    let page = app.browser().html("/login").await;
+    assert!(!page.contains("house account"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -289,35 +270,26 @@ async fn unreachable_provider_and_wrong_client_secret_are_reported() {
         assert!(fields.iter().any(|error| error["field"] == field), "{field} in {}", response.1);
     };
     assert_field_error(test_settings(&good, Some("another secret")).await, "client_secret");
-    assert_field_error(
-        test_settings(&OidcSettings { client_id: "stranger".into(), ..good.clone() }, None).await,
-        "client_secret",
-    );
-    assert_field_error(
-        test_settings(&OidcSettings { issuer: format!("{}/", provider.issuer), ..good.clone() }, Some(CLIENT_SECRET))
-            .await,
-        "issuer",
-    );
+    let other_client = OidcSettings { client_id: "stranger".into(), ..good.clone() };
+    assert_field_error(test_settings(&other_client, None).await, "client_secret");
+    let trailing_slash = OidcSettings { issuer: format!("{}/", provider.issuer), ..good.clone() };
+    assert_field_error(test_settings(&trailing_slash, Some(CLIENT_SECRET)).await, "issuer");
     let other_issuer = OidcSettings { issuer: "https://login.example.net".into(), ..good.clone() };
     assert_field_error(test_settings(&other_issuer, None).await, "client_secret");
 
-    save_oidc_settings(&app, good.clone(), "another secret").await;
+    save_oidc_secret(&app, good.clone(), "another secret").await;
     let browser = app.browser();
     assert_eq!(sign_on(&browser, "anna").await, REJECTED_URL);
-    assert!(
-        sign_on_error(&browser).await.contains("rejected the client ID or client secret"),
-        "{}",
-        sign_on_error(&browser).await
-    );
-    save_oidc_settings(&app, good.clone(), CLIENT_SECRET).await;
+    assert_sign_on_error(&browser, "rejected the client ID or client secret").await;
+    save_oidc_settings(&app, good.clone()).await;
     let auth_url = location(&browser.page("/login/oidc?next=/hosts").await);
     let callback_url = UserAgent::default().log_in(&auth_url, "anna").await;
     provider.stop().await;
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), REJECTED_URL);
-    assert!(sign_on_error(&browser).await.contains("Cannot reach the provider"), "{}", sign_on_error(&browser).await);
+    assert_sign_on_error(&browser, "Cannot reach the provider").await;
     assert_eq!(location(&browser.page("/login/oidc?next=/hosts").await), REJECTED_URL);
     assert_field_error(test_settings(&good, None).await, "issuer");
-    assert_eq!(browser.log_in("admin", PASSWORD).await.status(), StatusCode::OK, "a password still opens");
+    assert_eq!(browser.log_in("admin", PASSWORD).await.status(), StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -325,12 +297,9 @@ async fn provider_groups_cannot_demote_the_last_admin_with_a_password() {
     let (app, mut provider) = with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["dba"]}})).await;
     assert_eq!(sign_on(&app.browser(), "anna").await, "/hosts");
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     let admin = app.user_id("admin").await;
-    assert!(
-        app.console.auth.set_disabled(&permit, &admin, true).await.is_err(),
-        "anna is one only while the provider is up"
-    );
+    assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_err(), "anna has no password");
     assert!(app.console.auth.set_role(&permit, &admin, Role::Viewer).await.is_err());
 
     // Once anna has a password, she counts as a password admin, and groups cannot demote the last such admin.
@@ -350,36 +319,23 @@ async fn provider_groups_cannot_demote_the_last_admin_with_a_password() {
 async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() {
     let (app, mut provider) = with_provider().await;
     app.add_user("local", Role::Operator).await;
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    app.console
-        .auth
-        .set_login_policy(&permit, LoginPolicy { second_factor: TwoFactorRequirement::Everyone })
-        .await
-        .expect("set");
+    let permit = app.manage_users().await;
+    require_second_factor(&app, TwoFactorRequirement::Everyone).await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.browser();
-    assert_eq!(sign_on(&browser, "anna").await, "/hosts", "the provider asks for a second factor if it wants one");
+    assert_eq!(sign_on(&browser, "anna").await, "/hosts", "the 2FA policy does not apply to SSO");
     assert_eq!(browser.user_name().await.as_deref(), Some("anna"));
     let step: Value = app.browser().log_in("local", PASSWORD).await.json().await.expect("json");
-    assert_eq!(step, "enrol", "a password does not come in so");
-    app.console
-        .auth
-        .set_login_policy(&permit, LoginPolicy { second_factor: TwoFactorRequirement::Nobody })
-        .await
-        .expect("set");
+    assert_eq!(step, "enrol", "the 2FA policy applies to passwords");
+    require_second_factor(&app, TwoFactorRequirement::Nobody).await;
 
     let code = app.console.auth.invite_user(&permit, "early", Role::Viewer).await.expect("invited").code;
-    save_oidc_settings(
-        &app,
-        OidcSettings { passwords: PasswordLoginPolicy::Admins, ..oidc_settings(&provider.issuer) },
-        CLIENT_SECRET,
-    )
-    .await;
-    let rejected = app.browser().log_in("local", PASSWORD).await;
-    assert_eq!(rejected.status(), StatusCode::FORBIDDEN);
+    let settings = OidcSettings { passwords: PasswordLoginPolicy::Admins, ..oidc_settings(&provider.issuer) };
+    save_oidc_settings(&app, settings).await;
+    assert_eq!(app.browser().log_in("local", PASSWORD).await.status(), StatusCode::FORBIDDEN);
 
     // An unusable invitation is not created. An older invitation explains what to do, and is not consumed.
-    let invited = app.console.auth.invite_user(&permit, "nora", Role::Viewer).await.err().expect("refused");
+    let invited = app.console.auth.invite_user(&permit, "nora", Role::Viewer).await.err().expect("an error");
     assert!(Problem::from(invited).message_for("role").is_some_and(|reason| reason.contains("single sign-on")));
     app.console.auth.invite_user(&permit, "olga", Role::Admin).await.expect("admins have passwords");
     let local = app.user_id("local").await;
@@ -391,14 +347,11 @@ async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() 
     assert!(reason.contains("single sign-on") && reason.contains("withdraw the invitation"), "{reason}");
     assert_eq!(app.browser().log_in("local", "not the password").await.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(app.browser().log_in("admin", PASSWORD).await.status(), StatusCode::OK);
-    save_oidc_settings(
-        &app,
-        OidcSettings { enabled: false, passwords: PasswordLoginPolicy::Admins, ..oidc_settings(&provider.issuer) },
-        CLIENT_SECRET,
-    )
-    .await;
-    assert_eq!(app.browser().log_in("local", PASSWORD).await.status(), StatusCode::OK, "without it nothing is closed");
-    assert_eq!(app.browser().form("invite", &fields).await.status(), StatusCode::OK, "the code is as good as it was");
+    let settings =
+        OidcSettings { enabled: false, passwords: PasswordLoginPolicy::Admins, ..oidc_settings(&provider.issuer) };
+    save_oidc_settings(&app, settings).await;
+    assert_eq!(app.browser().log_in("local", PASSWORD).await.status(), StatusCode::OK, "SSO is disabled");
+    assert_eq!(app.browser().form("invite", &fields).await.status(), StatusCode::OK, "the code was not consumed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -407,22 +360,22 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
     let admin = app.logged_in("admin").await;
     let oidc = oidc_settings("https://login.example.net");
     let body = json!({"settings": oidc, "client_secret": "sealed-at-once"});
-    assert_eq!(admin.rpc("set_single_sign_on", body.clone()).await.status(), StatusCode::FORBIDDEN);
-    assert_eq!(admin.rpc("reauthenticate", json!({"password": PASSWORD})).await.status(), StatusCode::OK);
+    assert_eq!(admin.call("set_single_sign_on", body.clone()).await, StatusCode::FORBIDDEN);
+    admin.reauthenticate().await;
     let admin_by_default = json!({"settings": {"default_role": "admin"}, "client_secret": null});
     let mut invalid = serde_json::to_value(&oidc).expect("json");
     invalid["default_role"] = admin_by_default["settings"]["default_role"].clone();
     let rejected = admin.rpc("set_single_sign_on", json!({"settings": invalid, "client_secret": null})).await;
-    assert_eq!(rejected.status(), StatusCode::UNPROCESSABLE_ENTITY, "nobody makes everybody an admin");
-    assert_eq!(admin.rpc("set_single_sign_on", body).await.status(), StatusCode::OK);
+    assert_eq!(rejected.status(), StatusCode::UNPROCESSABLE_ENTITY, "admin cannot be the default role");
+    assert_eq!(admin.call("set_single_sign_on", body).await, StatusCode::OK);
     let stored = admin.rpc("single_sign_on", json!({})).await.text().await.expect("text");
     assert!(stored.contains("\"has_secret\":true") && !stored.contains("sealed-at-once"), "{stored}");
     assert!(stored.contains(&app.url("/login/oidc/callback")), "{stored}");
-    let page = admin.page("/settings/single-sign-on").await.text().await.expect("html");
-    assert!(page.contains("etcd") && !page.contains("sealed-at-once"), "the page");
-    let wal = std::fs::read(app.data_dir().join(format!("{DATABASE_FILE}-wal"))).expect("the newest pages");
+    let page = admin.html("/settings/single-sign-on").await;
+    assert!(page.contains("etcd") && !page.contains("sealed-at-once"));
+    let wal = std::fs::read(app.data_dir().join(format!("{DATABASE_FILE}-wal"))).expect("WAL");
     let wal_contains = |needle: &[u8]| wal.windows(needle.len()).any(|window| window == needle);
-    assert!(wal_contains(b"settings.single_sign_on") && !wal_contains(b"sealed-at-once"), "in clear");
+    assert!(wal_contains(b"settings.single_sign_on") && !wal_contains(b"sealed-at-once"));
 
     // The stored secret is not reused for another issuer.
     let other_issuer = oidc_settings("https://evil.example.net");
@@ -431,8 +384,8 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
     assert_eq!(rejected["fields"][0]["field"], "client_secret", "{rejected}");
     let disabled = OidcSettings { enabled: false, ..oidc };
     let body = json!({"settings": disabled, "client_secret": ""});
-    assert_eq!(admin.rpc("set_single_sign_on", body).await.status(), StatusCode::OK);
-    let stored: Value = admin.rpc("single_sign_on", json!({})).await.json().await.expect("json");
+    assert_eq!(admin.call("set_single_sign_on", body).await, StatusCode::OK);
+    let stored = admin.rpc_json("single_sign_on", json!({})).await;
     assert_eq!((&stored["has_secret"], &stored["settings"]["enabled"]), (&json!(false), &json!(false)));
     let audit = app.audit_log().await;
     let row = |needle: &str| {
@@ -441,7 +394,7 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
     assert!(row("client ID quorate, client secret") && row("|off"), "{audit:#?}");
     for role in ["operator", "viewer"] {
         let browser = app.logged_in(role).await;
-        assert_eq!(browser.rpc("single_sign_on", json!({})).await.status(), StatusCode::FORBIDDEN, "{role}");
+        assert_eq!(browser.call("single_sign_on", json!({})).await, StatusCode::FORBIDDEN, "{role}");
     }
 }
 
@@ -450,7 +403,7 @@ async fn sign_on_from_an_alias_redirects_to_the_callback_host_first() {
     let (app, provider) = with_provider().await;
     let port = app.address.port();
     let request = app.browser().get("/login/oidc?next=/hosts").header("host", format!("localhost:{port}"));
-    let target = location(&request.send().await.expect("an answer"));
+    let target = location(&request.send().await.expect("response"));
     assert_eq!(target, app.url("/login/oidc?moved=true&next=/hosts"));
     let target = location(&app.browser().page("/login/oidc?moved=true&next=//evil.example").await);
     assert!(target.starts_with(&provider.issuer), "{target}");

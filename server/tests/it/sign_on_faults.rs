@@ -1,9 +1,9 @@
 //! A fake OpenID Connect provider that misbehaves in ways that a real provider cannot be made to. No such response may
-//! log
-//! anyone in.
+//! log anyone in.
 
 use crate::second_factor::totp_code;
-use crate::sign_on::{location, oidc_settings, save_oidc_settings, sign_on_error};
+use crate::sign_on::{assert_sign_on_error, location, oidc_settings, save_oidc_settings, sign_on_error};
+use crate::sign_on_reauthentication::start_reauthentication;
 use crate::support::{App, Browser};
 use axum::extract::State;
 use axum::http::{StatusCode as Status, header};
@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, Mac};
 use quorate_domain::Role;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::oidc_provider::{CLIENT_ID, CLIENT_SECRET};
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey};
 use reqwest::{Method, StatusCode};
@@ -65,7 +66,7 @@ impl FakeProvider {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let address = listener.local_addr().expect("address");
-        let key = Arc::new(KeyPair::generate_for(&PKCS_ED25519).expect("a key"));
+        let key = Arc::new(KeyPair::generate_for(&PKCS_ED25519).expect("key"));
         let behavior = ProviderBehavior {
             discovery: Discovery::Valid,
             signing: Signing::Valid,
@@ -103,10 +104,10 @@ impl FakeProvider {
         let signature = match signing {
             Signing::Valid => self.key.sign(text.as_bytes()).expect("signed"),
             Signing::WrongKey => {
-                KeyPair::generate_for(&PKCS_ED25519).expect("a key").sign(text.as_bytes()).expect("signed")
+                KeyPair::generate_for(&PKCS_ED25519).expect("key").sign(text.as_bytes()).expect("signed")
             }
             Signing::ClientSecret => {
-                let mut mac = Hmac::<Sha256>::new_from_slice(CLIENT_SECRET.as_bytes()).expect("a key");
+                let mut mac = Hmac::<Sha256>::new_from_slice(CLIENT_SECRET.as_bytes()).expect("key");
                 mac.update(text.as_bytes());
                 mac.finalize().into_bytes().to_vec()
             }
@@ -175,7 +176,7 @@ impl SignOnFixture {
         let app = App::start().await;
         app.add_user("admin", Role::Admin).await;
         let provider = FakeProvider::start().await;
-        save_oidc_settings(&app, oidc_settings(&provider.issuer()), CLIENT_SECRET).await;
+        save_oidc_settings(&app, oidc_settings(&provider.issuer())).await;
         Self { app, provider }
     }
 
@@ -188,18 +189,20 @@ impl SignOnFixture {
         })
     }
 
-    /// Starts a login, and returns the callback URL and valid claims for it.
+    fn set_user_info(&self, user_info: Value) {
+        self.provider.set(|behavior| behavior.user_info = user_info);
+    }
+
+    /// Returns the callback URL and valid claims for an authorization request.
+    fn authorize(&self, auth_url: &str) -> (String, Value) {
+        let auth_url: reqwest::Url = auth_url.parse().expect("URL");
+        let param = |name: &str| auth_url.query_pairs().find(|(key, _)| key == name).expect(name).1.into_owned();
+        let path = format!("/login/oidc/callback?code=c&state={}&iss={}", param("state"), self.provider.issuer());
+        (self.app.url(&path), self.valid_claims(&param("nonce")))
+    }
+
     async fn start_login(&self, browser: &Browser<'_>) -> (String, Value) {
-        let auth_url: reqwest::Url = location(&browser.page("/login/oidc").await).parse().expect("a url");
-        let query_param =
-            |name: &str| auth_url.query_pairs().find(|(key, _)| key == name).expect("there").1.into_owned();
-        let callback_url = format!(
-            "{}?code=c&state={}&iss={}",
-            self.app.url("/login/oidc/callback"),
-            query_param("state"),
-            self.provider.issuer()
-        );
-        (callback_url, self.valid_claims(&query_param("nonce")))
+        self.authorize(&location(&browser.page("/login/oidc").await))
     }
 
     /// Runs a complete login with modified claims. Returns the reason if it is rejected.
@@ -224,7 +227,7 @@ impl SignOnFixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn id_token_with_any_invalid_claim_or_signature_is_rejected() {
     let fixture = SignOnFixture::new().await;
-    assert_eq!(fixture.log_in(|_| {}).await, Ok(()), "what is changed below is all that is wrong");
+    assert_eq!(fixture.log_in(|_| {}).await, Ok(()), "the unmodified claims are valid");
     type ClaimChange = fn(&mut Value);
     let cases: [(&str, ClaimChange); 11] = [
         ("(nonce)", |claims| claims["nonce"] = json!("another")),
@@ -245,7 +248,7 @@ async fn id_token_with_any_invalid_claim_or_signature_is_rejected() {
     }
     for signing in [Signing::WrongKey, Signing::ClientSecret, Signing::Unsigned] {
         fixture.provider.set(|behavior| behavior.signing = signing);
-        let reason = fixture.log_in(|_| {}).await.expect_err("a signature");
+        let reason = fixture.log_in(|_| {}).await.expect_err("signature");
         assert!(reason.contains("signature"), "{signing:?}: {reason}");
     }
     fixture.provider.set(|behavior| behavior.signing = Signing::Valid);
@@ -262,13 +265,11 @@ async fn clock_skew_of_up_to_a_minute_is_tolerated() {
     for (iat_offset, exp_offset, is_valid) in
         [(-300, -59, true), (-300, -61, false), (59, 360, true), (62, 360, false), (-300, -59, true)]
     {
-        let result = fixture
-            .log_in(|claims| {
-                claims["iat"] = json!(now + iat_offset);
-                claims["exp"] = json!(now + exp_offset);
-            })
-            .await;
-        match result {
+        let result = fixture.log_in(|claims| {
+            claims["iat"] = json!(now + iat_offset);
+            claims["exp"] = json!(now + exp_offset);
+        });
+        match result.await {
             Ok(()) => assert!(is_valid, "{iat_offset} {exp_offset}"),
             Err(reason) => {
                 assert!(!is_valid && reason.contains("check the clocks"), "{iat_offset} {exp_offset}: {reason}")
@@ -291,9 +292,12 @@ async fn callback_with_a_wrong_issuer_no_code_or_an_error_is_rejected() {
         let (callback_url, claims) = fixture.start_login(&browser).await;
         fixture.provider.set(|behavior| behavior.claims = claims);
         assert_eq!(location(&browser.cross_site_get(&tamper(&callback_url, &issuer)).await), "/login?refused=1&next=/");
-        let reason = sign_on_error(&browser).await;
-        assert!(reason.contains(expected), "{expected}: {reason}");
-        assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/login?refused=1&next=", "and it is spent");
+        assert_sign_on_error(&browser, expected).await;
+        assert_eq!(
+            location(&browser.cross_site_get(&callback_url).await),
+            "/login?refused=1&next=",
+            "the attempt is consumed"
+        );
         assert_eq!(browser.user_name().await, None);
     }
     for (error, expected) in [
@@ -326,13 +330,10 @@ async fn malformed_provider_responses_have_specific_errors() {
         fixture.provider.set(|behavior| behavior.discovery = discovery);
         let browser = fixture.app.browser();
         assert_eq!(location(&browser.page("/login/oidc").await), "/login?refused=1&next=/");
-        let reason = sign_on_error(&browser).await;
-        assert!(reason.contains(expected), "{discovery:?}: {reason}");
+        assert_sign_on_error(&browser, expected).await;
         let body = json!({"settings": oidc_settings(&fixture.provider.issuer()), "client_secret": null});
-        let (status, problem) = fixture.app.api(&token, Method::POST, "/single-sign-on/try", body).await;
-        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
-        assert_eq!(problem["fields"][0]["field"], "issuer", "{problem}");
-        assert!(problem["fields"][0]["message"].as_str().expect("text").contains(expected), "{problem}");
+        let problem = fixture.app.api(&token, Method::POST, "/single-sign-on/try", body).await.assert_invalid("issuer");
+        assert!(problem["fields"][0]["message"].expect_str().contains(expected), "{problem}");
     }
     fixture.provider.set(|behavior| behavior.discovery = Discovery::SharedSecretsOnly);
     let body = json!({"settings": oidc_settings(&fixture.provider.issuer()), "client_secret": null});
@@ -362,27 +363,19 @@ async fn user_info_must_belong_to_the_subject_of_the_id_token() {
             claims.as_object_mut().expect("object").remove(name);
         }
     };
-    fixture
-        .provider
-        .set(|behavior| behavior.user_info = json!({"sub": "s-2", "groups": ["dba"], "preferred_username": "anna"}));
-    let reason = fixture.log_in(remove_profile_claims).await.expect_err("another person's");
+    fixture.set_user_info(json!({"sub": "s-2", "groups": ["dba"], "preferred_username": "anna"}));
+    let reason = fixture.log_in(remove_profile_claims).await.expect_err("wrong subject");
     assert!(reason.contains("belongs to a different subject"), "{reason}");
-    fixture
-        .provider
-        .set(|behavior| behavior.user_info = json!({"sub": "s-1", "groups": ["ops"], "email": "anna@example.net"}));
+    fixture.set_user_info(json!({"sub": "s-1", "groups": ["ops"], "email": "anna@example.net"}));
     assert_eq!(fixture.log_in(remove_profile_claims).await, Ok(()));
     assert!(fixture.app.user_id("anna@example.net").await.as_str().starts_with("u-"));
-    fixture
-        .provider
-        .set(|behavior| behavior.user_info = json!({"sub": "s-3", "groups": ["ops"], "preferred_username": "<b>"}));
+    fixture.set_user_info(json!({"sub": "s-3", "groups": ["ops"], "preferred_username": "<b>"}));
     let nameless = fixture.log_in(|claims| {
         remove_profile_claims(claims);
         claims["sub"] = json!("s-3");
     });
-    assert_eq!(nameless.await, Ok(()), "the subject is a name that can be had");
-    fixture
-        .provider
-        .set(|behavior| behavior.user_info = json!({"sub": "/", "groups": ["ops"], "preferred_username": "<b>"}));
+    assert_eq!(nameless.await, Ok(()), "the subject is the fallback name");
+    fixture.set_user_info(json!({"sub": "/", "groups": ["ops"], "preferred_username": "<b>"}));
     let nameless = fixture.log_in(|claims| {
         remove_profile_claims(claims);
         claims["sub"] = json!("/");
@@ -402,27 +395,20 @@ async fn stale_provider_login_does_not_count_as_reauthentication() {
     for (age_seconds, expected) in
         [(Some(600), "too old"), (Some(62), "too old"), (None, "missing (auth_time)"), (Some(0), "")]
     {
-        let request = browser.get("/login/oidc/again").header("sec-fetch-site", "same-origin");
-        let auth_url: reqwest::Url = location(&request.send().await.expect("an answer")).parse().expect("a url");
-        let query_param =
-            |name: &str| auth_url.query_pairs().find(|(key, _)| key == name).expect("there").1.into_owned();
-        let mut claims = fixture.valid_claims(&query_param("nonce"));
+        let (callback_url, mut claims) = fixture.authorize(&start_reauthentication(&browser).await);
         if let Some(age_seconds) = age_seconds {
             claims["auth_time"] = json!(claims["iat"].as_i64().expect("seconds") - age_seconds);
         }
         fixture.provider.set(|behavior| behavior.claims = claims);
-        let callback = fixture.app.url("/login/oidc/callback");
-        let callback_url =
-            format!("{callback}?code=c&state={}&iss={}", query_param("state"), fixture.provider.issuer());
         let target = location(&browser.cross_site_get(&callback_url).await);
-        let session: Value = browser.rpc("session", json!({})).await.json().await.expect("json");
+        let session = browser.rpc_json("session", json!({})).await;
         let reauthenticated = !session["reauthenticated_until"].is_null();
         assert_eq!(
             (target.as_str(), reauthenticated),
             if age_seconds == Some(0) { ("/login/again", true) } else { ("/login/again?refused=1", false) }
         );
         assert!(sign_on_error(&browser).await.contains(expected), "{expected}");
-        assert_eq!(browser.rpc("enrol", json!({})).await.status().is_success(), reauthenticated, "{age_seconds:?}");
+        assert_eq!(browser.call("enrol", json!({})).await.is_success(), reauthenticated, "{age_seconds:?}");
     }
 }
 
@@ -435,7 +421,7 @@ async fn unsolicited_callbacks_cannot_flood_the_audit_log() {
     }
     let audit = fixture.app.audit_log().await;
     assert_eq!(audit.iter().filter(|row| row.contains("not started in this browser")).count(), 100);
-    assert_eq!(fixture.log_in(|_| {}).await, Ok(()), "and whoever comes from there comes in");
+    assert_eq!(fixture.log_in(|_| {}).await, Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -444,9 +430,7 @@ async fn the_claim_formats_of_auth0_cognito_and_zitadel_are_accepted() {
     let auth0 = fixture.log_in(|claims| claims["updated_at"] = json!("2024-05-06T07:08:09.123Z"));
     assert_eq!(auth0.await, Ok(()));
 
-    fixture
-        .provider
-        .set(|behavior| behavior.user_info = json!({"sub": "s-1", "email_verified": "true", "groups": ["people"]}));
+    fixture.set_user_info(json!({"sub": "s-1", "email_verified": "true", "groups": ["people"]}));
     let cognito = fixture.log_in(|claims| _ = claims.as_object_mut().expect("object").remove("groups"));
     assert_eq!(cognito.await, Ok(()));
     assert_eq!(fixture.app.user("anna").await.role, Role::Viewer);
@@ -479,35 +463,24 @@ async fn provider_without_auth_time_falls_back_to_a_second_factor() {
     fixture.provider.set(|behavior| (behavior.claims, behavior.token_response) = (claims, None));
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/");
     let enroll = async || browser.rpc("enrol", json!({})).await;
-    assert_eq!(enroll().await.status(), StatusCode::OK, "right after the login");
+    assert_eq!(enroll().await.status(), StatusCode::OK);
     app.clock.advance(10 * 60 * 1000);
-    assert_eq!(enroll().await.status(), StatusCode::FORBIDDEN, "ten minutes later");
+    assert_eq!(enroll().await.status(), StatusCode::FORBIDDEN);
 
-    let request = browser.get("/login/oidc/again").header("sec-fetch-site", "same-origin");
-    let auth_url: reqwest::Url = location(&request.send().await.expect("an answer")).parse().expect("a url");
-    let query_param = |name: &str| auth_url.query_pairs().find(|(key, _)| key == name).expect("there").1.into_owned();
-    fixture.provider.set(|behavior| behavior.claims = fixture.valid_claims(&query_param("nonce")));
-    let callback_url = format!(
-        "{}?code=c&state={}&iss={}",
-        app.url("/login/oidc/callback"),
-        query_param("state"),
-        fixture.provider.issuer()
-    );
+    let (callback_url, claims) = fixture.authorize(&start_reauthentication(&browser).await);
+    fixture.provider.set(|behavior| behavior.claims = claims);
     assert_eq!(location(&browser.cross_site_get(&callback_url).await), "/login/again?refused=1");
     assert!(sign_on_error(&browser).await.contains("Set up two-factor authentication"));
 
     let enrollment: Value = enroll().await.json().await.expect("json");
-    let key = enrollment["key"].as_str().expect("a key");
-    assert_eq!(
-        browser.rpc("confirm_enrolment", json!({"code": totp_code(app, key, 0)})).await.status(),
-        StatusCode::OK
-    );
+    let key = enrollment["key"].expect_str();
+    assert_eq!(browser.call("confirm_enrolment", json!({"code": totp_code(app, key, 0)})).await, StatusCode::OK);
     let reauthenticated = async || {
-        let session: Value = browser.rpc("session", json!({})).await.json().await.expect("json");
+        let session = browser.rpc_json("session", json!({})).await;
         !session["reauthenticated_until"].is_null()
     };
-    assert!(!reauthenticated().await, "the provider alone allows nothing dangerous");
-    assert_eq!(enroll().await.status(), StatusCode::FORBIDDEN, "only the first second factor");
-    assert_eq!(browser.rpc("reauthenticate", json!({"code": totp_code(app, key, 1)})).await.status(), StatusCode::OK);
+    assert!(!reauthenticated().await, "the provider alone does not re-authenticate");
+    assert_eq!(enroll().await.status(), StatusCode::FORBIDDEN, "only the first enrollment is exempt");
+    assert_eq!(browser.call("reauthenticate", json!({"code": totp_code(app, key, 1)})).await, StatusCode::OK);
     assert!(reauthenticated().await);
 }

@@ -3,7 +3,6 @@
 
 use crate::support::App;
 use quorate_domain::Role;
-use quorate_store::{MasterKey, Store};
 use reqwest::{Client, StatusCode};
 use serde_json::{Value, json};
 
@@ -15,14 +14,13 @@ async fn locked_database_rejects_writes_clearly_and_allows_reads() {
     let list = async || client.get(app.url("/api/v1/hosts")).bearer_auth(&token).send().await.expect("hosts");
     let add = async || {
         let hosts = json!({"hosts": [{"target": "root@127.0.0.1:9", "name": "one"}]});
-        client.post(app.url("/api/v1/hosts")).bearer_auth(&token).json(&hosts).send().await.expect("answer")
+        client.post(app.url("/api/v1/hosts")).bearer_auth(&token).json(&hosts).send().await.expect("response")
     };
     // The first use of a token is recorded. After that, only the change itself needs to write to the database.
     assert_eq!(list().await.status(), StatusCode::OK);
 
-    let key = MasterKey::load_or_create(&app.data_dir(), None).expect("key");
-    let second_store = Store::open(&app.data_dir(), key).await.expect("a second way in");
-    let write_lock = second_store.begin().await.expect("the database's one writer");
+    let second_store = app.open_store().await;
+    let write_lock = second_store.begin().await.expect("write lock");
     let rejected = add().await;
     assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(rejected.headers()["content-type"], "application/problem+json");
@@ -31,8 +29,8 @@ async fn locked_database_rejects_writes_clearly_and_allows_reads() {
     assert_eq!((&problem["kind"], &problem["status"]), (&json!("unavailable"), &json!(503)));
     let read = list().await;
     assert_eq!(read.status(), StatusCode::OK);
-    assert_eq!(read.json::<Value>().await.expect("json"), json!([]), "nothing of it was kept");
+    assert_eq!(read.json::<Value>().await.expect("json"), json!([]));
 
-    write_lock.rollback().await.expect("given back");
-    assert_eq!(add().await.status(), StatusCode::CREATED, "and trying again helps");
+    write_lock.rollback().await.expect("rollback");
+    assert_eq!(add().await.status(), StatusCode::CREATED);
 }

@@ -1,39 +1,19 @@
 //! The event stream: who may open it and when it ends. It must not keep a session or the process alive.
 
-use crate::support::{App, Browser, PASSWORD, until};
-use quorate_core::actor::Actor;
-use quorate_core::permit::act;
-use quorate_domain::{Role, Scope};
+use crate::support::{App, Browser, PASSWORD, read_stream, until};
+use quorate_domain::Role;
 use reqwest::{Response, StatusCode};
 use serde_json::json;
 use std::time::Duration;
 
-/// Reads until `expected` appears. Returns false if the stream ends first.
-pub(crate) async fn read_until(response: &mut Response, expected: &str) -> bool {
-    let mut received = String::new();
-    let read = async {
-        while let Ok(Some(chunk)) = response.chunk().await {
-            received.push_str(&String::from_utf8_lossy(&chunk));
-            if received.contains(expected) {
-                return true;
-            }
-        }
-        false
-    };
-    tokio::time::timeout(Duration::from_secs(5), read)
-        .await
-        .unwrap_or_else(|_| panic!("no {expected} within 5 s: {received}"))
+/// Returns whether `expected` appears in the stream within five seconds.
+pub(crate) async fn read_until(stream: &mut Response, expected: &str) -> bool {
+    read_stream(stream, expected, 5).await.contains(expected)
 }
 
 async fn assert_ends(mut response: Response) {
     let read = async { while let Ok(Some(_)) = response.chunk().await {} };
-    assert!(tokio::time::timeout(Duration::from_secs(5), read).await.is_ok(), "the stream goes on");
-}
-
-async fn open_stream(browser: &Browser<'_>) -> Response {
-    let response = browser.get("/events").header("accept", "text/event-stream").send().await.expect("events");
-    assert_eq!(response.status(), StatusCode::OK);
-    response
+    assert!(tokio::time::timeout(Duration::from_secs(5), read).await.is_ok(), "the stream is still open");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,7 +21,7 @@ async fn stream_requires_a_login_and_starts_with_hello() {
     let app = App::with_users().await;
     assert_eq!(app.browser().page("/events").await.status(), StatusCode::UNAUTHORIZED);
     let browser = app.logged_in("viewer").await;
-    assert!(read_until(&mut open_stream(&browser).await, "event: hello").await);
+    assert!(read_until(&mut browser.events().await, "event: hello").await);
 }
 
 /// An event that ends a session and its stream.
@@ -57,14 +37,14 @@ enum SessionEnd {
 }
 
 async fn end_session(app: &App, end: SessionEnd, name: &str, browser: &Browser<'_>) {
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     let user = app.user_id(name).await;
     match end {
         SessionEnd::Logout => assert_eq!(browser.form("logout", &[]).await.status(), StatusCode::OK),
         SessionEnd::NewPassword => {
             let other_browser = app.logged_in(name).await;
             let change = json!({"current": PASSWORD, "new": "river glass mint oak"});
-            assert_eq!(other_browser.rpc("change_password", change).await.status(), StatusCode::OK);
+            assert_eq!(other_browser.call("change_password", change).await, StatusCode::OK);
         }
         SessionEnd::RoleChange => {
             app.console.auth.set_role(&permit, &user, Role::Viewer).await.map(drop).expect("role")
@@ -74,7 +54,7 @@ async fn end_session(app: &App, end: SessionEnd, name: &str, browser: &Browser<'
         SessionEnd::MaxLifetime => {
             for _ in 0..(12 * 60 / 20 - 1) {
                 app.clock.advance(20 * 60 * 1000);
-                assert!(browser.user_name().await.is_some(), "a request counts");
+                assert!(browser.user_name().await.is_some(), "a request resets the idle timeout");
             }
             app.clock.advance(20 * 60 * 1000);
         }
@@ -84,18 +64,12 @@ async fn end_session(app: &App, end: SessionEnd, name: &str, browser: &Browser<'
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_ends_whenever_its_session_ends() {
     let app = App::start().await;
-    for end in [
-        SessionEnd::Logout,
-        SessionEnd::NewPassword,
-        SessionEnd::RoleChange,
-        SessionEnd::Disabled,
-        SessionEnd::IdleTimeout,
-        SessionEnd::MaxLifetime,
-    ] {
+    use SessionEnd::{Disabled, IdleTimeout, Logout, MaxLifetime, NewPassword, RoleChange};
+    for end in [Logout, NewPassword, RoleChange, Disabled, IdleTimeout, MaxLifetime] {
         let name = format!("{end:?}").to_lowercase();
         app.add_user(&name, Role::Operator).await;
         let browser = app.logged_in(&name).await;
-        let mut stream = open_stream(&browser).await;
+        let mut stream = browser.events().await;
         assert!(read_until(&mut stream, "event: hello").await, "{end:?}");
         end_session(&app, end, &name, &browser).await;
         assert!(read_until(&mut stream, "event: goodbye").await, "{end:?}");
@@ -108,7 +82,7 @@ async fn stream_ends_whenever_its_session_ends() {
 async fn the_console_stops_with_streams_open() {
     let app = App::with_users().await;
     let (viewer, admin) = (app.logged_in("viewer").await, app.logged_in("admin").await);
-    let (mut first, second) = (open_stream(&viewer).await, open_stream(&admin).await);
+    let (mut first, second) = (viewer.events().await, admin.events().await);
     assert!(read_until(&mut first, "event: hello").await);
     app.stop.cancel();
     let stopped = tokio::time::timeout(Duration::from_secs(5), async {
@@ -116,5 +90,5 @@ async fn the_console_stops_with_streams_open() {
         assert_ends(second).await;
         until("the server ended", || async { app.server_task.is_finished() }).await;
     });
-    assert!(stopped.await.is_ok(), "not within five seconds");
+    assert!(stopped.await.is_ok(), "shutdown took over five seconds");
 }

@@ -2,7 +2,7 @@
 
 use crate::support::{App, PASSWORD};
 use quorate_domain::Role;
-use quorate_domain::auth::serving::ServingInfo;
+use quorate_domain::auth::serving::{ServedCertificate, ServingInfo};
 use quorate_server::settings::Settings;
 use quorate_testkit::pki::{PemPair, Pki};
 use quorate_testkit::until::until;
@@ -59,6 +59,10 @@ impl TlsFixture {
         self.client().get(self.url(path)).send().await.expect(path)
     }
 
+    async fn certificate(&self) -> ServedCertificate {
+        self.serving().await.certificate.expect("certificate")
+    }
+
     async fn serving(&self) -> ServingInfo {
         let token = self.app.token(Role::Viewer, false).await;
         // The current certificate may not be trusted by the fixture's CA.
@@ -88,10 +92,8 @@ async fn tls_serves_http2_a_secure_cookie_and_hsts() {
     assert_eq!(cross_origin.status(), StatusCode::FORBIDDEN, "the origin is compared in HTTP/2, too");
     let serving = fixture.serving().await;
     let certificate = serving.certificate.expect("certificate");
-    assert_eq!(
-        (serving.url, certificate.names),
-        (fixture.url(""), vec!["localhost".to_owned(), "127.0.0.1".to_owned()])
-    );
+    assert_eq!(serving.url, fixture.url(""));
+    assert_eq!(certificate.names, vec!["localhost".to_owned(), "127.0.0.1".to_owned()]);
     assert!(!certificate.self_signed && certificate.problem.is_empty());
 }
 
@@ -100,16 +102,16 @@ async fn idle_connections_do_not_block_other_clients() {
     let fixture = TlsFixture::start().await;
     let mut idle_connections = Vec::new();
     for _ in 0..300 {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.bind(([127, 0, 0, 9], 0).into()).expect("an address of its own");
+        let socket = TcpSocket::new_v4().expect("socket");
+        socket.bind(([127, 0, 0, 9], 0).into()).expect("bind");
         idle_connections.push(socket.connect(fixture.app.address).await.expect("connects"));
     }
     assert_eq!(fixture.get("/readyz").await.status(), StatusCode::OK);
-    let last = idle_connections.pop().expect("the last one").read(&mut [0]).await;
-    assert!(!matches!(last, Ok(1..)), "one address has a part of what there is");
+    let last = idle_connections.pop().expect("connection").read(&mut [0]).await;
+    assert!(!matches!(last, Ok(1..)), "connections per address are limited");
     idle_connections.truncate(200);
     for stream in &mut idle_connections {
-        stream.write_all(b"\x16").await.expect("one byte of a hello");
+        stream.write_all(b"\x16").await.expect("write");
     }
     assert_eq!(fixture.get("/readyz").await.status(), StatusCode::OK);
     drop(idle_connections);
@@ -119,9 +121,9 @@ async fn idle_connections_do_not_block_other_clients() {
 async fn plain_http_request_gets_the_https_url() {
     let fixture = TlsFixture::start().await;
     let mut stream = TcpStream::connect(fixture.app.address).await.expect("connects");
-    stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.expect("asked");
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.expect("request");
     let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("an answer");
+    stream.read_to_string(&mut response).await.expect("response");
     assert!(response.starts_with("HTTP/1.1 400 ") && response.contains(&fixture.url("")), "{response}");
 }
 
@@ -129,31 +131,22 @@ async fn plain_http_request_gets_the_https_url() {
 async fn new_certificate_is_reloaded_and_an_invalid_one_is_ignored() {
     let mut fixture = TlsFixture::start().await;
     fixture.app.add_user("viewer", Role::Viewer).await;
-    let first = fixture.serving().await.certificate.expect("certificate");
+    let first = fixture.certificate().await;
     std::fs::write(fixture.cert_dir.path().join("cert.pem"), "nonsense").expect("write");
-    until(TIMEOUT, "the trouble is shown", async || {
-        fixture
-            .serving()
-            .await
-            .certificate
-            .is_some_and(|current| !current.problem.is_empty() && current.fingerprint == first.fingerprint)
+    until(TIMEOUT, "the reload error is shown", async || {
+        let current = fixture.certificate().await;
+        !current.problem.is_empty() && current.fingerprint == first.fingerprint
     })
     .await;
-    assert_eq!(fixture.get("/readyz").await.status(), StatusCode::OK, "the old one is served");
+    assert_eq!(fixture.get("/readyz").await.status(), StatusCode::OK, "the old certificate is still served");
     let new_pki = Pki::new("next");
     write_pair(fixture.cert_dir.path(), &new_pki.member(&["localhost", "127.0.0.1"]));
-    until(TIMEOUT, "the new one is served", async || {
-        fixture
-            .serving()
-            .await
-            .certificate
-            .is_some_and(|current| current.problem.is_empty() && current.fingerprint != first.fingerprint)
+    until(TIMEOUT, "the new certificate is served", async || {
+        let current = fixture.certificate().await;
+        current.problem.is_empty() && current.fingerprint != first.fingerprint
     })
     .await;
-    assert!(
-        fixture.client().get(fixture.url("/readyz")).send().await.is_err(),
-        "the old authority does not vouch for it"
-    );
+    assert!(fixture.client().get(fixture.url("/readyz")).send().await.is_err());
     fixture.pki = new_pki;
     assert_eq!(fixture.get("/readyz").await.status(), StatusCode::OK);
 }
@@ -165,14 +158,15 @@ async fn self_signed_certificate_is_renewed_while_serving() {
     app.add_user("viewer", Role::Viewer).await;
     let (pki, cert_dir) = (Pki::new("unused"), tempfile::tempdir().expect("dir"));
     let fixture = TlsFixture { app, pki, cert_dir };
-    let first = fixture.serving().await.certificate.expect("certificate");
+    let first = fixture.certificate().await;
     assert!(first.self_signed);
     fixture.app.clock.advance(first.not_after.0 - fixture.app.console.now().0 - 29 * 86_400_000);
-    until(TIMEOUT, "another one is served", async || {
-        fixture.serving().await.certificate.is_some_and(|current| current.fingerprint != first.fingerprint)
+    until(TIMEOUT, "a new certificate is served", async || {
+        let current = fixture.certificate().await;
+        current.fingerprint != first.fingerprint
     })
     .await;
-    assert!(fixture.serving().await.certificate.expect("certificate").not_after > first.not_after);
+    assert!(fixture.certificate().await.not_after > first.not_after);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,7 +179,7 @@ async fn expired_certificate_is_still_served() {
     let fixture =
         TlsFixture::with_certificate(PemPair { certificate, key: key.serialize_pem() }, Pki::new("unused")).await;
     fixture.app.add_user("viewer", Role::Viewer).await;
-    let served = fixture.serving().await.certificate.expect("certificate");
+    let served = fixture.certificate().await;
     assert_eq!(served.not_after.to_utc_text(), "2021-01-01 00:00:00 UTC");
 }
 
@@ -202,15 +196,14 @@ async fn open_tls_streams_do_not_delay_shutdown() {
     let events = client.get(fixture.url("/events")).header("cookie", cookie).header("accept", "text/event-stream");
     let mut events = events.send().await.expect("events");
     assert_eq!((events.status(), events.version()), (StatusCode::OK, Version::HTTP_2));
-    let hello = events.chunk().await.expect("read").expect("a message");
+    let hello = events.chunk().await.expect("read").expect("message");
     assert!(String::from_utf8_lossy(&hello).contains("hello"), "{hello:?}");
     fixture.app.stop.cancel();
     let shutdown = tokio::time::timeout(Duration::from_secs(5), async {
         (&mut fixture.app.server_task).await.expect("the server ended");
         // The aborted accept task owns the socket, and another worker thread may drop it later.
-        until(TIMEOUT, "nobody listens any more", async || TcpStream::connect(fixture.app.address).await.is_err())
-            .await;
+        until(TIMEOUT, "the port is closed", async || TcpStream::connect(fixture.app.address).await.is_err()).await;
     });
-    assert!(shutdown.await.is_ok(), "it takes longer than five seconds");
+    assert!(shutdown.await.is_ok(), "shutdown took over five seconds");
     drop(idle);
 }

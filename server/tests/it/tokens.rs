@@ -2,20 +2,20 @@
 
 use crate::keys::ClusterFixture;
 use crate::streams::read_until;
-use crate::support::{App, PASSWORD, send_json};
-use quorate_core::LoginOutcome;
+use crate::support::{App, PASSWORD, collect_stream, send_json};
 use quorate_core::actor::Actor;
 use quorate_core::permit::act;
 use quorate_domain::auth::tokens::{CreateToken, TokenExpiry};
 use quorate_domain::keys::{Key, KeyRule};
 use quorate_domain::{Problem, ProblemKind, Role, Scope};
 use quorate_testkit::etcd::EtcdCluster;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Client, Method, StatusCode};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Value, json};
 
 async fn get_status(app: &App, token: &str, path: &str) -> StatusCode {
-    Client::new().get(app.url(&format!("/api/v1{path}"))).bearer_auth(token).send().await.expect(path).status()
+    app.api(token, Method::GET, path, Value::Null).await.0
 }
 
 const DAY: i64 = 86_400_000;
@@ -26,20 +26,8 @@ fn destructive_token(name: &str) -> CreateToken {
 
 /// Sends a request with `token`, and returns the status and the problem title.
 async fn status_and_title(app: &App, token: &str) -> (StatusCode, String) {
-    let response = Client::new().get(app.url("/api/v1/hosts")).bearer_auth(token).send().await.expect("answer");
-    let status = response.status();
-    let body: Value = response.json().await.expect("json");
+    let (status, body) = app.api(token, Method::GET, "/hosts", Value::Null).await;
     (status, body["title"].as_str().unwrap_or_default().to_owned())
-}
-
-/// Writes a key as admin.
-async fn put_key(fixture: &ClusterFixture, key: &str) -> StatusCode {
-    let body = json!({"key": key, "seen": "0", "value": "x"});
-    send_json(
-        fixture.request(Role::Admin, Method::PUT, &format!("/clusters/{}/keys/value", fixture.cluster)).json(&body),
-    )
-    .await
-    .0
 }
 
 async fn denied_token_uses(app: &App) -> Vec<String> {
@@ -52,10 +40,8 @@ async fn token_follows_its_owners_role_and_stops_when_the_owner_is_disabled() {
     app.add_user("second", Role::Admin).await;
     let token = app.token(Role::Admin, false).await;
     assert_eq!(get_status(&app, &token, "/users").await, StatusCode::OK);
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let view = app.console.auth.permit::<act::ViewUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let users = app.console.auth.users(&view).await.expect("users");
-    let owner = users.into_iter().find(|user| user.name == "admin").expect("owner").id;
+    let permit = app.manage_users().await;
+    let owner = app.user_id("admin").await;
     app.console.auth.set_role(&permit, &owner, Role::Viewer).await.expect("role");
     assert_eq!(get_status(&app, &token, "/users").await, StatusCode::FORBIDDEN);
     assert_eq!(get_status(&app, &token, "/hosts").await, StatusCode::OK);
@@ -66,15 +52,7 @@ async fn token_follows_its_owners_role_and_stops_when_the_owner_is_disabled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn token_created_in_the_browser_cannot_manage_accounts() {
     let app = App::with_users().await;
-    let login = app.console.auth.login("admin", SecretString::from(PASSWORD), "", None).await.expect("login");
-    let LoginOutcome::Complete(identity) = login else { panic!("no second factor") };
-    let actor = app
-        .console
-        .auth
-        .actor_for_session(&identity.user, identity.auth_epoch, None, "")
-        .await
-        .expect("read")
-        .expect("actor");
+    let actor = app.session_actor("admin").await;
     let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
     // A token outlives the session, so an unattended browser must not be enough to create a powerful token.
     let viewer = CreateToken::new("reads", Role::Viewer);
@@ -83,7 +61,7 @@ async fn token_created_in_the_browser_cannot_manage_accounts() {
         let problem = Problem::from(app.console.auth.create_token(&permit, new_token).await.expect_err("no password"));
         assert_eq!(problem.kind, ProblemKind::Reauthenticate, "{problem:?}");
     }
-    app.console.auth.create_token(&permit, viewer).await.expect("one that only looks, and ends");
+    app.console.auth.create_token(&permit, viewer).await.expect("expiring viewer token");
     let until = app.console.auth.reauthenticate(&actor, SecretString::from(PASSWORD), None).await.expect("until");
     let actor = Actor { reauthenticated_until: Some(until), ..actor };
     let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
@@ -92,7 +70,7 @@ async fn token_created_in_the_browser_cannot_manage_accounts() {
     let token = token.expose_secret();
     assert!(token.starts_with("quorate_") && token.len() == 51, "{}", token.len());
     assert_eq!(get_status(&app, token, "/hosts").await, StatusCode::OK);
-    assert_eq!(get_status(&app, token, "/users").await, StatusCode::OK, "reading is allowed");
+    assert_eq!(get_status(&app, token, "/users").await, StatusCode::OK);
     assert_eq!(get_status(&app, token, "/tokens").await, StatusCode::FORBIDDEN);
     let invite = Client::new().post(app.url("/api/v1/users")).bearer_auth(token);
     let invite = invite.json(&json!({"name": "eve", "role": "admin"})).send().await.expect("invite");
@@ -109,11 +87,7 @@ async fn viewer_with_write_rules_must_reauthenticate_to_create_a_token() {
     for writes in [false, true] {
         let user = app.user_id("viewer").await;
         app.console.keys.set_key_rules(&permit, &user, &[rule(writes)]).await.expect("rules");
-        let login = app.console.auth.login("viewer", SecretString::from(PASSWORD), "", None).await.expect("login");
-        let LoginOutcome::Complete(identity) = login else { panic!("no second factor") };
-        let actor =
-            app.console.auth.actor_for_session(&identity.user, identity.auth_epoch, None, "").await.expect("read");
-        let actor = actor.expect("actor");
+        let actor = app.session_actor("viewer").await;
         let permit = app.console.auth.permit::<act::ManageOwnTokens>(&actor, Scope::Global).await.expect("permit");
         let created = app.console.auth.create_token(&permit, CreateToken::new("reads", Role::Viewer)).await;
         let error_kind = created.err().map(|error| Problem::from(error).kind);
@@ -124,28 +98,19 @@ async fn viewer_with_write_rules_must_reauthenticate_to_create_a_token() {
 #[tokio::test(flavor = "multi_thread")]
 async fn token_cannot_create_a_more_powerful_token() {
     let app = App::with_users().await;
-    let viewer_token = app
-        .console
-        .auth
-        .create_token_for(Some("admin"), CreateToken::new("weak", Role::Viewer))
-        .await
-        .expect("token")
-        .1;
+    let created = app.console.auth.create_token_for(Some("admin"), CreateToken::new("weak", Role::Viewer)).await;
+    let viewer_token = created.expect("token").1;
     let create = async |role: &str, destructive: bool| {
         let request = Client::new().post(app.url("/api/v1/tokens")).bearer_auth(viewer_token.expose_secret());
-        request.json(&json!({"name": "x", "role": role, "destructive": destructive})).send().await.expect("answer")
+        request.json(&json!({"name": "x", "role": role, "destructive": destructive})).send().await.expect("response")
     };
     assert_eq!(create("admin", false).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(create("viewer", true).await.status(), StatusCode::FORBIDDEN);
     let created = create("viewer", false).await;
     assert_eq!(created.status(), StatusCode::CREATED);
     let created: Value = created.json().await.expect("json");
-    let child = created["token"].as_str().expect("token");
-    assert_eq!(
-        get_status(&app, child, "/tokens").await,
-        StatusCode::FORBIDDEN,
-        "only the command line makes such tokens"
-    );
+    let child = created["token"].expect_str();
+    assert_eq!(get_status(&app, child, "/tokens").await, StatusCode::FORBIDDEN, "needs a CLI token");
     assert!(app.console.auth.create_token_for(Some("viewer"), CreateToken::new("x", Role::Admin)).await.is_err());
 }
 
@@ -173,7 +138,7 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
     let new_token = CreateToken { expires: TokenExpiry::Days(30), ..CreateToken::new("ci", Role::Viewer) };
     let (summary, token) = app.console.auth.create_token_for(Some("viewer"), new_token).await.expect("token");
     let token = token.expose_secret();
-    let expires_at = summary.expires_at.expect("an end");
+    let expires_at = summary.expires_at.expect("expiry");
     assert_eq!(expires_at, app.console.now().plus_millis(30 * DAY));
     assert_eq!(summary.created_by, "cli");
     app.clock.advance(30 * DAY - 1);
@@ -194,24 +159,21 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
     let revoked = (StatusCode::UNAUTHORIZED, "The token ci was revoked; create a new token".to_owned());
     assert_eq!(status_and_title(&app, token).await, revoked);
     assert_eq!(status_and_title(&app, token).await, revoked);
-    assert_eq!(denied_token_uses(&app).await.len(), 2, "another reason is another row");
+    assert_eq!(denied_token_uses(&app).await.len(), 2, "each reason is audited once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disabled_owners_token_use_is_audited_once_per_disabling() {
     let app = App::with_users().await;
     let token = app.token(Role::Viewer, false).await;
-    let permit = app.console.auth.permit::<act::ManageUsers>(&Actor::cli(), Scope::Global).await.expect("permit");
+    let permit = app.manage_users().await;
     let owner = app.user_id("viewer").await;
     for times in 1..=2 {
         assert_eq!(status_and_title(&app, &token).await.0, StatusCode::OK);
         app.console.auth.set_disabled(&permit, &owner, true).await.expect("disabled");
         for _ in 0..2 {
-            let (status, title) = status_and_title(&app, &token).await;
-            assert_eq!(
-                (status, title.as_str()),
-                (StatusCode::UNAUTHORIZED, "The owner of the token viewer is disabled")
-            );
+            let expected = (StatusCode::UNAUTHORIZED, "The owner of the token viewer is disabled".to_owned());
+            assert_eq!(status_and_title(&app, &token).await, expected);
         }
         assert_eq!(denied_token_uses(&app).await.len(), times);
         app.console.auth.set_disabled(&permit, &owner, false).await.expect("enabled");
@@ -235,15 +197,11 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
         (json!("never"), "expires"),
         (json!({"days": 91}), "expires"),
     ] {
-        let (status, response) = create(expires.clone()).await;
-        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{expires}: {response}");
-        assert_eq!(response["fields"][0]["field"], field, "{expires}");
+        create(expires.clone()).await.assert_invalid(field);
     }
-    let (status, response) = create(json!({"days": 30})).await;
-    assert_eq!(status, StatusCode::CREATED, "{response}");
+    let response = create(json!({"days": 30})).await.assert_status(StatusCode::CREATED);
     assert_eq!(response["summary"]["expires_at"], json!(now.plus_millis(30 * DAY)));
-    let created =
-        app.audit_log().await.into_iter().find(|row| row.starts_with("token.create|ok|token:")).expect("a row");
+    let created = app.audit_log().await.into_iter().find(|row| row.starts_with("token.create|ok|token:")).expect("row");
     assert!(created.contains("viewer for admin, until "), "{created}");
 }
 
@@ -251,10 +209,10 @@ async fn invalid_token_expiry_is_reported_on_its_field() {
 async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
     let fixture = ClusterFixture::new(1).await;
     let other_etcd = EtcdCluster::start(1).await;
-    let other_id = fixture.adopt_cluster("payments", &other_etcd, Value::Null).await;
-    assert_eq!(put_key(&fixture, "/a").await, StatusCode::OK);
+    let other_id = fixture.admin.adopt("payments", other_etcd.member(0).client_url(), Value::Null).await;
+    fixture.create_key("/a", "x").await;
     let (app, cluster_id) = (&fixture.app, &fixture.cluster);
-    let clusters = vec![cluster_id.parse().expect("an id")];
+    let clusters = vec![cluster_id.parse().expect("id")];
     let new_token = CreateToken { clusters, ..destructive_token("one") };
     let (summary, token) = app.console.auth.create_token_for(Some("admin"), new_token).await.expect("token");
     assert_eq!(summary.clusters.len(), 1);
@@ -298,10 +256,7 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
     ] {
         let (status, response) = call(method, path, body).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "{path}: {response}");
-        assert!(
-            response["title"].as_str().expect("title").contains("limited to specific clusters"),
-            "{path}: {response}"
-        );
+        assert!(response["title"].expect_str().contains("limited to specific clusters"), "{path}: {response}");
     }
     let audit = app.audit_log().await;
     // The audit record uses the cluster's ID, because a caller that cannot see a cluster must not learn its name.
@@ -312,27 +267,27 @@ async fn cluster_token_cannot_reach_other_clusters_or_change_the_console() {
 async fn token_role_is_capped_by_the_owners_role_in_its_clusters() {
     let fixture = ClusterFixture::new(1).await;
     let other_etcd = EtcdCluster::start(1).await;
-    let other_id = fixture.adopt_cluster("payments", &other_etcd, Value::Null).await;
+    let other_id = fixture.admin.adopt("payments", other_etcd.member(0).client_url(), Value::Null).await;
     let user = fixture.app.user_id("viewer").await;
     let roles = json!([{"cluster": fixture.cluster, "role": "operator"}, {"cluster": other_id, "role": "none"}]);
     let set_roles = fixture.request(Role::Admin, Method::PUT, &format!("/users/{user}/cluster-roles")).json(&roles);
     assert_eq!(send_json(set_roles).await.0, StatusCode::NO_CONTENT);
     let create = async |role: Role, clusters: &[&str]| {
-        let clusters = clusters.iter().map(|id| id.parse().expect("an id")).collect();
+        let clusters = clusters.iter().map(|id| id.parse().expect("id")).collect();
         let new_token = CreateToken { clusters, ..CreateToken::new("ci", role) };
         fixture.app.console.auth.create_token_for(Some("viewer"), new_token).await
     };
     let cluster_id = fixture.cluster.as_str();
-    assert!(create(Role::Admin, &[cluster_id]).await.is_err(), "an operator at most there");
+    assert!(create(Role::Admin, &[cluster_id]).await.is_err(), "exceeds the owner's cluster role");
     for bad in [vec![other_id.as_str()], vec!["c-none"], vec![cluster_id, cluster_id]] {
-        let error = create(Role::Viewer, &bad).await.expect_err("refused").to_string();
+        let error = create(Role::Viewer, &bad).await.expect_err("an error").to_string();
         assert!(error.to_lowercase().contains("cluster"), "{error}");
     }
     let token = create(Role::Operator, &[cluster_id]).await.expect("token").1;
     let put_with = async |token: &str| {
         let path = fixture.app.url(&format!("/api/v1/clusters/{cluster_id}/keys/value"));
         let body = json!({"key": format!("/{}", fixture.app.console.now().0), "seen": "0", "value": "x"});
-        fixture.http.put(path).bearer_auth(token).json(&body).send().await.expect("answer").status()
+        fixture.http.put(path).bearer_auth(token).json(&body).send().await.expect("response").status()
     };
     assert_eq!(put_with(token.expose_secret()).await, StatusCode::OK);
     // Lowering the owner's role also lowers the token's role.
@@ -352,21 +307,18 @@ async fn stream_ends_when_its_token_is_revoked_or_expires() {
         let new_token = CreateToken { expires: TokenExpiry::Days(1), ..CreateToken::new(name, Role::Operator) };
         let (summary, token) = app.console.auth.create_token_for(Some("admin"), new_token).await.expect("token");
         let request = fixture.http.get(app.url(&path)).bearer_auth(token.expose_secret());
-        let mut stream = request.send().await.expect("a stream");
+        let mut stream = request.send().await.expect("stream");
         assert!(read_until(&mut stream, "event: hello").await);
         (summary, stream)
     };
     let (summary, mut stream) = open("revoked").await;
     app.console.auth.revoke_token(&permit, &summary.id).await.expect("revoked");
     assert!(read_until(&mut stream, "The token revoked was revoked; create a new token").await);
-    let (_, mut stream) = open("over").await;
+    let (_, stream) = open("over").await;
     app.clock.advance(DAY);
     // Events after the expiry are not delivered, however soon they happen.
-    assert_eq!(put_key(&fixture, "/too-late").await, StatusCode::OK);
-    let mut text = String::new();
-    while let Ok(Some(chunk)) = stream.chunk().await {
-        text.push_str(&String::from_utf8_lossy(&chunk));
-    }
+    fixture.create_key("/too-late", "x").await;
+    let text = collect_stream(stream).await.expect("stream");
     assert!(text.contains("event: goodbye") && text.contains("The token over expired on "), "{text}");
     assert!(!text.contains("too-late"), "{text}");
 }

@@ -3,7 +3,8 @@
 //!
 //! Dropping an `App` kills the process. The test owns the data directory.
 
-use crate::until::until;
+use crate::json::{ReplyExt, ValueExt};
+use crate::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -17,6 +18,11 @@ use tokio::process::{Child, Command};
 /// The name of the admin user that every `App` has.
 pub const ADMIN: &str = "tester";
 pub const PASSWORD: &str = "correct-horse-9-battery";
+
+/// The environment variable that makes the console abort after the given number of operation log entries.
+pub const ABORT_AFTER_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
+/// An operation takes seconds; on a loaded machine it may take much longer.
+pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A console under test.
 pub struct App {
@@ -91,6 +97,24 @@ impl App {
         child.wait().await.expect("reaped");
     }
 
+    /// Kills the process with SIGKILL and starts it again.
+    pub async fn restart(&mut self) {
+        self.kill().await;
+        self.launch().await;
+    }
+
+    /// Restarts the process so that it aborts after `entries` operation log entries.
+    pub async fn restart_with_abort(&mut self, entries: usize) {
+        self.set_environment(ABORT_AFTER_ENV, Some(&entries.to_string()));
+        self.restart().await;
+    }
+
+    /// Starts the process again after it has aborted.
+    pub async fn launch_without_abort(&mut self) {
+        self.set_environment(ABORT_AFTER_ENV, None);
+        self.launch().await;
+    }
+
     /// Waits for the process to exit by itself, as it does in crash tests.
     pub async fn wait_for_exit(&mut self, deadline: Duration) {
         let mut child = self.child.take().expect("runs");
@@ -139,14 +163,52 @@ impl App {
         response
     }
 
+    pub async fn try_post(&self, path: &str, body: Value) -> (StatusCode, Value) {
+        self.request(Method::POST, path, Some(body)).await
+    }
+
+    pub async fn try_put(&self, path: &str, body: Value) -> (StatusCode, Value) {
+        self.request(Method::PUT, path, Some(body)).await
+    }
+
+    pub async fn try_delete(&self, path: &str) -> (StatusCode, Value) {
+        self.request(Method::DELETE, path, None).await
+    }
+
+    /// Polls `path` until `is_ready` accepts the response, and returns that response.
+    pub async fn wait_for(&self, path: &str, is_ready: impl Fn(&Value) -> bool) -> Value {
+        until_some(OPERATION_TIMEOUT, path, async || Some(self.get(path).await).filter(&is_ready)).await
+    }
+
+    /// Like `wait_for`, but fails at once if the response reports a problem.
+    pub async fn wait_without_problem(&self, path: &str, is_ready: impl Fn(&Value) -> bool) -> Value {
+        let current = self.wait_for(path, |current| current["problem"] != "" || is_ready(current)).await;
+        assert_eq!(current["problem"], "", "{current}");
+        current
+    }
+
+    /// Adds one entry of `POST /hosts`, and returns the host's ID.
+    pub async fn add_host(&self, entry: Value) -> String {
+        text(&self.post("/hosts", json!({ "hosts": [entry] })).await[0]["id"])
+    }
+
+    /// Trusts the keys that a host offers.
+    pub async fn trust_host(&self, host: &str) {
+        let offered = self.offered_fingerprints(host).await;
+        self.post(&format!("/hosts/{host}/trust"), json!({ "fingerprints": offered })).await;
+    }
+
+    pub async fn set_sudo_password(&self, host: &str, password: &str) {
+        self.try_put(&format!("/hosts/{host}/sudo-password"), json!({ "password": password })).await.assert_success();
+    }
+
     /// Registers hosts from (`user@address`, name) pairs, trusts their keys and gathers their facts. Returns their IDs.
     pub async fn register(&self, targets: &[(String, String)]) -> Vec<String> {
         let hosts: Vec<Value> = targets.iter().map(|(target, name)| json!({"target": target, "name": name})).collect();
         let added = self.post("/hosts", json!({ "hosts": hosts })).await;
         let ids: Vec<String> = added.as_array().expect("rows").iter().map(|h| text(&h["id"])).collect();
         for id in &ids {
-            let offered = self.offered_fingerprints(id).await;
-            self.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
+            self.trust_host(id).await;
             self.post(&format!("/hosts/{id}/facts"), json!({})).await;
         }
         ids
@@ -165,6 +227,52 @@ impl App {
         })
         .await;
         offered
+    }
+
+    pub async fn plan(&self, kind: &str, params: Value) -> Value {
+        self.post("/plans", json!({"kind": kind, "params": params})).await
+    }
+
+    pub async fn try_plan(&self, kind: &str, params: Value) -> (StatusCode, Value) {
+        self.try_post("/plans", json!({"kind": kind, "params": params})).await
+    }
+
+    /// Runs an operation to its successful end, and returns its details.
+    pub async fn run(&self, kind: &str, params: Value) -> Value {
+        self.wait_done(&self.start_operation(kind, params).await, OPERATION_TIMEOUT).await
+    }
+
+    /// Starts an operation and asserts that it stops in `state`. Returns its ID.
+    pub async fn run_until(&self, state: &str, kind: &str, params: Value) -> String {
+        let operation = self.start_operation(kind, params).await;
+        self.wait_state(&operation, state).await;
+        operation
+    }
+
+    /// Waits until an operation pauses or ends, asserts its state, and returns its details.
+    pub async fn wait_state(&self, operation: &str, state: &str) -> Value {
+        let detail = self.wait_idle(operation, OPERATION_TIMEOUT).await;
+        let output: Vec<&Value> = detail["output"].items().map(|line| &line["text"]).collect();
+        let last = &output[output.len().saturating_sub(45)..];
+        assert_eq!(detail["summary"]["state"], state, "{}\n{last:#?}", detail["summary"]);
+        detail
+    }
+
+    /// Applies an action such as `retry`, `proceed`, `undo` or `cancel`, without waiting for its result.
+    pub async fn apply_action(&self, operation: &str, action: &str) {
+        self.post(&format!("/operations/{operation}/{action}"), json!({})).await;
+    }
+
+    /// Applies `retry` or `proceed`, and asserts that the operation then succeeds.
+    pub async fn finish_with(&self, operation: &str, action: &str) {
+        self.apply_action(operation, action).await;
+        self.wait_state(operation, "done").await;
+    }
+
+    /// Rolls back a paused operation, and asserts that the rollback succeeds.
+    pub async fn roll_back(&self, operation: &str) {
+        self.apply_action(operation, "undo").await;
+        self.wait_state(operation, "unwound").await;
     }
 
     /// Plans and starts an operation, asserting that no check fails. Returns its ID.

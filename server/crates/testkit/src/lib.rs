@@ -4,6 +4,7 @@
 pub mod app;
 pub mod etcd;
 pub mod host_ca;
+pub mod json;
 pub mod lab;
 pub mod oidc_provider;
 pub mod pki;

@@ -1,13 +1,17 @@
 //! `quorate backup` and `quorate restore` with the real binary, including the backups that restore rejects.
 
-use super::{ServeProcess, quorate, run, run_with_stdin, stderr_text, temp_dir};
-use crate::support::{PASSWORD, until};
+use super::{
+    ServeProcess, add_user, assert_fails, assert_ok, create_token, quorate, run, run_with_stdin, stderr_text,
+    stdout_text, temp_dir,
+};
+use crate::support::{Api, PASSWORD, open_store, until};
 use quorate_domain::operations::LogKind;
 use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ClusterId, OperationId, Timestamp};
-use quorate_store::{MasterKey, NewOperation, Store};
+use quorate_store::NewOperation;
+use quorate_testkit::json::ValueExt;
 use reqwest::{Client, Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +19,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 use tempfile::TempDir;
 
 /// A console backup and its master key, stored outside the data directory.
@@ -39,49 +42,17 @@ impl OffsiteBackup {
 /// Creates a data directory with one admin, and an offsite backup of it.
 fn console_with_backup() -> (TempDir, OffsiteBackup) {
     let dir = temp_dir();
-    let add = ["user", "add", "--name", "anna", "--role", "admin", "--password-stdin"];
-    assert!(run_with_stdin(dir.path(), &add, PASSWORD).status.success());
+    add_user(dir.path(), "anna", "admin");
     let offsite_dir = self::temp_dir();
     let (backup_file, key) = (offsite_dir.path().join("quorate.copy"), offsite_dir.path().join("kept.key"));
-    let backup_output = run(dir.path(), &["backup", "--to", &backup_file.display().to_string()]);
-    assert!(backup_output.status.success(), "{}", stderr_text(&backup_output));
+    assert_ok(&run(dir.path(), &["backup", "--to", &backup_file.display().to_string()]));
     fs::copy(dir.path().join("master.key"), &key).expect("key");
     (dir, OffsiteBackup { offsite_dir, backup_file, key })
 }
 
-fn stdout_text(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-struct ApiClient {
-    client: Client,
-    url: String,
-    token: String,
-}
-
-impl ApiClient {
-    fn new(serve: &ServeProcess, token: &str) -> Self {
-        Self { client: Client::new(), url: format!("http://{}", serve.address), token: token.to_owned() }
-    }
-
-    async fn call(&self, method: Method, path: &str, body: Option<Value>) -> Value {
-        let request = self.client.request(method, format!("{}/api/v1{path}", self.url)).bearer_auth(&self.token);
-        let request = if let Some(body) = body { request.json(&body) } else { request };
-        let response = request.send().await.expect("answer").error_for_status().expect(path);
-        response.json().await.expect("json")
-    }
-}
-
-fn create_token(dir: &Path) -> String {
-    let created = run(dir, &["token", "create", "--name", "ci", "--role", "admin"]);
-    assert!(created.status.success(), "{}", stderr_text(&created));
-    stdout_text(&created).trim().to_owned()
-}
-
 /// Inserts the rows of a running operation directly into the database.
 async fn insert_running_operation(dir: &Path) -> OperationId {
-    let key = MasterKey::load_or_create(dir, None).expect("key");
-    let store = Store::open(dir, key).await.expect("store");
+    let store = open_store(dir).await;
     let new_operation = NewOperation {
         id: OperationId::from_random([5; 10]),
         kind: "install_cluster".into(),
@@ -98,10 +69,10 @@ async fn insert_running_operation(dir: &Path) -> OperationId {
         hosts: vec![],
         started_at: Timestamp(1),
     };
-    let mut tx = store.begin().await.expect("begins");
-    tx.insert_operation(&new_operation).await.expect("accepted");
-    tx.append_log(&new_operation.id, 0, LogKind::Started, "", Timestamp(2)).await.expect("legal");
-    tx.commit().await.expect("commits");
+    let mut tx = store.begin().await.expect("transaction");
+    tx.insert_operation(&new_operation).await.expect("insert");
+    tx.append_log(&new_operation.id, 0, LogKind::Started, "", Timestamp(2)).await.expect("log entry");
+    tx.commit().await.expect("commit");
     store.close().await;
     new_operation.id
 }
@@ -109,14 +80,13 @@ async fn insert_running_operation(dir: &Path) -> OperationId {
 #[tokio::test(flavor = "multi_thread")]
 async fn console_is_restored_on_a_new_machine_with_one_command() {
     let old_dir = temp_dir();
-    let add = ["user", "add", "--name", "anna", "--role", "admin", "--password-stdin"];
-    assert!(run_with_stdin(old_dir.path(), &add, PASSWORD).status.success());
+    add_user(old_dir.path(), "anna", "admin");
     let token = create_token(old_dir.path());
     let mut serve = ServeProcess::start(old_dir.path());
     let operation = insert_running_operation(old_dir.path()).await;
-    let api = Arc::new(ApiClient::new(&serve, &token));
-    let original_ssh_key = api.call(Method::GET, "/ssh-key", None).await;
-    let vault = api.call(Method::GET, "/vaults", None).await[0]["id"].clone();
+    let api = Arc::new(Api::new(&serve.address, &token));
+    let original_ssh_key = api.get("/ssh-key").await;
+    let vault = api.get("/vaults").await[0]["id"].clone();
 
     // Keep writing to the database while the backup runs.
     let (stop, writes) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
@@ -126,37 +96,33 @@ async fn console_is_restored_on_a_new_machine_with_one_command() {
             let keep = 1 + write_count.load(Ordering::SeqCst) % 1000;
             let schedule =
                 json!({"vault": vault, "cron": "0 3 * * *", "time_zone": "UTC", "keep": keep, "enabled": true});
-            writer.call(Method::PUT, "/console/backups/schedule", Some(schedule)).await;
+            writer.call_ok(Method::PUT, "/console/backups/schedule", schedule).await;
             write_count.fetch_add(1, Ordering::SeqCst);
         }
     });
-    until("somebody works", async || writes.load(Ordering::SeqCst) > 0).await;
+    until("the writer has started", async || writes.load(Ordering::SeqCst) > 0).await;
     let offsite_dir = temp_dir();
     let (backup_file, key) = (offsite_dir.path().join("quorate.copy"), offsite_dir.path().join("kept.key"));
     let from = old_dir.path().to_owned();
     let to = backup_file.display().to_string();
-    let backup_output = tokio::task::spawn_blocking(move || run(&from, &["backup", "--to", &to])).await.expect("ran");
-    assert!(backup_output.status.success(), "{}", stderr_text(&backup_output));
-    assert!(
-        backup_output.stdout.is_empty() && stderr_text(&backup_output).contains("master.key"),
-        "{}",
-        stderr_text(&backup_output)
-    );
+    let backup_output = tokio::task::spawn_blocking(move || run(&from, &["backup", "--to", &to])).await.expect("task");
+    assert_ok(&backup_output);
+    assert!(backup_output.stdout.is_empty(), "{}", stderr_text(&backup_output));
+    assert!(stderr_text(&backup_output).contains("master.key"), "{}", stderr_text(&backup_output));
     stop.store(true, Ordering::SeqCst);
-    writer_task.await.expect("it was never refused");
+    writer_task.await.expect("writer");
     assert_eq!(fs::metadata(&backup_file).expect("stat").permissions().mode() & 0o777, 0o600);
-    let overview = api.call(Method::GET, "/console/backups", None).await;
+    let overview = api.get("/console/backups").await;
     assert_eq!(overview["backups"][0]["name"], backup_file.display().to_string(), "{overview}");
     fs::copy(old_dir.path().join("master.key"), &key).expect("key");
-    serve.signal("-KILL");
-    assert!(serve.exits_within(Duration::from_secs(5)));
+    serve.stop("-KILL");
     drop(old_dir);
 
     let new_dir = temp_dir();
     let data_dir = new_dir.path().join("data");
     let offsite = OffsiteBackup { offsite_dir, backup_file, key };
     let restored = offsite.restore(&offsite.backup_path(), &data_dir, &[]);
-    assert!(restored.status.success(), "{}", stderr_text(&restored));
+    assert_ok(&restored);
     let summary = stdout_text(&restored);
     assert!(summary.contains(operation.as_str()) && summary.contains("quorate serve --data-dir"), "{summary}");
     for name in ["quorate.db", "master.key"] {
@@ -165,12 +131,12 @@ async fn console_is_restored_on_a_new_machine_with_one_command() {
     }
 
     let serve = ServeProcess::start(&data_dir);
-    let api = ApiClient::new(&serve, &token);
-    assert_eq!(api.call(Method::GET, "/ssh-key", None).await, original_ssh_key, "what was sealed opens");
-    let row = &api.call(Method::GET, "/operations", None).await[0];
+    let api = Api::new(&serve.address, &token);
+    assert_eq!(api.get("/ssh-key").await, original_ssh_key, "secrets still decrypt");
+    let row = &api.get("/operations").await[0];
     assert_eq!((row["id"].as_str(), row["state"].as_str()), (Some(operation.as_str()), Some("stuck")));
-    assert!(row["reason"].as_str().expect("a reason").contains("restored from a console backup"), "{row}");
-    let overview = api.call(Method::GET, "/console/backups", None).await;
+    assert!(row["reason"].expect_str().contains("restored from a console backup"), "{row}");
+    let overview = api.get("/console/backups").await;
     assert!(overview["restored"]["backup_of"].is_i64() && overview["schedule"]["next_at"].is_i64(), "{overview}");
     let fields = format!("name=anna&password={}", PASSWORD.replace(' ', "+"));
     let login = Client::new()
@@ -178,7 +144,7 @@ async fn console_is_restored_on_a_new_machine_with_one_command() {
         .header("accept", "application/json")
         .header("content-type", "application/x-www-form-urlencoded")
         .body(fields);
-    assert_eq!(login.send().await.expect("answer").status(), StatusCode::OK);
+    assert_eq!(login.send().await.expect("response").status(), StatusCode::OK);
 }
 
 #[test]
@@ -190,10 +156,8 @@ fn restore_rejects_a_corrupt_backup_or_wrong_key_without_writing() {
         let output = offsite.restore(from, new_dir.path(), &[]);
         assert_eq!(output.status.code(), Some(1), "{expected}");
         assert!(stderr_text(&output).contains(expected), "{}", stderr_text(&output));
-        assert!(
-            !new_dir.path().join("quorate.db").exists() && !new_dir.path().join("master.key").exists(),
-            "{expected}"
-        );
+        assert!(!new_dir.path().join("quorate.db").exists(), "{expected}");
+        assert!(!new_dir.path().join("master.key").exists(), "{expected}");
         assert!(!new_dir.path().join("restoring").exists(), "{expected}");
     };
     let bad_path = offsite.offsite_dir.path().join("bad");
@@ -210,50 +174,34 @@ fn restore_rejects_a_corrupt_backup_or_wrong_key_without_writing() {
     assert_rejected(&offsite.offsite_dir.path().join("nowhere").display().to_string(), "nowhere");
 
     let new_dir = temp_dir();
-    let output = run(new_dir.path(), &["restore", "--from", &offsite.backup_path()]);
-    assert!(!output.status.success() && stderr_text(&output).contains("--key"), "{}", stderr_text(&output));
+    assert_fails(&run(new_dir.path(), &["restore", "--from", &offsite.backup_path()]), "--key");
 
     let other = temp_dir();
     assert!(run(other.path(), &["migrate"]).status.success());
-    let wrong_key = OffsiteBackup {
-        key: other.path().join("master.key"),
-        backup_file: offsite.backup_file.clone(),
-        offsite_dir: temp_dir(),
+    let restore_with_key = |key: &Path| {
+        run(new_dir.path(), &["restore", "--from", &offsite.backup_path(), "--key", &key.display().to_string()])
     };
-    let output = wrong_key.restore(&wrong_key.backup_path(), new_dir.path(), &[]);
-    assert!(
-        !output.status.success() && stderr_text(&output).contains("not the master key"),
-        "{}",
-        stderr_text(&output)
-    );
+    assert_fails(&restore_with_key(&other.path().join("master.key")), "not the master key");
     assert!(!new_dir.path().join("quorate.db").exists() && !new_dir.path().join("master.key").exists());
-    fs::write(wrong_key.offsite_dir.path().join("none"), "no key").expect("write");
-    let invalid_key = OffsiteBackup {
-        key: wrong_key.offsite_dir.path().join("none"),
-        backup_file: wrong_key.backup_file.clone(),
-        offsite_dir: temp_dir(),
-    };
-    let output = invalid_key.restore(&invalid_key.backup_path(), new_dir.path(), &[]);
-    assert!(!output.status.success() && stderr_text(&output).contains("64 hex digits"), "{}", stderr_text(&output));
+    fs::write(other.path().join("none"), "no key").expect("write");
+    assert_fails(&restore_with_key(&other.path().join("none")), "64 hex digits");
 }
 
 #[test]
 fn restore_replace_keeps_the_old_data_and_needs_a_stopped_console() {
     let (old_dir, offsite) = console_with_backup();
-    let output = offsite.restore(&offsite.backup_path(), old_dir.path(), &[]);
-    assert!(!output.status.success() && stderr_text(&output).contains("--replace"), "{}", stderr_text(&output));
+    assert_fails(&offsite.restore(&offsite.backup_path(), old_dir.path(), &[]), "--replace");
     let serve = ServeProcess::start(old_dir.path());
-    let output = offsite.restore(&offsite.backup_path(), old_dir.path(), &["--replace"]);
-    assert!(!output.status.success() && stderr_text(&output).contains("stop it first"), "{}", stderr_text(&output));
+    assert_fails(&offsite.restore(&offsite.backup_path(), old_dir.path(), &["--replace"]), "stop it first");
     drop(serve);
     let before = fs::read(old_dir.path().join("quorate.db")).expect("database");
     let output = offsite.restore(&offsite.backup_path(), old_dir.path(), &["--replace"]);
-    assert!(output.status.success(), "{}", stderr_text(&output));
+    assert_ok(&output);
     let replaced_dirs = fs::read_dir(old_dir.path()).expect("list").filter_map(Result::ok).map(|entry| entry.path());
     let replaced_dirs =
         replaced_dirs.filter(|path| path.display().to_string().contains("/replaced-")).collect::<Vec<_>>();
     assert_eq!(replaced_dirs.len(), 1);
-    assert_eq!(fs::read(replaced_dirs[0].join("quorate.db")).expect("set aside"), before);
+    assert_eq!(fs::read(replaced_dirs[0].join("quorate.db")).expect("replaced database"), before);
     assert!(stdout_text(&output).contains(&replaced_dirs[0].display().to_string()), "{}", stdout_text(&output));
     assert!(run(old_dir.path(), &["token", "create", "--name", "ci", "--role", "admin"]).status.success());
 }
@@ -268,22 +216,15 @@ fn console_backup_and_restore_work_through_pipes() {
     let mut child =
         quorate(new_dir.path(), &["restore", "--from", "-", "--key", &key]).stdin(Stdio::piped()).spawn().expect("run");
     child.stdin.take().expect("stdin").write_all(&piped.stdout).expect("write");
-    let output = child.wait_with_output().expect("wait");
-    assert!(output.status.success(), "{}", stderr_text(&output));
+    assert_ok(&child.wait_with_output().expect("wait"));
     let passwd = ["user", "passwd", "--name", "anna", "--password-stdin"];
-    let passwd_output = run_with_stdin(new_dir.path(), &passwd, "river glass mint oak");
-    assert!(passwd_output.status.success(), "the user is there: {}", stderr_text(&passwd_output));
+    assert_ok(&run_with_stdin(new_dir.path(), &passwd, "river glass mint oak"));
 
-    let existing_target = run(old_dir.path(), &["backup", "--to", &offsite.backup_path()]);
-    assert!(
-        !existing_target.status.success() && stderr_text(&existing_target).contains("already exists"),
-        "{}",
-        stderr_text(&existing_target)
-    );
+    assert_fails(&run(old_dir.path(), &["backup", "--to", &offsite.backup_path()]), "already exists");
     let missing_dir = old_dir.path().join("never-made");
     let typo = run(&missing_dir, &["backup", "--to", "-"]);
     assert!(!typo.status.success() && typo.stdout.is_empty() && !missing_dir.exists(), "{}", stderr_text(&typo));
-    assert!(!run(old_dir.path(), &["backup"]).status.success(), "it goes somewhere");
+    assert!(!run(old_dir.path(), &["backup"]).status.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -291,17 +232,14 @@ async fn vault_backup_of_a_running_console_can_be_restored() {
     let (old_dir, offsite) = console_with_backup();
     let token = create_token(old_dir.path());
     let serve = ServeProcess::start(old_dir.path());
-    let backup_output = run(old_dir.path(), &["backup", "--vault", "LOCAL"]);
-    assert!(backup_output.status.success(), "{}", stderr_text(&backup_output));
-    let missing = run(old_dir.path(), &["backup", "--vault", "elsewhere"]);
-    assert!(!missing.status.success() && stderr_text(&missing).contains("local"), "{}", stderr_text(&missing));
-    let overview = ApiClient::new(&serve, &token).call(Method::GET, "/console/backups", None).await;
+    assert_ok(&run(old_dir.path(), &["backup", "--vault", "LOCAL"]));
+    assert_fails(&run(old_dir.path(), &["backup", "--vault", "elsewhere"]), "local");
+    let overview = Api::new(&serve.address, &token).get("/console/backups").await;
     let backup = &overview["backups"][0];
     assert_eq!((backup["state"].as_str(), backup["actor"].as_str()), (Some("good"), Some("cli")), "{overview}");
-    let file = old_dir.path().join("vault").join(backup["name"].as_str().expect("a name"));
+    let file = old_dir.path().join("vault").join(backup["name"].expect_str());
     let new_dir = temp_dir();
-    let output = offsite.restore(&file.display().to_string(), new_dir.path(), &[]);
-    assert!(output.status.success(), "{}", stderr_text(&output));
+    assert_ok(&offsite.restore(&file.display().to_string(), new_dir.path(), &[]));
     assert!(run(new_dir.path(), &["token", "create", "--name", "ci", "--role", "admin"]).status.success());
 }
 
@@ -316,11 +254,10 @@ async fn backup_storage_follows_a_console_that_is_restored_into_another_director
     let storage = new_dir.path().join("vault");
     fs::rename(old_dir.path().join("vault"), &storage).expect("moved");
 
-    let saved = run(new_dir.path(), &["backup", "--vault", "local"]);
-    assert!(saved.status.success(), "before the first start: {}", stderr_text(&saved));
+    assert_ok(&run(new_dir.path(), &["backup", "--vault", "local"]));
     let serve = ServeProcess::start(new_dir.path());
-    let api = ApiClient::new(&serve, &token);
-    assert_eq!(api.call(Method::GET, "/vaults", None).await[0]["place"]["directory"], json!(storage));
-    let backups = api.call(Method::GET, "/console/backups", None).await;
-    assert!(storage.join(backups["backups"][0]["name"].as_str().expect("a name")).is_file(), "{backups}");
+    let api = Api::new(&serve.address, &token);
+    assert_eq!(api.get("/vaults").await[0]["place"]["directory"], json!(storage));
+    let backups = api.get("/console/backups").await;
+    assert!(storage.join(backups["backups"][0]["name"].expect_str()).is_file(), "{backups}");
 }

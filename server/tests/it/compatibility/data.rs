@@ -2,13 +2,13 @@
 
 use super::releases;
 use crate::second_factor::totp_code;
-use crate::support::App;
-use hmac::{Hmac, Mac};
+use crate::support::{Api, App, send_json};
+use crate::webhook::assert_signed;
 use quorate_core::clock::TestClock;
 use quorate_domain::Timestamp;
 use quorate_testkit::etcd::{SETTLE_TIMEOUT, VERSION, etcd_binary};
 use quorate_testkit::until::until;
-use reqwest::{Client, Method, StatusCode};
+use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -93,6 +93,7 @@ fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
 
 struct ReleaseFixture {
     app: App,
+    api: Api,
     expected: Expected,
     scratch: TempDir,
 }
@@ -111,31 +112,18 @@ impl ReleaseFixture {
         let archive = release.join("data.tar.gz");
         run(Command::new("tar").arg("--no-same-owner").arg("-xzf").arg(archive).arg("-C").arg(directory.path()));
         let app = App::open(directory, TestClock::new(Timestamp(expected.now)), |_| {}).await;
-        Self { app, expected, scratch: tempfile::tempdir().unwrap() }
-    }
-
-    async fn call(&self, token: &str, method: Method, path: &str, body: Value) -> Value {
-        let (status, response) = self.app.api(token, method, path, body).await;
-        assert!(status.is_success(), "{path}: {status} {response}");
-        response
-    }
-
-    async fn get(&self, path: &str) -> Value {
-        self.call(&self.expected.token, Method::GET, path, Value::Null).await
-    }
-
-    async fn post(&self, path: &str) -> Value {
-        self.call(&self.expected.token, Method::POST, path, json!({})).await
+        let api = Api::new(app.address, &expected.token);
+        Self { app, api, expected, scratch: tempfile::tempdir().unwrap() }
     }
 
     async fn download(&self, path: &str) -> Vec<u8> {
-        let request = Client::new().get(self.app.url(&format!("/api/v1{path}"))).bearer_auth(&self.expected.token);
+        let request = self.api.request(Method::GET, path);
         request.send().await.unwrap().error_for_status().unwrap().bytes().await.unwrap().to_vec()
     }
 
     async fn assert_records_unchanged(&self) {
         for (path, expected) in &self.expected.responses {
-            assert_contains(&self.get(path).await, expected, path);
+            assert_contains(&self.api.get(path).await, expected, path);
         }
         for (path, sha256) in &self.expected.downloads {
             assert_eq!(&format!("{:x}", Sha256::digest(self.download(path).await)), sha256, "{path}");
@@ -143,7 +131,7 @@ impl ReleaseFixture {
     }
 
     async fn assert_metric_history_unchanged(&self) {
-        let history = self.get(&format!("/clusters/{}/metrics", self.expected.cluster)).await;
+        let history = self.api.get(&format!("/clusters/{}/metrics", self.expected.cluster)).await;
         let (from, step) = (history["from"].as_i64().unwrap(), history["step_seconds"].as_i64().unwrap() * 1000);
         let mut points = Vec::new();
         for series in history["series"].as_array().unwrap() {
@@ -161,7 +149,7 @@ impl ReleaseFixture {
     async fn assert_ca_issues_certificates(&self) {
         let Some(ca) = &self.expected.ca else { return };
         let path = format!("/clusters/{}/client-certificates", self.expected.cluster);
-        let issued = self.call(&self.expected.token, Method::POST, &path, json!({"name": "app"})).await;
+        let issued = self.api.post(&path, json!({"name": "app"})).await;
         let (ca_file, certificate) = (self.scratch.path().join("ca.crt"), self.scratch.path().join("app.crt"));
         fs::write(&ca_file, ca).unwrap();
         fs::write(&certificate, issued["certificate"].as_str().unwrap()).unwrap();
@@ -175,14 +163,11 @@ impl ReleaseFixture {
         let router = axum::Router::new().route(&webhook.path, axum::routing::post(receive));
         let listener = tokio::net::TcpListener::bind(&webhook.address).await.unwrap();
         let server = tokio::spawn(axum::serve(listener, router).into_future());
-        self.post(&format!("/notification-channels/{}/test", webhook.id)).await;
+        self.api.post(&format!("/notification-channels/{}/test", webhook.id), json!({})).await;
         server.abort();
 
         let (headers, body) = requests.try_recv().unwrap();
-        let (time, signature) = headers["quorate-signature"].to_str().unwrap().split_once(",v1=").unwrap();
-        let mac = Hmac::<Sha256>::new_from_slice(webhook.signing_secret.as_bytes()).unwrap();
-        let expected = mac.chain_update(format!("{}.{body}", time.strip_prefix("t=").unwrap())).finalize();
-        assert_eq!(signature, format!("{:x}", expected.into_bytes()));
+        assert_signed(&headers, &body, &webhook.signing_secret);
     }
 
     async fn assert_login_with_second_factor(&self) {
@@ -208,7 +193,7 @@ impl ReleaseFixture {
         command.args(["--listen-client-urls", url, "--advertise-client-urls", url]);
         let child = command.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
         let path = format!("/clusters/{}", self.expected.cluster);
-        let has_leader = async || !self.get(&path).await["leader"].is_null();
+        let has_leader = async || !self.api.get(&path).await["leader"].is_null();
         until(SETTLE_TIMEOUT, "the cluster has a leader", has_leader).await;
         child
     }
@@ -218,26 +203,25 @@ impl ReleaseFixture {
         let keys = format!("/clusters/{cluster}/keys");
         let value = async |key: &str| self.download(&format!("{keys}/value/raw?key={key}")).await;
 
-        self.post(&format!("/operations/{paused_import}/retry")).await;
-        self.app.wait_until_done(&self.expected.token, paused_import).await;
+        self.api.post(&format!("/operations/{paused_import}/retry"), json!({})).await;
+        self.api.wait_until_done(paused_import).await;
         assert_eq!(value("/imported/a").await, b"imported value");
 
-        let (approver, approve) = (&self.expected.approver_token, format!("/approvals/{approval}/approve"));
-        let started = self.call(approver, Method::POST, &approve, json!({"reason": "reviewed"})).await;
-        self.app.wait_until_done(approver, started["operation"].as_str().unwrap()).await;
-        assert_eq!(self.get(&format!("{keys}?prefix=/old/")).await["entries"], json!([]));
+        let approver = Api::new(self.app.address, &self.expected.approver_token);
+        let started = approver.post(&format!("/approvals/{approval}/approve"), json!({"reason": "reviewed"})).await;
+        approver.wait_until_done(started["operation"].as_str().unwrap()).await;
+        assert_eq!(self.api.get(&format!("{keys}?prefix=/old/")).await["entries"], json!([]));
 
-        self.post(&format!("{keys}/undos/{}", self.expected.key_undo)).await;
+        self.api.post(&format!("{keys}/undos/{}", self.expected.key_undo), json!({})).await;
         assert_eq!(value("/app/config").await, b"first value");
 
-        let upload = Client::new().post(self.app.url(&format!("/api/v1{keys}/files?name=export")));
-        let upload = upload.bearer_auth(&self.expected.token).body(self.expected.key_export.clone());
-        let file: Value = upload.send().await.unwrap().json().await.unwrap();
+        let upload = self.api.request(Method::POST, &format!("{keys}/files?name=export"));
+        let (_, file) = send_json(upload.body(self.expected.key_export.clone())).await;
         assert_eq!(file["keys"], "3", "{file}");
 
         // Its host no longer exists, so this is the only choice that can end it.
-        self.post(&format!("/operations/{paused_install}/hand-over")).await;
-        assert_eq!(self.get(&format!("/operations/{paused_install}")).await["summary"]["state"], "handed_over");
+        self.api.post(&format!("/operations/{paused_install}/hand-over"), json!({})).await;
+        assert_eq!(self.api.get(&format!("/operations/{paused_install}")).await["summary"]["state"], "handed_over");
     }
 
     /// Rotating the master key of a restored console backup decrypts every secret in the database.
@@ -263,7 +247,7 @@ async fn the_data_directory_of_every_release_opens_intact() {
         fixture.assert_pending_work_completes().await;
         fixture.assert_ca_issues_certificates().await;
         fixture.assert_webhook_delivers().await;
-        let verdict = fixture.get(&format!("/audit/verify?anchor={}", fixture.expected.audit_head)).await;
+        let verdict = fixture.api.get(&format!("/audit/verify?anchor={}", fixture.expected.audit_head)).await;
         assert_eq!(verdict["finding"], "whole", "{verdict}");
     }
 }

@@ -1,9 +1,11 @@
 //! Kills the console process during bulk key operations and restarts it. Every key must end up correct and be written
 //! only once, and the file of saved keys must be complete.
 
+use crate::support::start_process;
 use quorate_etcd::{GuardedTxn, Pair, PutLease, Range, RangeEnd, Write};
 use quorate_testkit::app::{App, text};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tempfile::TempDir;
@@ -26,13 +28,11 @@ struct CrashFixture {
 impl CrashFixture {
     async fn new() -> Self {
         let etcd = EtcdCluster::start(1).await;
-        let dir = tempfile::tempdir().expect("a directory");
-        let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
+        let (_dir, app) = start_process(&[]).await;
         let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
-        let operation = app.start_operation("adopt_cluster", params).await;
-        app.wait_done(&operation, SETTLE_TIMEOUT).await;
+        app.run("adopt_cluster", params).await;
         let cluster = text(&app.get("/clusters").await[0]["id"]);
-        Self { app, etcd, cluster, _dir: dir }
+        Self { app, etcd, cluster, _dir }
     }
 
     /// Creates every `step`th key under `prefix`. Keys and values contain non-UTF-8 bytes.
@@ -56,7 +56,7 @@ impl CrashFixture {
         loop {
             let from = pairs.last().map_or(prefix.as_bytes().to_vec(), |last| [last.key.as_slice(), b"\0"].concat());
             let range = Range { from, end: end.clone(), limit: PAGE, ..Range::default() };
-            let page = client.range(&range, CALL_TIMEOUT).await.expect("a page");
+            let page = client.range(&range, CALL_TIMEOUT).await.expect("page");
             pairs.extend(page.pairs);
             if !page.more {
                 return pairs;
@@ -74,19 +74,19 @@ impl CrashFixture {
     async fn count(&self, prefix: &str) -> usize {
         let (from, end) = (prefix.as_bytes().to_vec(), RangeEnd::of_prefix(prefix.as_bytes()));
         let range = Range { from, end, count_only: true, ..Range::default() };
-        usize::try_from(self.etcd.client(0).range(&range, CALL_TIMEOUT).await.expect("a count").count).expect("few")
+        usize::try_from(self.etcd.client(0).range(&range, CALL_TIMEOUT).await.expect("count").count)
+            .expect("small number")
     }
 
     /// Kills the console when the key count has moved a fifth of the way from `before` to `after`, and asserts that
-    /// work remains.
-    /// A fifth is enough progress for the rollback to be killed midway too.
+    /// work remains. A fifth is enough progress for the rollback to be killed midway too.
     async fn kill_midway(&mut self, prefix: &str, before: usize, after: usize) {
         let fifth = (before.abs_diff(after) / 5).max(1);
         let progress = async { while self.count(prefix).await.abs_diff(before) < fifth {} };
-        tokio::time::timeout(SETTLE_TIMEOUT, progress).await.expect("the work begins");
+        tokio::time::timeout(SETTLE_TIMEOUT, progress).await.expect("progress");
         self.app.kill().await;
         let current = self.count(prefix).await;
-        assert!(current != before && current != after, "it was in the middle: {current} of {before} to {after}");
+        assert!(current != before && current != after, "killed at {current} of {before} to {after}");
     }
 
     async fn start_operation(&self, kind: &str, mut params: Value) -> String {
@@ -100,27 +100,17 @@ impl CrashFixture {
         let log = detail["log"].as_array().expect("log");
         let starts = log.iter().filter(|entry| entry["kind"] == "started").count();
         let steps = detail["steps"].as_array().expect("steps").len();
-        assert!(starts > steps, "the step that it died in was begun again: {log:?}");
+        assert!(starts > steps, "the interrupted step must restart: {log:?}");
     }
 
     /// Restarts the console while etcd is down, asserts that the operation pauses, and then starts etcd again.
     async fn restart_and_pause(&mut self, operation: &str) {
         self.etcd.member_mut(0).kill();
         self.app.launch().await;
-        let detail = self.app.wait_idle(operation, SETTLE_TIMEOUT).await;
-        assert_eq!(detail["summary"]["state"], "stuck", "{}", detail["summary"]);
+        let detail = self.app.wait_state(operation, "stuck").await;
         assert_eq!(detail["choices"], json!(["retry", "undo", "hand_over"]));
         self.etcd.member_mut(0).run();
         self.etcd.leader_among(&[0]).await;
-    }
-
-    async fn undo(&self, operation: &str) {
-        self.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    }
-
-    async fn assert_rolled_back(&self, operation: &str) {
-        let detail = self.app.wait_idle(operation, SETTLE_TIMEOUT).await;
-        assert_eq!(detail["summary"]["state"], "unwound", "{}", detail["summary"]);
     }
 
     /// Returns the ID and key count of the only key file whose reason starts with `reason`.
@@ -128,7 +118,7 @@ impl CrashFixture {
         let files = self.app.get(&format!("/clusters/{}/keys/files", self.cluster)).await;
         let matches_reason =
             |file: &&Value| file["why"].as_str().is_some_and(|stored_reason| stored_reason.starts_with(reason));
-        let files: Vec<&Value> = files.as_array().expect("files").iter().filter(matches_reason).collect();
+        let files: Vec<&Value> = files.items().filter(matches_reason).collect();
         assert_eq!(files.len(), 1, "{reason}: {files:?}");
         (text(&files[0]["id"]), files[0]["keys"].clone())
     }
@@ -147,14 +137,14 @@ async fn key_deletion_and_import_resume_after_a_console_crash() {
     fixture.restart_and_finish(&operation).await;
     assert_eq!((fixture.count("/app/").await, fixture.count("/apple/").await), (0, 1));
     let (file, key_count) = fixture.saved_file(&format!("before delete_keys {operation}")).await;
-    assert_eq!(key_count, KEYS.to_string(), "what was kept is whole");
+    assert_eq!(key_count, KEYS.to_string(), "the saved file is incomplete");
 
     let operation = fixture.start_operation("import_keys", json!({"file": file, "mode": "skip"})).await;
     fixture.kill_midway("/app/", 0, KEYS).await;
     fixture.restart_and_finish(&operation).await;
     let (actual, versions) = fixture.contents("/app/").await;
-    assert!(actual == expected, "every key, byte for byte");
-    assert!(versions.iter().all(|version| *version == 1), "none was written twice");
+    assert!(actual == expected);
+    assert!(versions.iter().all(|version| *version == 1), "a key was written twice");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,13 +156,13 @@ async fn soak_key_deletion_rolls_back_across_two_console_crashes() {
     fixture.kill_midway("/app/", KEYS, 0).await;
     fixture.restart_and_pause(&operation).await;
     let remaining = fixture.count("/app/").await;
-    fixture.undo(&operation).await;
+    fixture.app.apply_action(&operation, "undo").await;
     fixture.kill_midway("/app/", remaining, KEYS).await;
     fixture.app.launch().await;
-    fixture.assert_rolled_back(&operation).await;
+    fixture.app.wait_state(&operation, "unwound").await;
     let (actual, versions) = fixture.contents("/app/").await;
-    assert!(actual == expected, "every key, byte for byte");
-    assert!(versions.iter().all(|version| *version == 1), "none was put back twice, and what stayed was not touched");
+    assert!(actual == expected);
+    assert!(versions.iter().all(|version| *version == 1), "a key was written twice");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,9 +180,9 @@ async fn soak_key_copy_finishes_or_rolls_back_after_a_console_crash() {
     fixture.kill_midway("/ends/", KEYS / 2, KEYS).await;
     fixture.restart_and_finish(&operation).await;
     let (actual, versions) = fixture.contents("/ends/").await;
-    assert!(actual == expected, "every key, byte for byte");
+    assert!(actual == expected);
     let wrong_version = versions.iter().enumerate().find(|(n, version)| **version != if n % 2 == 0 { 2 } else { 1 });
-    assert_eq!(wrong_version, None, "each was written once");
+    assert_eq!(wrong_version, None, "each key is written once");
     assert_eq!(fixture.saved_file(&format!("before copy_keys {operation}")).await.1, (KEYS / 2).to_string());
     assert_eq!(fixture.saved_file(&format!("taken by copy_keys {operation}")).await.1, KEYS.to_string());
 
@@ -200,11 +190,11 @@ async fn soak_key_copy_finishes_or_rolls_back_after_a_console_crash() {
     fixture.kill_midway("/back/", KEYS / 2, KEYS).await;
     fixture.restart_and_pause(&operation).await;
     let count_at_pause = fixture.count("/back/").await;
-    fixture.undo(&operation).await;
+    fixture.app.apply_action(&operation, "undo").await;
     fixture.kill_midway("/back/", count_at_pause, KEYS / 2).await;
     fixture.app.launch().await;
-    fixture.assert_rolled_back(&operation).await;
+    fixture.app.wait_state(&operation, "unwound").await;
     let (actual, _) = fixture.contents("/back/").await;
-    assert!(actual == before, "what was there is there again, and nothing else");
-    assert!(fixture.contents("/from/").await.0 == expected, "and where it came from nothing changed");
+    assert!(actual == before, "the rollback must restore the target");
+    assert!(fixture.contents("/from/").await.0 == expected, "the source must not change");
 }

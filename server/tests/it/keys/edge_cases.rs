@@ -1,11 +1,12 @@
 //! Names and values that break other tools.
 
-use super::{ClusterFixture, error_field, parse_u64, send_json};
+use super::{ClusterFixture, error_field, parse_u64};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_domain::Role;
 use quorate_domain::keys::{Key, MAX_KEY_BYTES};
 use quorate_testkit::etcd::CALL_TIMEOUT;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -44,7 +45,7 @@ async fn unusual_keys_round_trip_byte_for_byte() {
     }
     let names = fixture.list_names(Role::Viewer, "", "", "3").await;
     let parsed: Vec<Key> = names.iter().map(|name| name.parse().expect(name)).collect();
-    assert_eq!(parsed, expected.iter().cloned().collect::<Vec<_>>(), "all of them, in the order of their bytes");
+    assert_eq!(parsed, expected.iter().cloned().collect::<Vec<_>>());
     let etcd = fixture.etcd.client(0);
     for (number, key) in expected.iter().enumerate() {
         let value = format!("value {number}").into_bytes();
@@ -54,8 +55,7 @@ async fn unusual_keys_round_trip_byte_for_byte() {
         assert_eq!(view["key"], key.to_string());
         let query = [("key", key.to_string()), ("seen", parse_u64(&view["meta"]["mod_revision"]).to_string())];
         let query: Vec<(&str, &str)> = query.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let (status, response) =
-            send_json(fixture.cluster_request(Role::Admin, Method::DELETE, "/keys/value", &query)).await;
+        let (status, response) = fixture.query(Role::Admin, Method::DELETE, "/keys/value", &query).await;
         assert_eq!(status, StatusCode::OK, "{key}: {response}");
     }
     assert!(fixture.list_names(Role::Admin, "", "", "1000").await.is_empty());
@@ -68,7 +68,7 @@ async fn listing_handles_keys_that_are_also_folders_and_empty_segments() {
         fixture.create_key(key, "x").await;
     }
     let children = async |prefix: &str| fixture.list_names(Role::Viewer, prefix, "/", "2").await;
-    assert_eq!(children("").await, ["/", "/a", "/a/", "top"], "a key stands before the folder of the same name");
+    assert_eq!(children("").await, ["/", "/a", "/a/", "top"], "a key sorts before its folder");
     assert_eq!(children("/a/").await, ["/a/", "/a//", "/a/b", "/a/b/"]);
     assert_eq!(children("/a//").await, ["/a//c"]);
     assert_eq!(children("/a/b/").await, ["/a/b/c"]);
@@ -78,18 +78,11 @@ async fn listing_handles_keys_that_are_also_folders_and_empty_segments() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_key_or_escape_is_reported_on_its_field() {
     let fixture = ClusterFixture::new(1).await;
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Admin, Method::GET, "/keys/value", &[("key", "/a\\q")])).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "key"), "{problem}");
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Admin, Method::GET, "/keys", &[("after", "\\x4")])).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "after"), "{problem}");
-    let (status, _) = fixture.put("/a\\q", 0, "x").await;
-    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY);
-    let (status, problem) = fixture.put(&"k".repeat(MAX_KEY_BYTES + 1), 0, "x").await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "key"), "{problem}");
-    let (status, problem) = fixture.put("", 0, "x").await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "key"), "{problem}");
+    fixture.query(Role::Admin, Method::GET, "/keys/value", &[("key", "/a\\q")]).await.assert_invalid("key");
+    fixture.query(Role::Admin, Method::GET, "/keys", &[("after", "\\x4")]).await.assert_invalid("after");
+    fixture.put("/a\\q", 0, "x").await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
+    fixture.put(&"k".repeat(MAX_KEY_BYTES + 1), 0, "x").await.assert_invalid("key");
+    fixture.put("", 0, "x").await.assert_invalid("key");
 }
 
 /// Returns pseudo-random bytes that are neither text nor gzip.
@@ -114,18 +107,17 @@ async fn empty_and_large_values_round_trip() {
 
     let large = noise(1_400_000);
     let body = json!({"key": "/large", "seen": "0", "value": STANDARD.encode(&large), "encoding": "base64"});
-    let (status, saved) = fixture.put_with(body).await;
-    assert_eq!(status, StatusCode::OK, "{saved}");
+    let saved = fixture.put_with(body).await.assert_status(StatusCode::OK);
     let response = fixture.get_raw("/large").await;
     let header = |name: &str| response.headers()[name].to_str().expect("text").to_owned();
     assert_eq!(header("content-type"), "application/octet-stream");
     assert_eq!(header("content-disposition"), "attachment; filename=\"large\"");
     assert_eq!(header("content-length"), "1400000");
     let tag = header("etag");
-    assert_eq!(tag, format!("\"{}\"", parse_u64(&saved["revision"])), "the tag is the revision of the key");
+    assert_eq!(tag, format!("\"{}\"", parse_u64(&saved["revision"])));
     assert_eq!(response.bytes().await.expect("bytes"), large);
     let conditional = fixture.cluster_request(Role::Admin, Method::GET, "/keys/value/raw", &[("key", "/large")]);
-    let conditional = conditional.header("if-none-match", tag).send().await.expect("answer");
+    let conditional = conditional.header("if-none-match", tag).send().await.expect("response");
     assert_eq!(conditional.status(), StatusCode::NOT_MODIFIED);
 
     let view = fixture.get("/keys/value", &[("key", "/large")]).await;
@@ -140,28 +132,24 @@ async fn oversized_value_is_rejected_by_both_the_api_and_the_ui() {
         let value = STANDARD.encode(noise(length));
         json!({"key": "/large", "seen": "0", "value": value, "encoding": "base64"})
     };
-    let (status, problem) = fixture.put_with(body(1_600_000)).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "value"), "{problem}");
-    assert!(problem["title"].as_str().expect("words").contains("--max-request-bytes"), "{problem}");
+    let problem = fixture.put_with(body(1_600_000)).await.assert_invalid("value");
+    assert!(problem["title"].expect_str().contains("--max-request-bytes"), "{problem}");
     // This size is rejected by gRPC, with another message.
-    let (status, problem) = fixture.put_with(body(4 << 20)).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "value"), "{problem}");
-    let (status, problem) = fixture.put_with(body(13 << 20)).await;
-    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
-    assert!(problem["title"].as_str().expect("words").contains("MiB"), "{problem}");
+    fixture.put_with(body(4 << 20)).await.assert_invalid("value");
+    let problem = fixture.put_with(body(13 << 20)).await.assert_status(StatusCode::PAYLOAD_TOO_LARGE);
+    assert!(problem["title"].expect_str().contains("MiB"), "{problem}");
 
     let browser = fixture.app.logged_in("operator").await;
     let put_via_rpc = async |put: Value| browser.rpc("put_key", json!({"cluster": fixture.cluster, "put": put})).await;
     let rejected = put_via_rpc(body(1_600_000)).await;
     assert!(rejected.status().is_client_error() || rejected.status().is_server_error());
-    let problem: Value = rejected.json().await.expect("a problem");
+    let problem: Value = rejected.json().await.expect("problem");
     assert_eq!(error_field(&problem), "value", "{problem}");
     let saved = put_via_rpc(body(1_400_000)).await;
     assert_eq!(saved.status(), StatusCode::OK);
     assert_eq!(fixture.value_bytes("/large").await.len(), 1_400_000);
-    let (status, problem) =
-        fixture.put_with(json!({"key": "/b", "seen": "0", "value": "%", "encoding": "base64"})).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "value"), "{problem}");
+    let invalid_base64 = json!({"key": "/b", "seen": "0", "value": "%", "encoding": "base64"});
+    fixture.put_with(invalid_base64).await.assert_invalid("value");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,5 +166,5 @@ async fn raw_value_is_served_as_a_download_and_never_rendered() {
     assert_eq!(response.text().await.expect("text"), "<script>alert(1)</script>");
     let denied = fixture.app.logged_in("viewer").await.page(&path).await;
     assert_eq!(denied.status(), StatusCode::FORBIDDEN);
-    assert_ne!(fixture.app.browser().page(&path).await.status(), StatusCode::OK, "not to strangers");
+    assert_ne!(fixture.app.browser().page(&path).await.status(), StatusCode::OK);
 }

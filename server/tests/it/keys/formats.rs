@@ -1,9 +1,9 @@
 //! Format detection, parsing options and large values, over HTTP.
 
-use super::files::run_operation;
 use super::{ClusterFixture, error_field, send_json};
 use quorate_domain::Role;
 use quorate_testkit::etcd::{EtcdCluster, VERSION};
+use quorate_testkit::json::ValueExt;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -13,10 +13,6 @@ async fn upload(fixture: &ClusterFixture, query: &[(&str, &str)], file: &str) ->
 
 fn import_params(fixture: &ClusterFixture, file: &Value) -> Value {
     json!({"cluster": fixture.cluster, "file": file["id"], "mode": "overwrite"})
-}
-
-async fn plan(fixture: &ClusterFixture, kind: &str, params: Value) -> Value {
-    fixture.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,17 +26,17 @@ async fn the_format_and_warnings_are_in_the_upload_the_preview_and_the_plan() {
     let path = format!("/keys/files/{}/preview", file["id"].as_str().unwrap());
     assert_eq!(&fixture.post(&path, json!({"mode": "skip"})).await.1["parsed"], parsed);
     assert_eq!(
-        plan(&fixture, "import_keys", import_params(&fixture, &file)).await["warnings"][0],
+        fixture.admin.plan("import_keys", import_params(&fixture, &file)).await["warnings"][0],
         parsed["warnings"][0]["message"]
     );
 
     let (_, file) = upload(&fixture, &[("format", "ndjson"), ("decode", "base64")], encoded).await;
     assert_eq!((&file["parsed"]["detected"], &file["parsed"]["warnings"]), (&json!(false), &json!([])), "{file}");
-    run_operation(&fixture, "import_keys", import_params(&fixture, &file)).await;
+    fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
     assert_eq!(fixture.value_bytes("/app/host").await, b"db1");
 
     let (_, file) = upload(&fixture, &[("literal_backslashes", "true")], r#"{"key": "C:\\new", "value": "1"}"#).await;
-    run_operation(&fixture, "import_keys", import_params(&fixture, &file)).await;
+    fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
     assert_eq!(fixture.value_bytes(r"C:\\new").await, b"1");
     assert_eq!(error_field(&upload(&fixture, &[("decode", "rot13")], encoded).await.1), "decode");
     assert_eq!(error_field(&upload(&fixture, &[], "some words\nmore words\n").await.1), "file");
@@ -53,12 +49,12 @@ async fn a_password_in_a_file_never_reaches_the_audit_log() {
     let misread = [("format", "etcdctl-simple")];
     for query in [&[][..], &misread] {
         let (_, file) = upload(&fixture, query, env).await;
-        run_operation(&fixture, "import_keys", import_params(&fixture, &file)).await;
+        fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
     }
     assert_eq!(fixture.value_bytes("DB_PASSWORD").await, b"hunter2");
     let (status, duplicate) = upload(&fixture, &misread, &env.repeat(2)).await;
     assert!(status.is_client_error() && !duplicate.to_string().contains("hunter2"), "{duplicate}");
-    let audit = fixture.json(Method::GET, "/audit", Value::Null).await.to_string();
+    let audit = fixture.admin.get("/audit").await.to_string();
     assert!(audit.contains("key.import") && !audit.contains("hunter2"), "{audit}");
 }
 
@@ -70,13 +66,13 @@ async fn a_raised_request_limit_allows_larger_values() {
     fixture.create_key("/saved/a", &value).await;
 
     let copy = json!({"cluster": fixture.cluster, "from": fixture.cluster, "prefix": "/saved/", "to_prefix": "/copied/", "mode": "skip"});
-    let checks = plan(&fixture, "copy_keys", copy.clone()).await["checks"].clone();
-    assert!(checks.as_array().unwrap().iter().any(|check| check["name"] == "size" && check["verdict"] == "warn"));
-    run_operation(&fixture, "copy_keys", copy).await;
+    let checks = fixture.admin.plan("copy_keys", copy.clone()).await["checks"].clone();
+    assert!(checks.items().any(|check| check["name"] == "size" && check["verdict"] == "warn"));
+    fixture.admin.run("copy_keys", copy).await;
 
     let (_, file) = upload(&fixture, &[], &json!({"key": "/imported/a", "value": value}).to_string()).await;
     assert_eq!(file["parsed"]["warnings"][0]["kind"], "large_value");
-    run_operation(&fixture, "import_keys", import_params(&fixture, &file)).await;
+    fixture.admin.run("import_keys", import_params(&fixture, &file)).await;
     for key in ["/saved/a", "/copied/a", "/imported/a"] {
         assert!(fixture.value_bytes(key).await == value.as_bytes(), "{key}");
     }

@@ -2,7 +2,8 @@
 
 use super::{ClusterFixture, parse_u64};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
-use reqwest::{Method, StatusCode};
+use quorate_testkit::json::ValueExt;
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,16 +17,16 @@ async fn adoption_uses_the_first_endpoint_that_responds() {
     let list = format!("{},{bare}", socket.local_addr().expect("address"));
     for endpoint in [bare, &format!("{url}/"), &list] {
         let request = json!({"kind": "adopt_cluster", "params": {"name": "second", "endpoint": endpoint}});
-        assert_eq!(fixture.json(Method::POST, "/plans", request).await["params"]["endpoint"], url, "{endpoint}");
+        assert_eq!(fixture.admin.post("/plans", request).await["params"]["endpoint"], url, "{endpoint}");
     }
-    fixture.adopt_endpoint("second", &list, Value::Null).await;
+    fixture.admin.adopt("second", &list, Value::Null).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_id_alone_attaches_the_lease_in_hexadecimal_or_decimal() {
     let fixture = ClusterFixture::new(1).await;
     let sample: Value = serde_json::from_str(include_str!("../../cases/put-lease-id.json")).expect("JSON");
-    let hex = sample["lease_id"].as_str().expect("an ID");
+    let hex = sample["lease_id"].expect_str();
     let id = i64::from_str_radix(hex, 16).expect("hexadecimal");
     let grant = reqwest::Client::new().post(format!("{}/v3/lease/grant", fixture.etcd.member(0).client_url()));
     grant.json(&json!({"TTL": 600, "ID": id})).timeout(CALL_TIMEOUT).send().await.expect("granted");
@@ -38,14 +39,13 @@ async fn a_lease_id_alone_attaches_the_lease_in_hexadecimal_or_decimal() {
     ] {
         let (status, response) = fixture.put_with(request.clone()).await;
         assert_eq!(status, StatusCode::OK, "{request}: {response}");
-        assert_eq!(lease_of(request["key"].as_str().expect("a key")).await, hex, "{request}");
+        assert_eq!(lease_of(request["key"].expect_str()).await, hex, "{request}");
     }
     assert_eq!(fixture.get(&format!("/leases/{id}"), &[]).await["id"], hex);
 
     let mod_revision = fixture.create_key("/kept", "").await;
-    let (_, saved) = fixture
-        .put_with(json!({"key": "/kept", "value": "1", "seen": mod_revision, "lease": "keep", "lease_id": hex}))
-        .await;
+    let keep_lease = json!({"key": "/kept", "value": "1", "seen": mod_revision, "lease": "keep", "lease_id": hex});
+    let (_, saved) = fixture.put_with(keep_lease).await;
     assert!(parse_u64(&saved["revision"]) > mod_revision);
     assert_eq!(lease_of("/kept").await, Value::Null, "an explicit choice wins");
 }

@@ -1,8 +1,9 @@
 //! Prefix usage, the defragmentation schedule, and the warning about Kubernetes keys.
 
-use super::{ClusterFixture, error_field};
+use super::ClusterFixture;
 use crate::support::send_json;
 use quorate_domain::Role;
+use quorate_testkit::json::ReplyExt;
 use quorate_testkit::until::until_some;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -27,7 +28,7 @@ async fn prefixes_are_ranked_and_bulk_changes_of_kubernetes_keys_are_flagged() {
         ("copy_keys", copy("/service/", "/registry/"), true),
         ("copy_keys", copy("/registry/", "/old/"), false),
     ] {
-        let plan = fixture.json(Method::POST, "/plans", json!({"kind": kind, "params": params})).await;
+        let plan = fixture.admin.plan(kind, params.clone()).await;
         assert_eq!(plan["warnings"].to_string().contains("Kubernetes"), expected, "{kind} {params}: {plan}");
     }
 }
@@ -39,8 +40,7 @@ async fn a_defragmentation_schedule_is_validated_stored_and_deleted() {
     let saved = send_json(call(Method::PUT).json(&json!({"min_percent": 30}))).await.1;
     assert!(saved["next_at"].is_number() && saved["settings"]["cron"] == "0 3 * * *", "{saved}");
     for (name, value) in [("cron", json!("daily")), ("time_zone", json!("Berlin")), ("min_percent", json!(100))] {
-        let (status, problem) = send_json(call(Method::PUT).json(&json!({name: value}))).await;
-        assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, name));
+        send_json(call(Method::PUT).json(&json!({name: value}))).await.assert_invalid(name);
     }
     assert_eq!(fixture.get("/defrag-schedule", &[]).await["settings"], saved["settings"]);
     for expected in [StatusCode::NO_CONTENT, StatusCode::NOT_FOUND] {
@@ -53,7 +53,8 @@ async fn a_defragmentation_schedule_is_validated_stored_and_deleted() {
 /// Sets a schedule for every minute, and waits for its next run.
 async fn next_run(fixture: &ClusterFixture, min_bytes: u64) -> Value {
     let settings = json!({"cron": "* * * * *", "min_bytes": min_bytes.to_string()});
-    let before = fixture.json(Method::PUT, &format!("/clusters/{}/defrag-schedule", fixture.cluster), settings).await;
+    let before =
+        fixture.admin.call_ok(Method::PUT, &format!("/clusters/{}/defrag-schedule", fixture.cluster), settings).await;
     fixture.app.clock.advance(60_000);
     until_some(Duration::from_secs(120), "the schedule runs", async || {
         Some(fixture.get("/defrag-schedule", &[]).await["last_run"].take()).filter(|run| *run != before["last_run"])
@@ -69,15 +70,15 @@ async fn soak_a_schedule_defragments_only_above_its_thresholds() {
         revision = super::parse_u64(&fixture.put("/large", revision, &"x".repeat(500_000)).await.1["revision"]);
     }
     let params = json!({"cluster": fixture.cluster, "keep_revisions": "0"});
-    let plan = fixture.json(Method::POST, "/plans", json!({"kind": "compact", "params": params})).await;
+    let plan = fixture.admin.plan("compact", params).await;
     let start = json!({"kind": "compact", "params": plan["params"], "digest": plan["digest"], "confirm": "orders"});
-    fixture.wait_until_done(&fixture.json(Method::POST, "/operations", start).await).await;
+    fixture.wait_until_done(&fixture.admin.post("/operations", start).await).await;
     // etcd counts freed pages at later commits.
     fixture.create_key("/small", "x").await;
     let sizes = async || {
         let mut sizes = Vec::new();
         for member in 0..3 {
-            sizes.push(fixture.etcd.status(member).await.expect("a status").status.db_size.0);
+            sizes.push(fixture.etcd.status(member).await.expect("status").status.db_size.0);
         }
         sizes
     };

@@ -6,6 +6,7 @@ use quorate_domain::Role;
 use quorate_etcd::etcd_client::{Permission, UserAddOptions};
 use quorate_etcd::{GuardedTxn, PutLease, Write};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SecuredEtcd};
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Method, StatusCode};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
@@ -32,8 +33,7 @@ async fn viewer_sees_key_names_but_never_values() {
     assert!(!results.to_string().contains(SECRET));
     assert_eq!(send_json(search(true)).await.0, StatusCode::FORBIDDEN);
     let put = fixture.cluster_request(Role::Viewer, Method::PUT, "/keys/value", &[]);
-    let (status, _) = send_json(put.json(&json!({"key": "/b", "seen": "0", "value": "x"}))).await;
-    assert_eq!(status, StatusCode::FORBIDDEN);
+    send_json(put.json(&json!({"key": "/b", "seen": "0", "value": "x"}))).await.assert_status(StatusCode::FORBIDDEN);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -44,43 +44,38 @@ async fn key_rule_restricts_a_user_to_a_prefix_but_not_an_admin() {
     }
     let rules = json!([{"cluster": fixture.cluster, "prefix": "/team/", "read": true, "write": true, "delete": false}]);
     let path = format!("/users/{}/key-rules", fixture.app.user_id("operator").await);
-    fixture.json(Method::PUT, &path, rules.clone()).await;
-    assert_eq!(fixture.json(Method::GET, &path, Value::Null).await, rules);
+    fixture.admin.call_ok(Method::PUT, &path, rules.clone()).await;
+    assert_eq!(fixture.admin.get(&path).await, rules);
 
     assert_eq!(fixture.list_names(Role::Operator, "", "", "10").await, ["/team/a", "/team/b"]);
     assert_eq!(fixture.list_names(Role::Operator, "", "/", "10").await, ["/team/"]);
     assert_eq!(fixture.list_names(Role::Admin, "", "", "10").await.len(), 4);
-    let (_, settings) = send_json(fixture.cluster_request(Role::Operator, Method::GET, "/keys/settings", &[])).await;
-    assert_eq!(settings["masked"], json!([]), "what is masked elsewhere is a name too");
-    let get = async |key: &str| {
-        send_json(fixture.cluster_request(Role::Operator, Method::GET, "/keys/value", &[("key", key)])).await.0
-    };
+    let (_, settings) = fixture.query(Role::Operator, Method::GET, "/keys/settings", &[]).await;
+    assert_eq!(settings["masked"], json!([]), "masked prefixes outside the rules are hidden");
+    let get = async |key: &str| fixture.query(Role::Operator, Method::GET, "/keys/value", &[("key", key)]).await.0;
     assert_eq!(get("/team/a").await, StatusCode::OK);
     assert_eq!((get("/teamster").await, get("/other/a").await), (StatusCode::FORBIDDEN, StatusCode::FORBIDDEN));
     let put = async |key: &str| {
         let body = json!({"key": key, "seen": "0", "value": "x"});
-        send_json(fixture.cluster_request(Role::Operator, Method::PUT, "/keys/value", &[]).json(&body)).await.0
+        fixture.send(Role::Operator, Method::PUT, "/keys/value", &body).await.0
     };
     assert_eq!((put("/team/c").await, put("/other/c").await), (StatusCode::OK, StatusCode::FORBIDDEN));
     let query = [("key", "/team/a"), ("seen", "2")];
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Operator, Method::DELETE, "/keys/value", &query)).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "it may not delete: {problem}");
+    let (status, problem) = fixture.query(Role::Operator, Method::DELETE, "/keys/value", &query).await;
+    assert_eq!(status, StatusCode::FORBIDDEN, "the rule does not allow deletion: {problem}");
     let rename = json!({"from": "/team/a", "seen": "2", "to": "/team/z"});
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Operator, Method::POST, "/keys/move", &[]).json(&rename)).await;
+    let (status, problem) = fixture.send(Role::Operator, Method::POST, "/keys/move", &rename).await;
     assert_eq!(status, StatusCode::FORBIDDEN, "a rename deletes: {problem}");
     let search = json!({"pattern": "a"});
-    let (_, results) =
-        send_json(fixture.cluster_request(Role::Operator, Method::POST, "/keys/search", &[]).json(&search)).await;
+    let (_, results) = fixture.send(Role::Operator, Method::POST, "/keys/search", &search).await;
     assert!(!results.to_string().contains("/other/") && !results.to_string().contains("teamster"), "{results}");
     let events = format!("/events?keys={}&key_prefix=/other/", fixture.cluster);
     let browser = fixture.app.logged_in("operator").await;
-    let mut events = browser.get(&events).header("accept", "text/event-stream").send().await.expect("a stream");
-    assert_eq!(events.status(), StatusCode::OK, "a tab that may not watch these keys hears of all else");
-    assert!(read_until(&mut events, "event: keys").await, "and is told why it does not");
-    fixture.json(Method::PUT, &path, json!([])).await;
-    assert_eq!(get("/other/a").await, StatusCode::OK, "without rules it is the role alone");
+    let mut events = browser.get(&events).header("accept", "text/event-stream").send().await.expect("stream");
+    assert_eq!(events.status(), StatusCode::OK, "a forbidden prefix does not block the stream");
+    assert!(read_until(&mut events, "event: keys").await, "the stream reports the denial");
+    fixture.admin.call_ok(Method::PUT, &path, json!([])).await;
+    assert_eq!(get("/other/a").await, StatusCode::OK, "without rules, only the role applies");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,18 +84,18 @@ async fn key_rules_are_deleted_with_their_cluster_and_need_a_known_cluster() {
     let rule = |cluster: &Value, prefix: &str| json!({"cluster": cluster, "prefix": prefix, "read": true, "write": false, "delete": false});
     let cluster_id = json!(fixture.cluster);
     let path = format!("/users/{}/key-rules", fixture.app.user_id("operator").await);
-    fixture.json(Method::PUT, &path, json!([rule(&cluster_id, "/team/"), rule(&Value::Null, "/all/")])).await;
-    fixture.json(Method::DELETE, &format!("/clusters/{}", fixture.cluster), Value::Null).await;
+    fixture.admin.call_ok(Method::PUT, &path, json!([rule(&cluster_id, "/team/"), rule(&Value::Null, "/all/")])).await;
+    fixture.admin.call_ok(Method::DELETE, &format!("/clusters/{}", fixture.cluster), Value::Null).await;
     let remaining = json!([rule(&Value::Null, "/all/")]);
-    assert_eq!(fixture.json(Method::GET, &path, Value::Null).await, remaining);
+    assert_eq!(fixture.admin.get(&path).await, remaining);
 
     let rules = json!([rule(&Value::Null, "/all/"), rule(&cluster_id, "/team/"), rule(&cluster_id, "/other/")]);
-    let (status, problem) = send_json(fixture.request(Role::Admin, Method::PUT, &path).json(&rules)).await;
-    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
-    let fields: Vec<_> = problem["fields"].as_array().expect("fields").iter().map(|field| &field["field"]).collect();
+    let problem =
+        fixture.send_as(Role::Admin, Method::PUT, &path, &rules).await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
+    let fields: Vec<_> = problem["fields"].items().map(|field| &field["field"]).collect();
     assert_eq!(fields, ["rules.1.cluster", "rules.2.cluster"], "{problem}");
-    assert!(problem["fields"][0]["message"].as_str().is_some_and(|m| m.contains(cluster_id.as_str().expect("id"))));
-    fixture.json(Method::PUT, &path, remaining).await;
+    assert!(problem["fields"][0]["message"].as_str().is_some_and(|m| m.contains(cluster_id.expect_str())));
+    fixture.admin.call_ok(Method::PUT, &path, remaining).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,8 +112,7 @@ async fn secret_is_masked_until_an_audited_reveal() {
         assert!(!response.text().await.expect("text").contains(SECRET), "{endpoint}");
     }
     let search = json!({"prefix": "/registry/", "pattern": "hunter2", "in_values": true});
-    let (_, results) =
-        send_json(fixture.cluster_request(Role::Operator, Method::POST, "/keys/search", &[]).json(&search)).await;
+    let (_, results) = fixture.send(Role::Operator, Method::POST, "/keys/search", &search).await;
     assert!(!results.to_string().contains(SECRET), "{results}");
     let reveal_count = async || {
         let rows = fixture.app.audit_log().await;
@@ -129,9 +123,10 @@ async fn secret_is_masked_until_an_audited_reveal() {
     let (_, view) = send_json(operator_get("/keys/value", &[("key", path), ("reveal", "true")])).await;
     assert_eq!((&view["text"], &view["masked"]), (&json!(SECRET), &json!(false)), "{view}");
     assert_eq!(reveal_count().await, 1);
-    let response = operator_get("/keys/value/raw", &[("key", path), ("reveal", "true")]).send().await.expect("answer");
+    let response =
+        operator_get("/keys/value/raw", &[("key", path), ("reveal", "true")]).send().await.expect("response");
     assert_eq!(response.text().await.expect("text"), SECRET);
-    assert_eq!(reveal_count().await, 2, "a download is another one, and only one");
+    assert_eq!(reveal_count().await, 2, "a download counts as one reveal");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +136,7 @@ async fn masking_is_set_per_cluster_and_audited_keys_can_be_hashed() {
     assert_eq!(before, json!({"masked": ["/registry/secrets/"], "hash_in_audit": false, "undo_hours": 72}));
     let settings = json!({"masked": ["/vault/"], "hash_in_audit": true, "undo_hours": 1});
     let path = format!("/clusters/{}/keys/settings", fixture.cluster);
-    fixture.json(Method::PUT, &path, settings.clone()).await;
+    fixture.admin.call_ok(Method::PUT, &path, settings.clone()).await;
     assert_eq!(fixture.get("/keys/settings", &[]).await, settings);
     fixture.create_key("/vault/payroll", SECRET).await;
     let view = fixture.get("/keys/value", &[("key", "/vault/payroll")]).await;
@@ -150,8 +145,7 @@ async fn masking_is_set_per_cluster_and_audited_keys_can_be_hashed() {
     assert!(!rows.iter().any(|row| row.contains("payroll")), "{rows:?}");
     let out_of_range = json!({"masked": [], "hash_in_audit": false, "undo_hours": 721});
     let put = fixture.request(Role::Admin, Method::PUT, &path).json(&out_of_range);
-    let (status, problem) = send_json(put).await;
-    assert_eq!((status, super::error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "undo_hours"), "{problem}");
+    send_json(put).await.assert_invalid("undo_hours");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,12 +155,12 @@ async fn restricted_etcd_user_lists_only_its_permitted_ranges() {
         etcd.client(0).canary_put(key.as_bytes(), b"x", CALL_TIMEOUT).await.expect("put");
     }
     let client = etcd.client(0);
-    let lease = client.grant_lease(600, CALL_TIMEOUT).await.expect("a lease");
+    let lease = client.grant_lease(600, CALL_TIMEOUT).await.expect("lease");
     let write = Write::Put { key: b"/other/leased".to_vec(), value: b"x".to_vec(), lease: PutLease::Id(lease) };
     client
         .guarded_txn(&GuardedTxn { guards: Vec::new(), writes: vec![write] }, CALL_TIMEOUT)
         .await
-        .expect("a key that goes with it");
+        .expect("leased key");
     let enabled = client.call(CALL_TIMEOUT, async |client| {
         let mut auth = client.auth_client();
         auth.user_add("root", "root's", None).await?;
@@ -184,22 +178,17 @@ async fn restricted_etcd_user_lists_only_its_permitted_ranges() {
     assert_eq!(fixture.list_names(Role::Admin, "", "", "10").await, ["/app/a", "/app/b"]);
     assert_eq!(fixture.list_names(Role::Admin, "/other/", "", "10").await, Vec::<String>::new());
     let page = fixture.get("/keys", &[]).await;
-    assert!(!page["note"].as_str().expect("a note").is_empty(), "that there may be more is said: {page}");
+    assert!(!page["note"].expect_str().is_empty(), "a partial listing needs a note: {page}");
     let leases = fixture.get("/leases", &[]).await;
     let listed_lease = &leases["leases"][0];
-    assert!(listed_lease["ttl"].as_i64().is_some_and(|ttl| ttl > 0), "how long it lasts is told: {leases}");
-    assert_eq!(
-        (&listed_lease["key_count"], &listed_lease["keys"]),
-        (&Value::Null, &json!([])),
-        "what is not known is not said to be none"
-    );
+    assert!(listed_lease["ttl"].as_i64().is_some_and(|ttl| ttl > 0), "the TTL is missing: {leases}");
+    assert_eq!((&listed_lease["key_count"], &listed_lease["keys"]), (&Value::Null, &json!([])));
     assert_eq!(fixture.value_bytes("/app/a").await, b"x");
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Admin, Method::GET, "/keys/value", &[("key", "/other/a")])).await;
+    let (status, problem) = fixture.query(Role::Admin, Method::GET, "/keys/value", &[("key", "/other/a")]).await;
     assert!(status.is_client_error() || status == StatusCode::BAD_GATEWAY, "{status} {problem}");
     let (status, problem) = fixture.put("/app/c", 0, "x").await;
     assert!(status.is_client_error() || status == StatusCode::BAD_GATEWAY, "{status} {problem}");
-    assert!(!problem["title"].as_str().expect("words").is_empty(), "{problem}");
+    assert!(!problem["title"].expect_str().is_empty(), "{problem}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,26 +208,25 @@ async fn certificate_user_lists_only_its_permitted_ranges() {
         auth.user_grant_role("console", "reader").await?;
         Ok(())
     });
-    setup.await.expect("a user");
+    setup.await.expect("user");
     let fixture = ClusterFixture::new(1).await;
     let credentials = json!({
         "ca": material.ca, "certificate": material.certificate, "key": material.key.expose_secret(),
     });
     let url = etcd.process_mut().client_url().to_owned();
     // Permissions do not apply until authentication is enabled.
-    assert_eq!(client.granted_ranges(CALL_TIMEOUT).await.expect("asked"), None);
+    assert_eq!(client.granted_ranges(CALL_TIMEOUT).await.expect("request"), None);
     etcd.enable_auth().await;
-    let cluster = fixture.adopt_endpoint("vault", &url, credentials).await;
+    let cluster = fixture.admin.adopt("vault", &url, credentials).await;
     let get = async |path: &str| {
-        let (status, response) =
-            send_json(fixture.request(Role::Admin, Method::GET, &format!("/clusters/{cluster}{path}"))).await;
+        let (status, response) = fixture.get_as(Role::Admin, &format!("/clusters/{cluster}{path}")).await;
         assert_eq!(status, StatusCode::OK, "{path}: {response}");
         response
     };
     let page = get("/keys").await;
-    let names: Vec<_> = page["entries"].as_array().expect("entries").iter().map(|entry| &entry["name"]).collect();
+    let names: Vec<_> = page["entries"].items().map(|entry| &entry["name"]).collect();
     assert_eq!(names, ["/app/a", "/app/b"], "{page}");
-    assert!(!page["note"].as_str().expect("a note").is_empty(), "that there may be more is said: {page}");
+    assert!(!page["note"].expect_str().is_empty(), "a partial listing needs a note: {page}");
     assert_eq!(get("/keys?prefix=/other/").await["entries"], json!([]));
     assert_eq!(get("/keys/value?key=/app/a").await["text"], "x");
 }

@@ -1,10 +1,11 @@
 //! Reading keys: paging across compactions, search, history and comparison across members.
 
-use super::{ClusterFixture, error_field, parse_u64, send_json};
+use super::{ClusterFixture, parse_u64};
 use crate::streams::read_until;
 use crate::support::until;
 use quorate_domain::Role;
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -30,17 +31,17 @@ async fn paging_across_a_compaction_loses_no_key_and_adds_a_note() {
     etcd.canary_put(b"/other", b"x", CALL_TIMEOUT).await.expect("put");
     compact(&fixture.etcd).await;
     let mut names: Vec<Value> = first["entries"].as_array().expect("entries").clone();
-    let (mut page, revision) = (first.clone(), first["revision"].as_str().expect("a revision").to_owned());
+    let (mut page, revision) = (first.clone(), first["revision"].expect_str().to_owned());
     let mut noted = false;
     while let Some(after) = page["next"].as_str().map(str::to_owned) {
         let query = [("prefix", "/jobs/"), ("limit", "10"), ("after", &after), ("revision", &revision)];
         page = fixture.get("/keys", &query).await;
         noted |= page["source"] == "index" || page["note"] != "";
-        names.extend(page["entries"].as_array().expect("entries").iter().cloned());
+        names.extend(page["entries"].items().cloned());
     }
-    let names: Vec<&str> = names.iter().map(|entry| entry["name"].as_str().expect("a name")).collect();
+    let names: Vec<&str> = names.iter().map(|entry| entry["name"].expect_str()).collect();
     assert_eq!(names, expected);
-    assert!(noted, "pages that do not belong to one revision say so: {page}");
+    assert!(noted, "pages from different revisions need a note: {page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,7 +50,7 @@ async fn indexed_pages_count_the_keys_under_each_folder() {
     for key in ["/a/1", "/a/2", "/b/1", "/c"] {
         fixture.create_key(key, "x").await;
     }
-    until("the index follows", async || {
+    until("the index is up to date", async || {
         let index = fixture.get("/keys/index", &[]).await;
         index["phase"] == "live" && parse_u64(&index["keys"]) == 4
     })
@@ -57,14 +58,13 @@ async fn indexed_pages_count_the_keys_under_each_folder() {
     let query = [("separator", "/"), ("prefix", "/"), ("descending", "true"), ("limit", "10")];
     let page = fixture.get("/keys", &query).await;
     assert_eq!(page["source"], "index");
-    let rows: Vec<(&Value, &Value)> =
-        page["entries"].as_array().expect("entries").iter().map(|entry| (&entry["name"], &entry["keys"])).collect();
+    let rows: Vec<(&Value, &Value)> = page["entries"].items().map(|entry| (&entry["name"], &entry["keys"])).collect();
     let (c, b, a) = (json!("/c"), json!("/b/"), json!("/a/"));
     assert_eq!(rows.iter().map(|row| row.0).collect::<Vec<_>>(), [&c, &b, &a]);
     assert_eq!((rows[1].1, rows[2].1), (&json!("1"), &json!("2")));
     let mod_revision = fixture.create_key("/a/3", "x").await;
     let page = fixture.get("/keys", &query).await;
-    assert!(parse_u64(&page["revision"]) >= mod_revision, "whoever wrote a key sees it: {page}");
+    assert!(parse_u64(&page["revision"]) >= mod_revision, "a listing includes the caller's own write: {page}");
     assert_eq!(page["entries"][2]["keys"], "3");
 }
 
@@ -81,8 +81,8 @@ async fn search_matches_key_names_and_values() {
         loop {
             let (status, page) = fixture.post("/keys/search", search.clone()).await;
             assert_eq!(status, StatusCode::OK, "{search}: {page}");
-            let page_hits = page["hits"].as_array().expect("hits").iter();
-            hits.extend(page_hits.map(|hit| hit["key"].as_str().expect("a key").to_owned()));
+            let page_hits = page["hits"].items();
+            hits.extend(page_hits.map(|hit| hit["key"].expect_str().to_owned()));
             if page["next"].is_null() {
                 return hits;
             }
@@ -98,11 +98,10 @@ async fn search_matches_key_names_and_values() {
         leaders
     );
     assert_eq!(search_all(json!({"pattern": "/jobs/", "how": "prefix"})).await, ["/jobs/\\xff"]);
-    assert!(search_all(json!({"pattern": "example.net"})).await.is_empty(), "keys alone are looked at");
+    assert!(search_all(json!({"pattern": "example.net"})).await.is_empty(), "values are not searched by default");
     assert_eq!(search_all(json!({"pattern": "db3.example", "in_values": true})).await, ["/jobs/\\xff"]);
     assert_eq!(search_all(json!({"prefix": "/service/", "pattern": "example.net", "in_values": true})).await, leaders);
-    let (status, problem) = fixture.post("/keys/search", json!({"pattern": "(", "how": "regex"})).await;
-    assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "pattern"), "{problem}");
+    fixture.post("/keys/search", json!({"pattern": "(", "how": "regex"})).await.assert_invalid("pattern");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,21 +110,19 @@ async fn value_sizes_are_available_after_a_scan() {
     for (key, length) in [("/a", 10), ("/b", 2000), ("/c", 30)] {
         fixture.create_key(key, &"x".repeat(length)).await;
     }
-    until("the index follows", async || fixture.get("/keys/index", &[]).await["phase"] == "live").await;
+    until("the index is up to date", async || fixture.get("/keys/index", &[]).await["phase"] == "live").await;
     let mut scan = json!({"prefix": "/"});
     loop {
-        let (status, page) = fixture.post("/keys/sizes", scan.clone()).await;
-        assert_eq!(status, StatusCode::OK, "{page}");
+        let page = fixture.post("/keys/sizes", scan.clone()).await.assert_status(StatusCode::OK);
         if page["next"].is_null() {
             break;
         }
         scan["after"] = page["next"].clone();
     }
     let page = fixture.get("/keys", &[("limit", "10")]).await;
-    let sizes: Vec<u64> =
-        page["entries"].as_array().expect("entries").iter().map(|e| parse_u64(&e["meta"]["size"])).collect();
+    let sizes: Vec<u64> = page["entries"].items().map(|e| parse_u64(&e["meta"]["size"])).collect();
     assert_eq!(sizes, [10, 2000, 30]);
-    assert!(!fixture.get("/keys/index", &[]).await["sizes_at"].is_null(), "with the moment they were seen");
+    assert!(!fixture.get("/keys/index", &[]).await["sizes_at"].is_null());
     let (_, results) = fixture.post("/keys/search", json!({"min_size": "1000"})).await;
     assert_eq!(results["hits"].as_array().expect("hits").len(), 1, "{results}");
 }
@@ -146,18 +143,16 @@ async fn key_history_supports_diff_and_restore_until_compaction() {
     let (from, to) = (first.to_string(), second.to_string());
     let diff = fixture.get("/keys/diff", &[("key", "/conf"), ("from", &from), ("to", &to)]).await;
     let lines = |change: &str| {
-        let lines = diff["lines"].as_array().expect("lines").iter().filter(|line| line["change"] == change);
-        lines.map(|line| line["text"].as_str().expect("text").trim().to_owned()).collect::<Vec<_>>()
+        let lines = diff["lines"].items().filter(|line| line["change"] == change);
+        lines.map(|line| line["text"].expect_str().trim().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!((lines("removed"), lines("added")), (vec!["\"a\": 1".to_owned()], vec!["\"a\": 2".to_owned()]));
     let diff = fixture.get("/keys/diff", &[("key", "/conf"), ("from", &to)]).await;
     assert_eq!((&diff["same"], &diff["same_json"]), (&json!(false), &json!(true)), "{diff}");
 
     let restore = |mod_revision: u64, revision: u64| json!({"key": "/conf", "revision": revision.to_string(), "seen": mod_revision.to_string()});
-    let (status, response) = fixture.post("/keys/restore", restore(second, first)).await;
-    assert_eq!(status, StatusCode::CONFLICT, "{response}");
-    let (status, response) = fixture.post("/keys/restore", restore(third, first)).await;
-    assert_eq!(status, StatusCode::OK, "{response}");
+    fixture.post("/keys/restore", restore(second, first)).await.assert_status(StatusCode::CONFLICT);
+    let response = fixture.post("/keys/restore", restore(third, first)).await.assert_status(StatusCode::OK);
     assert_eq!(fixture.value_bytes("/conf").await, b"{\"a\": 1}");
     let restored_revision = parse_u64(&response["revision"]);
     let old_value = fixture.get("/keys/value", &[("key", "/conf"), ("revision", &to)]).await;
@@ -166,12 +161,11 @@ async fn key_history_supports_diff_and_restore_until_compaction() {
     compact(&fixture.etcd).await;
     let history = fixture.get("/keys/history", &[("key", "/conf")]).await;
     assert!(parse_u64(&history["compacted"]) >= restored_revision, "{history}");
-    assert_eq!(history["changes"].as_array().expect("changes").len(), 1, "what is left: {history}");
+    assert_eq!(history["changes"].as_array().expect("changes").len(), 1, "one version remains: {history}");
     let compacted_query = [("key", "/conf"), ("revision", from.as_str())];
-    let (status, problem) =
-        send_json(fixture.cluster_request(Role::Admin, Method::GET, "/keys/value", &compacted_query)).await;
+    let (status, problem) = fixture.query(Role::Admin, Method::GET, "/keys/value", &compacted_query).await;
     assert!(status.is_client_error(), "{status} {problem}");
-    assert!(problem["title"].as_str().expect("words").contains("compact"), "{problem}");
+    assert!(problem["title"].expect_str().contains("compact"), "{problem}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,7 +173,7 @@ async fn all_members_report_the_same_value_for_a_key() {
     let fixture = ClusterFixture::new(3).await;
     let revision = fixture.create_key("/app/mode", "x").await;
     let mut report = Value::Null;
-    quorate_testkit::until::until(SETTLE_TIMEOUT, "all members have it", async || {
+    quorate_testkit::until::until(SETTLE_TIMEOUT, "all members agree", async || {
         report = fixture.get("/keys/every-member", &[("key", "/app/mode")]).await;
         report["agree"] == true
     })
@@ -189,7 +183,7 @@ async fn all_members_report_the_same_value_for_a_key() {
     for member in members {
         assert_eq!((parse_u64(&member["mod_revision"]), parse_u64(&member["size"])), (revision, 1));
         assert_eq!(member["digest"], members[0]["digest"]);
-        assert_eq!(member["digest"].as_str().expect("a digest").len(), 16);
+        assert_eq!(member["digest"].expect_str().len(), 16);
     }
     assert!(report["words"].as_str().is_some_and(|summary| !summary.is_empty()), "{report}");
 }
@@ -200,11 +194,11 @@ async fn watch_streams_changes_only_to_users_who_may_read_values() {
     let watch = async |role, prefix| {
         fixture.cluster_request(role, Method::GET, "/keys/watch", &[("prefix", prefix)]).send().await
     };
-    let mut stream = watch(Role::Operator, "/jobs/").await.expect("a stream");
+    let mut stream = watch(Role::Operator, "/jobs/").await.expect("stream");
     assert_eq!(stream.status(), StatusCode::OK);
-    assert!(read_until(&mut stream, "\"revision\"").await, "it says from which revision on");
+    assert!(read_until(&mut stream, "\"revision\"").await);
     fixture.create_key("/other/1", "not asked for").await;
     fixture.create_key("/jobs/1", "first words").await;
     assert!(read_until(&mut stream, "first words").await);
-    assert_eq!(watch(Role::Viewer, "/jobs/").await.expect("answer").status(), StatusCode::FORBIDDEN);
+    assert_eq!(watch(Role::Viewer, "/jobs/").await.expect("response").status(), StatusCode::FORBIDDEN);
 }

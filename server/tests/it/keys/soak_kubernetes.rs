@@ -2,8 +2,8 @@
 //! API.
 
 use super::{ClusterFixture, parse_u64};
-use crate::support::send_json;
 use quorate_domain::Role;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::pki::Pki;
 use quorate_testkit::until::until;
 use reqwest::{Method, StatusCode};
@@ -29,7 +29,7 @@ struct ApiServer {
 impl ApiServer {
     /// Starts a kube-apiserver on loopback that encrypts `PodTemplate` objects at rest.
     async fn start(etcd: &str) -> Self {
-        let (dir, pki) = (tempfile::tempdir().expect("a directory"), Pki::new("kubernetes"));
+        let (dir, pki) = (tempfile::tempdir().expect("directory"), Pki::new("kubernetes"));
         let pair = pki.member(&["127.0.0.1"]);
         let encryption = json!({
             "apiVersion": "apiserver.config.k8s.io/v1",
@@ -44,7 +44,7 @@ impl ApiServer {
         for (name, content) in files {
             fs::write(dir.path().join(name), content).expect(name);
         }
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
+        let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("port").port();
         let process = Command::new("kube-apiserver")
             .current_dir(dir.path())
             .args([format!("--etcd-servers={etcd}"), format!("--secure-port={port}")])
@@ -58,7 +58,7 @@ impl ApiServer {
             .expect("kube-apiserver is installed; `make soak` installs it");
         let _ = rustls::crypto::ring::default_provider().install_default();
         let ca = Certificate::from_pem(pki.ca_pem().as_bytes()).expect("the CA");
-        let http = Client::builder().no_proxy().tls_certs_only([ca]).build().expect("a client");
+        let http = Client::builder().no_proxy().tls_certs_only([ca]).build().expect("client");
         let server = Self { url: format!("https://127.0.0.1:{port}"), http, _process: process, _dir: dir };
         until(Duration::from_secs(120), "kube-apiserver is ready", async || {
             let response = server.http.get(format!("{}/readyz", server.url)).bearer_auth(TOKEN).send().await;
@@ -105,7 +105,7 @@ fn without_nulls(value: &mut Value) {
 }
 
 fn parse_yaml(view: &Value) -> Value {
-    yaml_serde::from_str(view["text"].as_str().expect("text")).expect("YAML")
+    yaml_serde::from_str(view["text"].expect_str()).expect("YAML")
 }
 
 /// Compares each object stored as protobuf with the API's version, and returns the kinds that were compared.
@@ -119,7 +119,7 @@ async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<S
         assert_eq!(view["form"], "yaml", "{key}");
         let decoded = parse_yaml(&view);
         let Some(collection) = server.collection(&decoded).await else { continue };
-        let name = decoded["metadata"]["name"].as_str().expect("a name");
+        let name = decoded["metadata"]["name"].expect_str();
         let mut served = server.call(Method::GET, &format!("{collection}/{name}"), None).await;
         // The resource version is etcd's revision and is not stored. A different version means that a controller has
         // written since.
@@ -130,7 +130,7 @@ async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<S
         if decoded != served {
             different.push(format!("{key}\n shown  {decoded}\n served {served}"));
         }
-        kinds.insert(decoded["kind"].as_str().expect("a kind").to_owned());
+        kinds.insert(decoded["kind"].expect_str().to_owned());
     }
     assert!(different.is_empty(), "{} objects differ:\n{}", different.len(), different.join("\n"));
     kinds
@@ -142,7 +142,7 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
     let server = ApiServer::start(fixture.etcd.member(0).client_url()).await;
     let objects: Vec<Value> = yaml_serde::from_str(OBJECTS).expect("objects");
     for object in &objects {
-        server.call(Method::POST, &server.collection(object).await.expect("a known kind"), Some(object)).await;
+        server.call(Method::POST, &server.collection(object).await.expect("known kind"), Some(object)).await;
     }
     let kinds = compare_all(&fixture, &server).await;
     for kind in objects.iter().filter_map(|object| object["kind"].as_str()).chain(["ClusterRole", "FlowSchema"]) {
@@ -152,10 +152,7 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
     let secret = fixture.get("/keys/value", &[("key", "/registry/secrets/shop/db")]).await;
     assert_eq!((&secret["masked"], &secret["text"], &secret["kubernetes"]), (&json!(true), &json!(""), &Value::Null));
     let query = [("key", "/registry/secrets/shop/db"), ("from", "1")];
-    assert_eq!(
-        send_json(fixture.cluster_request(Role::Admin, Method::GET, "/keys/diff", &query)).await.0,
-        StatusCode::FORBIDDEN
-    );
+    assert_eq!(fixture.query(Role::Admin, Method::GET, "/keys/diff", &query).await.0, StatusCode::FORBIDDEN);
     let encrypted = fixture.get("/keys/value", &[("key", "/registry/podtemplates/shop/web")]).await;
     assert_eq!((&encrypted["kubernetes"]["encoding"], &encrypted["form"]), (&json!("encrypted"), &json!("hex")));
 
@@ -173,16 +170,14 @@ async fn decoded_kubernetes_objects_match_the_kube_apiserver_api() {
         assert!(lines.contains(&json!({"change": change, "text": text})), "{diff}");
     }
 
-    let open = format!("/snapshots/{}/open", snapshot["id"].as_str().expect("an id"));
-    let opened = fixture.json(Method::POST, &open, Value::Null).await;
-    let id = opened["id"].as_str().expect("an id");
+    let open = format!("/snapshots/{}/open", snapshot["id"].expect_str());
+    let opened = fixture.admin.post(&open, Value::Null).await;
+    let id = opened["id"].expect_str();
     until(Duration::from_secs(60), "the snapshot is open", async || {
-        fixture.json(Method::GET, &format!("/opened-snapshots/{id}"), Value::Null).await["phase"] == "open"
+        fixture.admin.get(&format!("/opened-snapshots/{id}")).await["phase"] == "open"
     })
     .await;
-    let in_snapshot = async |key| {
-        fixture.json(Method::GET, &format!("/clusters/{id}/keys/value?form=yaml&key={key}"), Value::Null).await
-    };
+    let in_snapshot = async |key| fixture.admin.get(&format!("/clusters/{id}/keys/value?form=yaml&key={key}")).await;
     assert_eq!(in_snapshot(key).await["text"], before["text"]);
     assert_eq!(in_snapshot("/registry/secrets/shop/db").await["masked"], true);
 }

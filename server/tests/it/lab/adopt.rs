@@ -4,10 +4,11 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use super::foreign::{Layout, PASSWORD, UnmanagedCluster};
+use crate::support::read_files;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::pki::Pki;
 use quorate_testkit::until::until;
-use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 fn find_check<'p>(plan: &'p Value, name: &str, subject: &str) -> &'p Value {
@@ -20,29 +21,22 @@ fn find_check<'p>(plan: &'p Value, name: &str, subject: &str) -> &'p Value {
 async fn cluster_adopted_from_a_host_supports_member_operations() {
     let mut cluster = LabCluster::with_members(2).await;
     let env = &cluster.env;
-    env.app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await;
+    env.app.try_delete(&format!("/clusters/{}", cluster.id)).await;
     let state_script = "systemctl show --property=MainPID etcd; sha256sum /etc/etcd/etcd.conf";
     let before = env.lab.exec(&env.lab.hosts()[0], state_script).await;
 
-    let without_etcd = json!({"kind": "adopt_cluster", "params": {"name": "orders", "host": env.host_ids[2]}});
-    let (status, problem) = env.app.request(Method::POST, "/plans", Some(without_etcd)).await;
-    assert_eq!(
-        (status, &problem["fields"][0]["field"]),
-        (StatusCode::UNPROCESSABLE_ENTITY, &json!("host")),
-        "{problem}"
-    );
+    env.app.try_plan("adopt_cluster", json!({"name": "orders", "host": env.host_ids[2]})).await.assert_invalid("host");
 
     let params = json!({"name": "orders", "host": env.host_ids[0], "reach": "ssh"});
     let plan = cluster.plan("adopt_cluster", params).await;
     assert_eq!(plan["params"]["endpoint"], format!("http://{}:2379", env.lab.hosts()[0].address));
-    let failed: Vec<&Value> =
-        plan["checks"].as_array().expect("checks").iter().filter(|c| c["verdict"] != "pass").collect();
+    let failed: Vec<&Value> = plan["checks"].items().filter(|c| c["verdict"] != "pass").collect();
     assert!(failed.is_empty(), "{failed:#?}");
     let adoption = cluster.run("adopt_cluster", plan["params"].clone()).await;
     cluster.id = text(&adoption["summary"]["cluster"]);
     cluster.wait_healthy(2).await;
     let env = &cluster.env;
-    assert_eq!(env.lab.exec(&env.lab.hosts()[0], state_script).await, before, "nothing was changed");
+    assert_eq!(env.lab.exec(&env.lab.hosts()[0], state_script).await, before);
     let second_adoption = cluster.plan("adopt_cluster", json!({"name": "again", "host": env.host_ids[1]})).await;
     assert_eq!(find_check(&second_adoption, "managed", "")["verdict"], "fail");
 
@@ -51,8 +45,8 @@ async fn cluster_adopted_from_a_host_supports_member_operations() {
     add["leave_as_learner"] = json!(true);
     cluster.run("add_member", add).await;
     cluster.wait_healthy(2).await;
-    let spare = &cluster.env.lab.hosts()[2];
-    until(TIMEOUT, "the screen shows the learner", async || {
+    let spare = cluster.host(2);
+    until(TIMEOUT, "the view shows the learner", async || {
         cluster.member(spare).await.is_some_and(|member| member["role"] == "learner")
     })
     .await;
@@ -100,29 +94,17 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     // Operations work through certificates, login and each unit.
     let pid_script = "systemctl show --property=MainPID --value etcd kv";
     let before = lab.exec(&hosts[1], pid_script).await;
-    cluster.run("rolling_restart", json!({"cluster": cluster.id})).await;
+    cluster.run("rolling_restart", cluster.params()).await;
     assert_ne!(lab.exec(&hosts[1], pid_script).await, before, "kv.service was restarted");
     cluster.wait_healthy(3).await;
     let configurations = app.get(&format!("/clusters/{}/configurations", cluster.id)).await;
-    let config_of = |host: usize| {
-        configurations.as_array().expect("members").iter().find(|m| m["name"] == hosts[host].name).expect("one")
-    };
-    assert!(
-        config_of(1)["files"][0]["path"] == "/srv/kv/etcd.yml"
-            && config_of(1)["files"][0]["ownership"] == "root:root 644",
-        "{}",
-        config_of(1)
-    );
-    assert!(
-        config_of(2)["not_here"] == "" && config_of(2)["files"].to_string().contains("/etc/default/etcd"),
-        "{}",
-        config_of(2)
-    );
+    let config_of = |host: usize| configurations.find_by("name", &hosts[host].name);
+    assert!(config_of(1)["files"][0]["path"] == "/srv/kv/etcd.yml", "{}", config_of(1));
+    assert!(config_of(1)["files"][0]["ownership"] == "root:root 644", "{}", config_of(1));
+    assert!(config_of(2)["not_here"] == "", "{}", config_of(2));
+    assert!(config_of(2)["files"].to_string().contains("/etc/default/etcd"), "{}", config_of(2));
     let journals = app.get(&format!("/clusters/{}/journals?lines=5", cluster.id)).await;
-    assert!(
-        journals.as_array().expect("journals").iter().all(|j| !j["lines"].as_array().expect("lines").is_empty()),
-        "{journals}"
-    );
+    assert!(journals.items().all(|j| !j["lines"].as_array().expect("lines").is_empty()), "{journals}");
 
     // Settings can be changed on all three layouts.
     let settings =
@@ -131,10 +113,8 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     assert!(checks.iter().all(|check| check["verdict"] != "fail"), "{checks:#?}");
 
     // Remove a member with a non-standard layout. Its unit is stopped and its data is kept. The other members' files
-    // are
-    // updated and keep their owners.
-    let id = cluster.member_id(&hosts[1]).await;
-    cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
+    // are updated and keep their owners.
+    cluster.remove_member(&hosts[1]).await;
     cluster.wait_healthy(2).await;
     assert_eq!(
         lab.exec(&hosts[1], "systemctl is-active kv; systemctl is-enabled kv; true").await,
@@ -146,11 +126,10 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     assert!(!conf.contains(&format!("{}=https", hosts[1].name)), "{conf}");
 
     // No secret is stored or logged in plaintext.
-    let mut stored_files = Vec::new();
-    super::secrets::collect_files(app.data_dir(), &mut stored_files);
-    stored_files.push(("the log".into(), std::fs::read_to_string(app.log_path()).expect("a log")));
+    let mut stored_files = read_files(app.data_dir());
+    stored_files.push(("the log".into(), std::fs::read_to_string(app.log_path()).expect("log")));
     for (path, text) in stored_files {
         assert!(!text.contains(PASSWORD) && !text.contains("-----BEGIN PRIVATE KEY"), "a secret in {path}");
     }
-    until(TIMEOUT, "the login lasts", async || !cluster.view().await["leader"].is_null()).await;
+    until(TIMEOUT, "the console still sees a leader", async || !cluster.view().await["leader"].is_null()).await;
 }

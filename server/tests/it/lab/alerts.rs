@@ -2,18 +2,16 @@
 
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
-use crate::notifications::WebhookReceiver;
+use crate::webhook::WebhookReceiver;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
 async fn add_webhook(cluster: &LabCluster) -> WebhookReceiver {
     let receiver = WebhookReceiver::start().await;
-    cluster
-        .env
-        .app
-        .post("/notification-channels", json!({"name": "team", "kind": "webhook", "url": receiver.url}))
-        .await;
+    let channel = json!({"name": "team", "kind": "webhook", "url": receiver.url});
+    cluster.env.app.post("/notification-channels", channel).await;
     receiver
 }
 
@@ -27,14 +25,8 @@ fn notifications(receiver: &WebhookReceiver) -> Vec<String> {
 }
 
 pub(super) async fn finding(cluster: &LabCluster, code: &str) -> Option<Value> {
-    let findings = cluster.env.app.get(&format!("/clusters/{}/findings", cluster.id)).await;
-    findings
-        .as_array()
-        .expect("findings")
-        .iter()
-        .map(|status| &status["finding"])
-        .find(|finding| finding["code"] == code)
-        .cloned()
+    let findings = cluster.get("/findings").await;
+    findings.items().map(|status| &status["finding"]).find(|finding| finding["code"] == code).cloned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,13 +38,11 @@ async fn power_loss_notifies_and_resolves_once_across_a_console_crash() {
     tokio::join!(lab.kill(second), lab.kill(third));
     until(TIMEOUT, "the webhook is called", async || !receiver.bodies().is_empty()).await;
     // A delivery that the console has not recorded yet is repeated after a crash.
-    until(TIMEOUT, "the delivery is recorded", async || app.get("/notification-channels").await[0]["pending"] == 0)
-        .await;
+    app.wait_for("/notification-channels", |channels| channels[0]["pending"] == 0).await;
     let firing = app.get("/alerts").await;
     assert_eq!(firing[0]["finding"]["fix"], "rescue_cluster", "{firing}");
 
-    app.kill().await;
-    app.launch().await;
+    app.restart().await;
     assert_eq!(app.get("/alerts").await, firing);
     tokio::join!(lab.start(second), lab.start(third));
     until(TIMEOUT, "the resolution arrives", async || receiver.bodies().len() > 1).await;
@@ -75,15 +65,15 @@ async fn soak_a_slow_restart_is_expected_but_a_stopped_member_alerts() {
         &format!("{enter_dropin_dir} && printf '[Service]\\nExecStartPre=/bin/sleep 25\\n' > slow.conf && systemctl daemon-reload"),
     )
     .await;
-    app.wait_done(&app.start_operation("rolling_restart", params.clone()).await, TIMEOUT).await;
+    app.run("rolling_restart", params.clone()).await;
     assert_eq!(app.get("/alerts?state=all").await, json!([]));
 
-    lab.exec(host, &format!("{enter_dropin_dir} && rm slow.conf && systemctl daemon-reload && systemctl stop etcd"))
-        .await;
+    let script = format!("{enter_dropin_dir} && rm slow.conf && systemctl daemon-reload && systemctl stop etcd");
+    lab.exec(host, &script).await;
     until(TIMEOUT, "the webhook is called", async || !receiver.bodies().is_empty()).await;
-    let down = finding(&cluster, "member_down").await.expect("a finding");
+    let down = finding(&cluster, "member_down").await.expect("finding");
     assert_eq!((&down["subject"], &down["fix"]), (&json!(host.name), &json!("rolling_restart")), "{down}");
-    app.wait_done(&app.start_operation("rolling_restart", params).await, TIMEOUT).await;
+    app.run("rolling_restart", params).await;
     until(TIMEOUT, "the resolution arrives", async || receiver.bodies().len() > 1).await;
     assert_eq!(notifications(&receiver), ["firing demo member_down", "resolved demo member_down"]);
 }
@@ -92,16 +82,14 @@ async fn soak_a_slow_restart_is_expected_but_a_stopped_member_alerts() {
 async fn soak_disks_certificates_and_drift_are_inspected() {
     let env = LabEnv::new(3).await;
     env.lab.use_memory_disk(&env.lab.hosts()[0]).await;
-    let mut params = env.install_params("demo");
-    params["scheme"] = json!("https");
+    let params = env.install_params_with(&json!({"scheme": "https"}));
     let cluster = LabCluster::install(env, 3, params).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);
     let host = &lab.hosts()[0];
     lab.exec(host, "systemctl disable etcd").await;
     let thresholds = json!({"thresholds": {"disk_free_percent": 100, "certificate_days": 3650}});
     let path = format!("/clusters/{}/finding-settings", cluster.id);
-    let (status, body) = app.request(reqwest::Method::PUT, &path, Some(thresholds)).await;
-    assert!(status.is_success(), "{body}");
+    app.request(reqwest::Method::PUT, &path, Some(thresholds)).await.assert_success();
 
     let disk = until_some(TIMEOUT, "the disk is read", async || finding(&cluster, "low_disk").await).await;
     assert!(text(&disk["evidence"]).contains(&host.name), "{disk}");
@@ -110,7 +98,7 @@ async fn soak_disks_certificates_and_drift_are_inspected() {
     assert_eq!(expiry["fix"], "renew_certificates", "{expiry}");
     let drift = until_some(TIMEOUT, "the drift is found", async || finding(&cluster, "drift").await).await;
     assert!(text(&drift["evidence"]).contains(&format!("{} (enabled)", host.name)), "{drift}");
-    app.wait_done(&app.start_operation(&text(&drift["fix"]), json!({"cluster": cluster.id})).await, TIMEOUT).await;
+    app.run(&text(&drift["fix"]), cluster.params()).await;
     until(TIMEOUT, "the drift is gone", async || finding(&cluster, "drift").await.is_none()).await;
 }
 
@@ -122,7 +110,7 @@ async fn soak_adopted_tls_cluster_has_charts_and_reports_frequent_elections() {
     let history = async || env.app.get(&format!("/clusters/{}/metrics?range=1h", cluster.id)).await;
     until(TIMEOUT, "each member has an fsync sample", async || {
         env.etcdctl(0, "put key value").await;
-        let sampled = |series: &&Value| series["values"].as_array().unwrap().iter().any(Value::is_number);
+        let sampled = |series: &&Value| series["values"].items().any(Value::is_number);
         let all_series = history().await["series"].as_array().unwrap().clone();
         all_series.iter().filter(|series| series["metric"] == "wal_fsync_p99_seconds").filter(sampled).count() == 3
     })

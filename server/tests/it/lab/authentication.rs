@@ -2,8 +2,8 @@
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
-use super::soak::ABORT_AFTER_ENV;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ReplyExt, start_body};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -22,25 +22,18 @@ impl LabCluster {
     }
 
     async fn put_auth_resource(&self, path: &str, body: Value) {
-        self.auth_request(Method::PUT, path, Some(body), StatusCode::NO_CONTENT).await;
-    }
-
-    async fn etcd_auth(&self) -> Value {
-        self.env.app.get(&format!("/clusters/{}/etcd-auth", self.id)).await
+        self.put(&format!("/{path}"), body).await.assert_status(StatusCode::NO_CONTENT);
     }
 
     /// Whether etcdctl can write `key` with this `name:password`, or without a login if it is empty.
     async fn can_write(&self, login: &str, key: &str) -> bool {
-        let host = &self.env.lab.hosts()[0];
+        let host = self.host(0);
         let script = format!("etcdctl --endpoints=http://{}:2379 --user='{login}' put {key} x", host.address);
         self.env.lab.try_exec(host, &script).await.status.success()
     }
 
     async fn assert_console_can_write(&self, key: &str) {
-        let (path, body) =
-            (format!("/clusters/{}/keys/value", self.id), json!({"key": key, "seen": "0", "value": "x"}));
-        let (status, response) = self.env.app.request(Method::PUT, &path, Some(body)).await;
-        assert!(status.is_success(), "{status} {response}");
+        self.put("/keys/value", json!({"key": key, "seen": "0", "value": "x"})).await.assert_success();
     }
 }
 
@@ -50,7 +43,7 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
     let etcdctl = format!("etcdctl --endpoints=http://{}:2379", cluster.env.lab.hosts()[0].address);
     let keys =
         [("/service/pg/config", "{}"), ("/service/pg/members/pg1", r#"{"version":"3.0.2"}"#), ("/registry/a", "x")];
-    cluster.exec_on_first(&keys.map(|(key, value)| format!("{etcdctl} put {key} '{value}'")).join(" && ")).await;
+    cluster.exec(0, &keys.map(|(key, value)| format!("{etcdctl} put {key} '{value}'")).join(" && ")).await;
     let permissions = json!([{"key": "/service/", "access": "readwrite"}, {"key": "/old/", "access": "write"}]);
     cluster.put_auth_resource("etcd-roles/pg", json!({"permissions": permissions})).await;
     cluster.put_auth_resource("etcd-users/patroni", json!({"password": "patroni-password-1", "roles": ["pg"]})).await;
@@ -74,7 +67,7 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
     cluster.put_auth_resource("etcd-users/root", json!({"password": ROOT_PASSWORD})).await;
     assert!(cluster.can_write(&format!("root:{ROOT_PASSWORD}"), "/other").await);
 
-    let before = cluster.etcd_auth().await;
+    let before = cluster.get("/etcd-auth").await;
     for (method, path, body, status) in [
         (Method::DELETE, "etcd-users/quorate", None, StatusCode::CONFLICT),
         (Method::PUT, "etcd-users/quorate", Some(json!({"roles": ["pg"]})), StatusCode::CONFLICT),
@@ -83,7 +76,7 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
     ] {
         cluster.auth_request(method, path, body, status).await;
     }
-    assert_eq!(cluster.etcd_auth().await, before);
+    assert_eq!(cluster.get("/etcd-auth").await, before);
     cluster.put_auth_resource("etcd-users/quorate", json!({"password": "console-password-1"})).await;
     assert!(cluster.can_write("quorate:console-password-1", "/other").await);
     cluster.assert_console_can_write("/new-password").await;
@@ -94,7 +87,7 @@ async fn authentication_applies_roles_and_keeps_the_console_logged_in() {
     assert!(cluster.can_write("", "/other").await);
     cluster.assert_console_can_write("/disabled").await;
     let users = json!([{"name": "quorate", "roles": ["root"]}, {"name": "root", "roles": ["root"]}]);
-    assert_eq!(cluster.etcd_auth().await["users"], users);
+    assert_eq!(cluster.get("/etcd-auth").await["users"], users);
     let audit = cluster.env.app.get("/audit?action=etcd_").await.to_string();
     let log = std::fs::read_to_string(cluster.env.app.log_path()).expect("the log");
     assert!(audit.contains("patroni; password set; roles pg"), "{audit}");
@@ -106,14 +99,10 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
     let mut cluster = LabCluster::with_members(3).await;
     // The console aborts before and after the effects of each of the three steps.
     for abort_point in [3, 1, 2, 4, 5, 6] {
-        let app = &mut cluster.env.app;
-        app.kill().await;
-        app.set_environment(ABORT_AFTER_ENV, Some(&abort_point.to_string()));
-        app.launch().await;
+        cluster.env.app.restart_with_abort(abort_point).await;
         cluster.wait_healthy(3).await;
         let plan = cluster.plan(KIND, cluster.auth_params(true)).await;
-        let start =
-            json!({"kind": KIND, "params": plan["params"], "digest": plan["digest"], "confirm": plan["confirm"]});
+        let start = start_body(KIND, &plan);
         cluster.env.post_allowing_crash("/operations", &start).await;
         cluster.env.app.wait_for_exit(TIMEOUT).await;
         // Before the step that enables authentication, the leader's host also loses power.
@@ -121,15 +110,14 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
         if abort_point == 3 {
             cluster.env.lab.kill(&victim).await;
         }
-        cluster.env.app.set_environment(ABORT_AFTER_ENV, None);
-        cluster.env.app.launch().await;
+        cluster.env.app.launch_without_abort().await;
         let operation = cluster.env.newest_operation(KIND).await;
         if abort_point == 3 {
             let paused = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
             assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
-            assert_eq!(cluster.etcd_auth().await["enabled"], true);
+            assert_eq!(cluster.get("/etcd-auth").await["enabled"], true);
             cluster.env.lab.start(&victim).await;
-            cluster.env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
+            cluster.env.app.apply_action(&operation, "retry").await;
         }
         verify_and_disable(&cluster, &operation).await;
     }
@@ -137,8 +125,7 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
     for millis in [0, 60, 120, 180, 240, 300] {
         let operation = cluster.env.app.start_operation(KIND, cluster.auth_params(true)).await;
         tokio::time::sleep(Duration::from_millis(millis)).await;
-        cluster.env.app.kill().await;
-        cluster.env.app.launch().await;
+        cluster.env.app.restart().await;
         verify_and_disable(&cluster, &operation).await;
     }
 }
@@ -163,14 +150,14 @@ async fn soak_a_snapshot_with_authentication_is_restored_to_a_new_cluster() {
         cluster.run("restore_new", json!({"snapshot": cluster.verified_snapshot().await, "install": install})).await;
     let copy = LabCluster { id: text(&restored["summary"]["cluster"]), env: cluster.env };
     copy.wait_healthy(1).await;
-    assert_eq!(copy.etcd_auth().await["enabled"], true);
+    assert_eq!(copy.get("/etcd-auth").await["enabled"], true);
     copy.assert_console_can_write("/new").await;
 }
 
 /// The index of the leader's host, from the members' metrics, which need neither the console nor a login.
 async fn leader_from_metrics(cluster: &LabCluster) -> usize {
     for (index, host) in cluster.env.lab.hosts().iter().enumerate() {
-        let metrics = cluster.exec_on_first(&format!("curl -s http://{}:2379/metrics", host.address)).await;
+        let metrics = cluster.exec(0, &format!("curl -s http://{}:2379/metrics", host.address)).await;
         if metrics.contains("\netcd_server_is_leader 1") {
             return index;
         }

@@ -3,6 +3,7 @@
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until_some;
 use serde_json::{Value, json};
 
@@ -10,8 +11,7 @@ impl LabCluster {
     /// Reads the cluster once, and expects it idle and healthy with the first `size` hosts as members.
     async fn assert_healthy_now(&self, size: usize) -> Value {
         let view = self.view().await;
-        let names: Vec<String> =
-            view["members"].as_array().expect("members").iter().map(|m| text(&m["name"])).collect();
+        let names: Vec<String> = view["members"].items().map(|m| text(&m["name"])).collect();
         let hosts: Vec<&str> = self.env.lab.hosts()[..size].iter().map(|host| host.name.as_str()).collect();
         assert_eq!(names, hosts, "{view}");
         assert_eq!((&view["tolerance"]["healthy"], &view["operation"]), (&json!(size), &Value::Null), "{view}");
@@ -35,15 +35,13 @@ async fn add_snapshot_restore_and_recovery_run_back_to_back() {
     cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
     assert_ne!(cluster.assert_healthy_now(2).await["cluster_id_hex"], before["cluster_id_hex"]);
     cluster.assert_restored().await;
-    let verdict = until_some(TIMEOUT, "the install has been watched", async || {
+    let verdict = until_some(TIMEOUT, "the install has a soak verdict", async || {
         app.get(&format!("/operations/{install}")).await["soaked"].as_bool()
     });
     assert!(verdict.await, "adding a member is not a fault of the install");
 
     lab.kill(&lab.hosts()[1]).await;
-    cluster
-        .run_and_proceed("rescue_cluster", json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..]}))
-        .await;
+    cluster.recover_without(1).await;
     assert_eq!(cluster.assert_healthy_now(1).await["unfenced"], json!([lab.hosts()[1].name]));
-    assert_eq!(cluster.exec_on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
+    assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

@@ -1,9 +1,9 @@
 //! Issued certificates on real hosts.
 
-use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
-use reqwest::{Method, StatusCode};
+use quorate_testkit::json::{ReplyExt, ValueExt};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -16,11 +16,11 @@ async fn a_client_certificate_opens_the_client_port_but_not_the_peer_port() {
 
     let issued = app.post(&format!("{path}/client-certificates"), json!({"name": "app"})).await;
     for field in ["ca", "certificate", "key"] {
-        cluster.exec_on_first(&format!("echo '{}' >/root/{field}", text(&issued[field]))).await;
+        cluster.exec(0, &format!("echo '{}' >/root/{field}", text(&issued[field]))).await;
     }
     let version = async |port: u16| {
         let curl = "curl -sS --noproxy '*' --cacert /root/ca --cert /root/certificate --key /root/key";
-        cluster.exec_on_first(&format!("{curl} https://{address}:{port}/version 2>&1 || true")).await
+        cluster.exec(0, &format!("{curl} https://{address}:{port}/version 2>&1 || true")).await
     };
     let (client, peer) = (version(2379).await, version(2380).await);
     assert!(client.contains("etcdserver") && !peer.contains("etcdserver"), "{client}\n{peer}");
@@ -43,46 +43,38 @@ cat root.pem >>middle.pem"#;
 async fn soak_an_intermediate_ca_and_an_uploaded_certificate_secure_a_plain_cluster() {
     let cluster = LabCluster::adopted("yaml", 1, 1).await;
     let (app, path) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
-    let (host, dir) = (&cluster.env.lab.hosts()[0], tempfile::tempdir().unwrap());
+    let (host, dir) = (cluster.host(0), tempfile::tempdir().unwrap());
     let script = format!("set -- {}{COMPANY_PKI}", host.address);
     let output = Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let read = |name: String| std::fs::read_to_string(dir.path().join(name)).unwrap();
     let pair = |name: &str| json!({"certificate": read(format!("{name}.pem")), "key": read(format!("{name}.key"))});
-    let put = async |subpath: &str, body: Value, expected: StatusCode| {
-        let (status, response) = app.request(Method::PUT, &format!("{path}{subpath}"), Some(body)).await;
-        assert_eq!(status, expected, "{subpath}: {response}");
-    };
 
-    put("/ca", pair("middle"), StatusCode::OK).await;
-    let cluster_params = json!({"cluster": cluster.id});
-    let operation = app.start_operation("enable_tls", cluster_params.clone()).await;
-    let waiting = app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(waiting["summary"]["state"], "waiting", "{waiting}");
-    put("/ca", pair("root"), StatusCode::CONFLICT).await;
+    cluster.put("/ca", pair("middle")).await.assert_status(StatusCode::OK);
+    let cluster_params = cluster.params();
+    let operation = app.run_until("waiting", "enable_tls", cluster_params.clone()).await;
+    cluster.put("/ca", pair("root")).await.assert_status(StatusCode::CONFLICT);
     let issued = app.post(&format!("{path}/client-certificates"), json!({"name": "app"})).await;
-    app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-    app.wait_done(&operation, TIMEOUT).await;
+    app.finish_with(&operation, "proceed").await;
     let root = read("root.pem".into());
     for (file, pem) in [("ca", root), ("cert", text(&issued["certificate"])), ("key", text(&issued["key"]))] {
-        cluster.exec_on_first(&format!("echo '{pem}' >/root/{file}")).await;
+        cluster.exec(0, &format!("echo '{pem}' >/root/{file}")).await;
     }
     let tls = "--cacert /root/ca --cert /root/cert --key /root/key";
-    cluster.exec_on_first(&format!("etcdctl {tls} --endpoints https://{}:2379 put a b", host.address)).await;
+    cluster.exec(0, &format!("etcdctl {tls} --endpoints https://{}:2379 put a b", host.address)).await;
 
     let upload = format!("/member-certificates/{}", text(&cluster.view().await["members"][0]["name"]));
-    put(&upload, pair("wrong"), StatusCode::OK).await;
+    cluster.put(&upload, pair("wrong")).await.assert_status(StatusCode::OK);
     let checks = cluster.plan("renew_certificates", cluster_params.clone()).await["checks"].clone();
     let is_san_failure =
         |check: &Value| check["verdict"] == "fail" && text(&check["answer"]).contains("lacks the subject");
-    assert!(checks.as_array().unwrap().iter().any(is_san_failure), "{checks}");
-    put(&upload, pair("right"), StatusCode::OK).await;
+    assert!(checks.items().any(is_san_failure), "{checks}");
+    cluster.put(&upload, pair("right")).await.assert_status(StatusCode::OK);
     cluster.run("renew_certificates", cluster_params).await;
-    assert_eq!(cluster.exec_on_first("stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
+    assert_eq!(cluster.exec(0, "stat -c '%U %a' /etc/etcd/tls/member.key").await, "etcd 600\n");
 
-    put("/connection", json!({"reach": "ssh"}), StatusCode::NO_CONTENT).await;
+    cluster.put("/connection", json!({"reach": "ssh"})).await.assert_status(StatusCode::NO_CONTENT);
     let list = app.get(&format!("{path}/certificates")).await;
-    let names: Vec<&Value> =
-        list.as_array().unwrap().iter().map(|entry| &entry["certificate"]["common_name"]).collect();
+    let names: Vec<&Value> = list.items().map(|entry| &entry["certificate"]["common_name"]).collect();
     assert_eq!(json!(names), json!(["right", "right", "", "middle", "root"]), "{list}");
 }

@@ -3,7 +3,8 @@
 use super::mirror::{Fault, Mirror};
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
-use reqwest::{Method, StatusCode};
+use quorate_testkit::json::{ReplyExt, ValueExt, start_body};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 /// Returns the parameters for an install on the hosts with these indexes.
@@ -16,11 +17,10 @@ fn install_params_for(env: &LabEnv, name: &str, hosts: &[usize]) -> Value {
 
 /// Plans an install and tries to start it. Returns the failed checks (name, subject, answer) and the start response.
 async fn try_to_start(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, StatusCode, Value) {
-    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
-    let checks = plan["checks"].as_array().expect("checks").iter().filter(|check| check["verdict"] == "fail");
+    let plan = env.app.plan("install_cluster", params.clone()).await;
+    let checks = plan["checks"].items().filter(|check| check["verdict"] == "fail");
     let failed = checks.map(|check| ["name", "subject", "answer"].map(|key| text(&check[key]))).collect();
-    let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
-    let (status, response) = env.app.request(Method::POST, "/operations", Some(start)).await;
+    let (status, response) = env.app.try_post("/operations", start_body("install_cluster", &plan)).await;
     (failed, status, response)
 }
 
@@ -44,12 +44,7 @@ async fn claimed_host_or_cluster_name_blocks_a_second_install() {
     assert!(text(&response["title"]).contains(&operation), "{response}");
 
     let rows = env.app.get("/hosts").await;
-    let claims: Vec<bool> = env
-        .host_ids
-        .iter()
-        .map(|id| rows.as_array().expect("rows").iter().find(|row| row["id"] == **id).expect("row"))
-        .map(|row| row["operation"] == *operation)
-        .collect();
+    let claims: Vec<bool> = env.host_ids.iter().map(|id| rows.find_by("id", id)["operation"] == *operation).collect();
     assert_eq!(claims, [true, true, false]);
 
     assert_eq!(env.app.get(&format!("/operations/{operation}")).await["summary"]["state"], "running");
@@ -67,9 +62,6 @@ async fn duplicate_member_names_are_rejected_including_default_names() {
         for (member, name) in names.iter().enumerate() {
             params["members"][member]["name"] = json!(name);
         }
-        let body = json!({"kind": "install_cluster", "params": params});
-        let (status, problem) = env.app.request(Method::POST, "/plans", Some(body)).await;
-        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{names:?}: {problem}");
-        assert_eq!(problem["fields"][0]["field"], "members", "{names:?}: {problem}");
+        env.app.try_plan("install_cluster", params).await.assert_invalid("members");
     }
 }

@@ -3,49 +3,41 @@
 
 use super::LabEnv;
 use super::cluster::LabCluster;
-use quorate_testkit::app::{App, text};
-use quorate_testkit::lab::{Lab, logins};
-use quorate_testkit::until::until;
-use reqwest::Method;
+use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
+use quorate_testkit::lab::logins;
 use serde_json::json;
 
 /// Two restricted hosts, one with a sudo password. The console installs its own key with the login password.
 async fn restricted_env() -> LabEnv {
-    let lab = Lab::lease(2).await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unauthorized(2, &[]).await;
     let mut ids = Vec::new();
     let users = [(logins::SUDO, "sudo"), (logins::SUDO_WITH_PASSWORD, "sudo_password")];
     for (host, (login, elevation)) in lab.hosts().iter().zip(users) {
         lab.exec(host, include_str!("../../../../end2end/lab/company-host.sh")).await;
         let new_host = json!({"target": host.target(login), "name": host.name, "elevation": elevation});
-        let id = text(&app.post("/hosts", json!({ "hosts": [new_host] })).await[0]["id"]);
+        let id = app.add_host(new_host).await;
         let password = json!({"password": format!("lab-{login}")});
         if login == logins::SUDO_WITH_PASSWORD {
-            let path = format!("/hosts/{id}/sudo-password");
-            let (status, response) = app.request(Method::PUT, &path, Some(password.clone())).await;
-            assert!(status.is_success(), "{status} {response}");
+            app.set_sudo_password(&id, password["password"].expect_str()).await;
         }
-        app.post(&format!("/hosts/{id}/trust"), json!({"fingerprints": app.offered_fingerprints(&id).await})).await;
+        app.trust_host(&id).await;
         assert_eq!(app.post(&format!("/hosts/{id}/authorized-key"), password).await["placed"], "added");
         assert_eq!(app.post(&format!("/hosts/{id}/facts"), json!({})).await["facts"]["root"], true);
         ids.push(id);
     }
-    LabEnv { app, lab, host_ids: ids, _dir: dir }
+    LabEnv { app, lab, host_ids: ids, _dir }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn install_snapshot_restore_and_key_rotation_work_on_restricted_hosts() {
     let env = restricted_env().await;
-    let mut params = env.install_params("demo");
-    params["reach"] = json!("ssh");
+    let params = env.install_params_with(&json!({"reach": "ssh"}));
     let cluster = LabCluster::install(env, 2, params).await;
     let env = &cluster.env;
     env.assert_installed().await;
-    until(super::TIMEOUT, "the facts are refreshed after the install", async || {
-        env.app.get(&format!("/hosts/{}", env.host_ids[1])).await["facts"]["etcd"]["running"] == true
-    })
-    .await;
+    // The facts are refreshed after the install.
+    env.app.wait_for(&format!("/hosts/{}", env.host_ids[1]), |host| host["facts"]["etcd"]["running"] == true).await;
 
     cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
     cluster.assert_restored().await;
@@ -53,8 +45,7 @@ async fn install_snapshot_restore_and_key_rotation_work_on_restricted_hosts() {
     let old_key = env.app.get("/ssh-key").await;
     let rotation = cluster.run("rotate_ssh_key", json!({})).await;
     assert_eq!(env.app.get("/ssh-keys").await, json!([]), "no host keeps the old key: {}", rotation["output"]);
-    let (new_key, file) =
-        (env.app.get("/ssh-key").await, cluster.exec_on_first("cat /home/ops/.ssh/authorized_keys").await);
+    let (new_key, file) = (env.app.get("/ssh-key").await, cluster.exec(0, "cat /home/ops/.ssh/authorized_keys").await);
     for field in ["public_key", "ecdsa_public_key"] {
         assert!(file.contains(&text(&new_key[field])) && !file.contains(&text(&old_key[field])), "{field}: {file}");
     }
@@ -72,10 +63,9 @@ async fn soak_the_command_in_a_failed_port_check_opens_the_firewall() {
         env.lab.install(host, &["firewalld", "ufw"]).await;
         env.lab.exec(host, enable).await;
     }
-    let mut params = env.install_params("demo");
-    params["reach"] = json!("direct");
-    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
-    let failed = plan["checks"].as_array().expect("checks").iter().filter(|check| check["verdict"] == "fail");
+    let params = env.install_params_with(&json!({"reach": "direct"}));
+    let plan = env.app.plan("install_cluster", params.clone()).await;
+    let failed = plan["checks"].items().filter(|check| check["verdict"] == "fail");
     let advice: Vec<String> = failed.map(|check| text(&check["advice"])).collect();
     assert_eq!(advice.len(), 4, "a peer port and a client port on each host: {}", plan["checks"]);
     for advice in advice {

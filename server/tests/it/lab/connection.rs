@@ -1,35 +1,24 @@
 //! Finding the hosts of adopted members, connecting to them, and changing hosts and connection settings later.
 
+use super::LabEnv;
 use super::cluster::LabCluster;
-use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
-use quorate_testkit::until::until;
-use reqwest::{Method, StatusCode};
+use quorate_testkit::json::{ReplyExt, ValueExt};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 const BLOCK_CLIENT_PORT: &str = "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && \
      nft add rule ip t in ip saddr 10.77.0.1 tcp dport 2379 drop";
 
-async fn adopt(env: LabEnv, params: Value) -> LabCluster {
-    let operation = env.app.start_operation("adopt_cluster", params).await;
-    let id = text(&env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
-    LabCluster { env, id }
-}
-
-async fn put(cluster: &LabCluster, path: &str, body: Value) -> (StatusCode, Value) {
-    cluster.env.app.request(Method::PUT, &format!("/clusters/{}{path}", cluster.id), Some(body)).await
-}
-
 async fn capability(cluster: &LabCluster, kind: &str) -> Value {
-    let capabilities = cluster.env.app.get(&format!("/clusters/{}/capabilities", cluster.id)).await;
-    capabilities.as_array().expect("a list").iter().find(|entry| entry["kind"] == kind).expect("every kind").clone()
+    let capabilities = cluster.get("/capabilities").await;
+    capabilities.find_by("kind", kind).clone()
 }
 
 /// The name and the ID of the member on the host with this index.
 async fn member_on(cluster: &LabCluster, host: usize) -> (String, String) {
     let view = cluster.view().await;
-    let matching =
-        view["members"].as_array().expect("members").iter().find(|m| m["host"] == cluster.env.host_ids[host]);
+    let matching = view["members"].items().find(|m| m["host"] == cluster.env.host_ids[host]);
     let member = matching.unwrap_or_else(|| panic!("no member on host {host}: {view:#}"));
     (text(&member["name"]), text(&member["id"]))
 }
@@ -38,9 +27,7 @@ async fn assert_keys_and_snapshots_work(cluster: &LabCluster) {
     let (app, base) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
     cluster.env.etcdctl(0, "put /a b").await;
     assert_eq!(app.get(&format!("{base}/keys/value?key=/a")).await["text"], "b");
-    let snapshot = format!("/snapshots/{}", text(&app.post(&format!("{base}/snapshots"), json!({})).await["id"]));
-    until(TIMEOUT, "the snapshot ends", async || app.get(&snapshot).await["state"] != "taking").await;
-    let finished = app.get(&snapshot).await;
+    let finished = app.wait_for(&cluster.start_snapshot().await, |snapshot| snapshot["state"] != "taking").await;
     assert_ne!(finished["state"], "failed", "{finished}");
 }
 
@@ -51,7 +38,7 @@ async fn members_with_host_local_dns_names_are_managed_and_reassigned() {
     // Debian's default, which must not misdirect the tunnel.
     env.lab.exec(&hosts[0], &format!("sed -i '1i 127.0.1.1 {}' /etc/hosts", hosts[0].name)).await;
     env.lab.exec(&hosts[2], "systemctl stop etcd").await;
-    let cluster = adopt(env, json!({"name": "names", "endpoint": format!("{}:2379", hosts[1].name)})).await;
+    let cluster = LabCluster::adopt(env, json!({"name": "names", "endpoint": format!("{}:2379", hosts[1].name)})).await;
     cluster.wait_for_voters(2, 3).await;
     assert_eq!(cluster.view().await["reach"], "ssh");
     let restore = capability(&cluster, "restore_in_place").await;
@@ -63,21 +50,19 @@ async fn members_with_host_local_dns_names_are_managed_and_reassigned() {
     // Without a host, the API and the planner give the same reason.
     let (name, id) = member_on(&cluster, 2).await;
     let path = format!("/members/{name}/host");
-    assert_eq!(put(&cluster, &path, json!({"host": null})).await.0, StatusCode::OK);
+    assert_eq!(cluster.put(&path, json!({"host": null})).await.0, StatusCode::OK);
     let settings = capability(&cluster, "edit_settings").await;
     assert!(settings["possible"] == false && text(&settings["reason"]).contains(&name), "{settings}");
     let plan = cluster.plan("edit_settings", json!({"cluster": cluster.id, "settings": {"log_level": "warn"}})).await;
     assert_eq!((&plan["checks"][0]["verdict"], &plan["checks"][0]["answer"]), (&json!("fail"), &settings["reason"]));
 
-    let (status, problem) = put(&cluster, &path, json!({"host": cluster.env.host_ids[0]})).await;
-    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
-    let (_, member) = put(&cluster, &path, json!({"host": cluster.env.host_ids[2]})).await;
+    cluster.put(&path, json!({"host": cluster.env.host_ids[0]})).await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
+    let (_, member) = cluster.put(&path, json!({"host": cluster.env.host_ids[2]})).await;
     assert_eq!((&member["layout"]["unit"], &member["data_dir"]), (&json!("etcd.service"), &json!("/var/lib/etcd")));
     cluster.wait_healthy(3).await;
 
     // In direct mode, a name that does not resolve still goes through the tunnel.
-    let (status, problem) = put(&cluster, "/connection", json!({"reach": "direct"})).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
+    cluster.put("/connection", json!({"reach": "direct"})).await.assert_status(StatusCode::NO_CONTENT);
     cluster.run("rolling_restart", json!({"cluster": cluster.id, "members": [id]})).await;
 }
 
@@ -106,27 +91,25 @@ async fn soak_blocked_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
         systemctl daemon-reload && systemctl restart etcd && cat "/proc/$(systemctl show -P MainPID etcd)/comm""#;
     assert_eq!(env.lab.exec(&hosts[2], wrap).await, "bash\n");
     let params = env.adopt_params().await;
-    let cluster = adopt(env, params).await;
+    let cluster = LabCluster::adopt(env, params).await;
     cluster.wait_healthy(3).await;
     assert_eq!(cluster.view().await["reach"], "ssh");
     let settings = capability(&cluster, "edit_settings").await;
     assert_eq!(settings["possible"], true, "{settings}");
 
     for change in [json!({"reach": "direct"}), json!({"credentials": {"user": "root", "password": "wrong"}})] {
-        let (status, problem) = put(&cluster, "/connection", change).await;
-        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
+        cluster.put("/connection", change).await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
     }
     cluster.env.etcdctl(0, "user add second:other-password").await;
     cluster.env.etcdctl(0, "user grant-role second root").await;
     let login = json!({"credentials": {"user": "second", "password": "other-password"}});
-    let (status, problem) = put(&cluster, "/connection", login).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
+    cluster.put("/connection", login).await.assert_status(StatusCode::NO_CONTENT);
     assert_keys_and_snapshots_work(&cluster).await;
 
     let member = member_on(&cluster, 1).await.1;
     let params = json!({"cluster": cluster.id, "member": member, "client_url": "https://alias.test:2379"});
     let checks = cluster.plan("update_member_urls", params.clone()).await["checks"].clone();
-    let failed: Vec<&Value> = checks.as_array().expect("checks").iter().filter(|c| c["verdict"] == "fail").collect();
+    let failed: Vec<&Value> = checks.items().filter(|c| c["verdict"] == "fail").collect();
     assert!(failed.len() == 1 && text(&failed[0]["answer"]).contains("is not valid for alias.test"), "{failed:#?}");
     cluster.import_ca().await;
     cluster.run("update_member_urls", params).await;
@@ -134,7 +117,7 @@ async fn soak_blocked_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
 
     // No registered address matches this endpoint. The host is found only through the URL that its etcd advertises.
     let env = cluster.env;
-    env.app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await;
+    env.app.try_delete(&format!("/clusters/{}", cluster.id)).await;
     let params = json!({"name": "again", "endpoint": "alias.test", "access": env.adopt_params().await["access"]});
-    adopt(env, params).await.wait_healthy(3).await;
+    LabCluster::adopt(env, params).await.wait_healthy(3).await;
 }

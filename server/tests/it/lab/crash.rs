@@ -1,8 +1,8 @@
 //! An install continues after the console process is killed or a host is lost.
 
-use super::soak::ABORT_AFTER_ENV;
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::text;
+use quorate_testkit::app::{ABORT_AFTER_ENV, text};
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use quorate_testkit::until::until;
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 #[tokio::test(flavor = "multi_thread")]
 async fn install_survives_sigkill_in_every_step() {
     let mut env = LabEnv::new(3).await;
-    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
+    let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
     let operation = env.app.start_operation("install_cluster", plan["params"].clone()).await;
     sigkill_in_every_step(&mut env, &operation).await;
     env.assert_installed().await;
@@ -24,7 +24,7 @@ pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
     let mut step = 0;
     while step < steps {
         let mut state = String::new();
-        until(TIMEOUT, "the step begins", async || {
+        until(TIMEOUT, "the step starts", async || {
             let detail = env.app.get(&path).await;
             state = text(&detail["summary"]["state"]);
             state != "running" || detail["steps"][step] != "waiting"
@@ -33,22 +33,17 @@ pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
         if state != "running" && state != "waiting" {
             break;
         }
-        env.app.kill().await;
-        env.app.launch().await;
+        env.app.restart().await;
         if state == "waiting" {
-            assert_eq!(
-                env.app.wait_idle(operation, TIMEOUT).await["summary"]["state"],
-                "waiting",
-                "nobody said so yet"
-            );
+            env.app.wait_state(operation, "waiting").await;
             env.app.post(&format!("{path}/proceed"), json!({})).await;
         } else {
             step += 1;
         }
     }
     let detail = env.app.wait_done(operation, TIMEOUT).await;
-    let starts = detail["log"].as_array().expect("log").iter().filter(|e| e["kind"] == "started").count();
-    assert!(starts > steps, "the console died inside a step at least once: {starts} starts of {steps} steps");
+    let starts = detail["log"].items().filter(|e| e["kind"] == "started").count();
+    assert!(starts > steps, "no kill interrupted a step: {starts} starts of {steps} steps");
 }
 
 /// Loses a host during an install. The operation must pause, and a retry must finish it once the host is back.
@@ -59,15 +54,12 @@ async fn install_with_lost_host(disrupt: impl AsyncFn(&Lab, &LabHost), repair: i
     env.app.wait_for_exit(TIMEOUT).await;
     let victim = env.lab.hosts()[1].clone();
     disrupt(&env.lab, &victim).await;
-    env.app.set_environment(ABORT_AFTER_ENV, None);
-    env.app.launch().await;
-    let paused = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(paused["summary"]["state"], "stuck");
+    env.app.launch_without_abort().await;
+    let paused = env.app.wait_state(&operation, "stuck").await;
     assert!(paused["summary"]["reason"].as_str().is_some_and(|r| r.contains(&victim.name)), "{}", paused["summary"]);
     assert_eq!(paused["choices"], json!(["retry", "undo", "hand_over"]));
     repair(&env.lab, &victim).await;
-    env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.app.finish_with(&operation, "retry").await;
     env.assert_installed().await;
 }
 

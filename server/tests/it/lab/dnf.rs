@@ -1,10 +1,11 @@
 //! Installation with real dnf from a local repository.
 
+use super::LabEnv;
 use super::cluster::LabCluster;
-use super::{LabEnv, TIMEOUT};
 use serde_json::json;
 
 const PACKAGE_STATE: &str = "rpm --query --queryformat '%{EVR}\\n' etcd; dnf --quiet versionlock list";
+const INSTALLED_AND_LOCKED: &str = "3.5.16-1.lab\netcd-0:3.5.16-1.lab.*\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_removes_it() {
@@ -13,24 +14,15 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
     env.lab.install(&host, &["dnf", "dnf-plugins-core", "rpm", "createrepo-c"]).await;
     let script = include_str!("../../../../end2end/lab/dnf-host.sh");
     env.lab.exec(&host, &format!("set -- {}\n{script}", env.lab.mirror())).await;
-    let mut params = env.install_params("packaged");
-    params["source"] = json!({"from": "package"});
+    let params = env.install_params_with(&json!({"name": "packaged", "source": {"from": "package"}}));
 
     let no_start = "[ \"$1\" != start ] || exit 1; exec /usr/bin/systemctl \"$@\"";
     env.lab.fake_program(&host, "systemctl", no_start).await;
     let operation = env.app.start_operation("install_cluster", params.clone()).await;
-    let paused = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
-    assert_eq!(
-        env.lab.exec(&host, PACKAGE_STATE).await,
-        "3.5.16-1.lab\netcd-0:3.5.16-1.lab.*\n",
-        "{}",
-        paused["summary"]
-    );
+    let paused = env.app.wait_state(&operation, "stuck").await;
+    assert_eq!(env.lab.exec(&host, PACKAGE_STATE).await, INSTALLED_AND_LOCKED, "{}", paused["summary"]);
     env.lab.exec(&host, "rm /usr/local/bin/systemctl").await;
-    env.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    let undone = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(undone["summary"]["state"], "unwound", "{}", undone["summary"]);
+    env.app.roll_back(&operation).await;
     assert_eq!(env.lab.exec(&host, PACKAGE_STATE).await, "package etcd is not installed\n");
     let list_leftovers =
         "ls -d /usr/bin/etcd* /etc/etcd /etc/etcd/* /var/lib/etcd /etc/systemd/system/etcd* 2>/dev/null; true";
@@ -38,10 +30,6 @@ async fn soak_dnf_installs_and_locks_the_requested_version_and_a_rollback_remove
 
     let cluster = LabCluster::install(env, 1, params).await;
     cluster.env.assert_installed().await;
-    cluster.exec_on_first("dnf --assumeyes upgrade").await;
-    assert_eq!(
-        cluster.exec_on_first(PACKAGE_STATE).await,
-        "3.5.16-1.lab\netcd-0:3.5.16-1.lab.*\n",
-        "the lock prevents an upgrade"
-    );
+    cluster.exec(0, "dnf --assumeyes upgrade").await;
+    assert_eq!(cluster.exec(0, PACKAGE_STATE).await, INSTALLED_AND_LOCKED, "the lock prevents an upgrade");
 }

@@ -1,6 +1,5 @@
 //! Failures of the mirror that hosts download from. Each failure pauses the operation, and no binary is installed
-//! before
-//! its archive is verified.
+//! before its archive is verified.
 
 use super::mirror::{Fault, Mirror};
 use super::{LabEnv, TIMEOUT};
@@ -24,19 +23,17 @@ async fn corrupt_missing_or_truncated_archive_pauses_the_install_until_fixed() {
     let faults =
         [(Fault::WrongContent, "checksum"), (Fault::NotFound, "404"), (Fault::Truncated, "transfer closed with")];
     let mirror = Mirror::start(&env.lab, faults[0].0).await;
-    let mut params = env.install_params("demo");
-    params["download_url"] = json!(mirror.url());
+    let params = env.install_params_with(&json!({"download_url": mirror.url()}));
     let operation = env.app.start_operation("install_cluster", params).await;
     let paused = env.app.wait_idle(&operation, TIMEOUT).await;
     assert_paused(&env, &paused, faults[0].1).await;
     for (fault, expected) in &faults[1..] {
         mirror.set_fault(*fault);
-        env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
+        env.app.apply_action(&operation, "retry").await;
         let paused = env.app.wait_idle(&operation, TIMEOUT).await;
         assert_paused(&env, &paused, expected).await;
     }
     mirror.set_fault(Fault::None);
-    env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.app.finish_with(&operation, "retry").await;
     env.assert_installed().await;
 }

@@ -13,9 +13,8 @@ async fn review_names_each_host_that_cannot_download_the_release() {
     env.lab.fake_program(&hosts[0], "curl", "true").await;
     let fails = "echo \"curl: (5) Unsupported proxy syntax in 'http://u:proxy-password@p:x'\" >&2; exit 5";
     env.lab.fake_program(&hosts[1], "curl", fails).await;
-    let mut params = env.install_params("demo");
-    params["download_url"] = json!(UPSTREAM_RELEASES);
-    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
+    let params = env.install_params_with(&json!({"download_url": UPSTREAM_RELEASES}));
+    let plan = env.app.plan("install_cluster", params).await;
     let checks = plan["checks"].as_array().expect("checks");
     let failed: Vec<&Value> = checks.iter().filter(|check| check["verdict"] == "fail").collect();
     let [check] = failed.as_slice() else { panic!("{failed:?}") };

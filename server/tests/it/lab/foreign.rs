@@ -1,11 +1,12 @@
 //! A fixture for adoption tests: three members that were installed without the console, with client and peer TLS and
 //! authentication enabled.
 
+use super::LabEnv;
 use super::cluster::LabCluster;
-use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
+use quorate_testkit::json::ReplyExt;
 use quorate_testkit::pki::{PemPair, Pki};
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 /// The password of etcd's root user. It must not appear in anything that the console stores or prints.
@@ -35,7 +36,7 @@ impl UnmanagedCluster {
     /// Installs three members with these layouts. The first layout must use `etcd.service`.
     pub(super) async fn new(layouts: [Layout; 3]) -> Self {
         let cluster = LabCluster::with_members(3).await;
-        cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
+        cluster.run("uninstall_cluster", cluster.params()).await;
         let pki = Pki::new("the authority of somebody else");
         let unmanaged = Self { env: cluster.env, client: pki.client("console"), pki };
         for (i, layout) in layouts.into_iter().enumerate() {
@@ -145,8 +146,7 @@ impl UnmanagedCluster {
 
     /// Sends a request that must be rejected, and returns the invalid field and its message.
     pub(super) async fn expect_field_error(&self, path: &str, body: Value) -> (String, String) {
-        let (status, problem) = self.env.app.request(Method::POST, path, Some(body)).await;
-        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
+        let problem = self.env.app.try_post(path, body).await.assert_status(StatusCode::UNPROCESSABLE_ENTITY);
         (text(&problem["fields"][0]["field"]), text(&problem["fields"][0]["message"]))
     }
 
@@ -154,9 +154,7 @@ impl UnmanagedCluster {
     pub(super) async fn adopt(self) -> LabCluster {
         let access = self.env.app.post("/credentials", self.credentials()).await;
         let params = json!({"name": "theirs", "endpoint": self.url(1, 2379), "access": access["id"]});
-        let operation = self.env.app.start_operation("adopt_cluster", params).await;
-        let id = text(&self.env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
-        let cluster = LabCluster { env: self.env, id };
+        let cluster = LabCluster::adopt(self.env, params).await;
         cluster.wait_healthy(3).await;
         cluster
     }

@@ -1,8 +1,6 @@
 //! The console's directory on hosts: separate from a console's data directory, and compatible with version 0.1.0.
 
-use super::TIMEOUT;
 use super::cluster::LabCluster;
-use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_return_from_restore_finds_files_in_the_legacy_directory() {
@@ -10,15 +8,14 @@ async fn soak_return_from_restore_finds_files_in_the_legacy_directory() {
     let params = cluster.prepare_restore().await;
     cluster.run_and_proceed("restore_in_place", params).await;
     cluster.wait_healthy(1).await;
-    let (env, host) = (&cluster.env, &cluster.env.lab.hosts()[0]);
+    let (env, host) = (&cluster.env, cluster.host(0));
     assert_eq!(env.lab.exec(host, "ls -d /var/lib/quorate*").await, "/var/lib/quorate-host\n");
 
     env.lab.exec(host, "mv /var/lib/quorate-host /var/lib/quorate").await;
-    let params = json!({"cluster": cluster.id});
-    let plan = env.app.post("/plans", json!({"kind": "return_from_restore", "params": params})).await;
+    let params = cluster.params();
+    let plan = env.app.plan("return_from_restore", params.clone()).await;
     assert!(plan["warnings"].to_string().contains("since the restore will be lost ("), "the revision is known: {plan}");
-    let operation = env.app.start_operation("return_from_restore", params).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.app.run("return_from_restore", params).await;
     let values = env.lab.exec(host, "etcdctl get '' --prefix --print-value-only").await;
     assert_eq!(values, "written-after-the-snapshot\n");
 }

@@ -4,9 +4,10 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::lab::LabHost;
 use quorate_testkit::until::{until, until_some};
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 impl LabCluster {
@@ -17,13 +18,10 @@ impl LabCluster {
 
     /// Powers off a member's host and removes the member. Returns the API path of the host's tasks and the only task.
     async fn remove_dead(&self, host_index: usize) -> (String, Value) {
-        let dead = &self.env.lab.hosts()[host_index];
+        let dead = self.host(host_index);
         let id = self.member_id(dead).await;
         self.env.lab.kill(dead).await;
-        until(TIMEOUT, "the screen shows that it is gone", async || {
-            self.member(dead).await.is_some_and(|m| m["reachability"]["state"] == "unreachable")
-        })
-        .await;
+        self.wait_until_unreachable(dead).await;
         let removed = self.run("remove_member", json!({"cluster": self.id, "member": id})).await;
         self.wait_healthy(2).await;
         let path = format!("/hosts/{}/tasks", self.env.host_ids[host_index]);
@@ -39,9 +37,8 @@ impl LabCluster {
     }
 
     async fn has_audit_record(&self, action: &str, actor: &str, object: &str) -> bool {
-        let audit = self.env.app.get("/audit").await;
         let is_match = |e: &Value| e["action"] == action && e["actor"] == actor && e["object"] == object;
-        audit["events"].as_array().expect("rows").iter().any(is_match)
+        self.env.app.get("/audit").await["events"].items().any(is_match)
     }
 }
 
@@ -49,15 +46,15 @@ impl LabCluster {
 async fn soak_member_removal_is_finished_when_the_dead_host_returns() {
     let cluster = LabCluster::with_members(3).await;
     let host_index = cluster.follower_index().await;
-    let dead = &cluster.env.lab.hosts()[host_index];
+    let dead = cluster.host(host_index);
     let (path, task) = cluster.remove_dead(host_index).await;
     assert_eq!(task["problem"], "", "{task}");
 
     cluster.env.lab.start(dead).await;
     until(TIMEOUT, "the task is done", async || cluster.env.app.get(&path).await == json!([])).await;
-    let operation = until_some(TIMEOUT, "it was an operation", async || {
+    let operation = until_some(TIMEOUT, "the cleanup operation exists", async || {
         let operations = cluster.env.app.get("/operations").await;
-        operations.as_array().expect("rows").iter().find(|o| o["kind"] == "finish_removal").cloned()
+        operations.items().find(|o| o["kind"] == "finish_removal").cloned()
     })
     .await;
     let finished = cluster.env.app.wait_done(&text(&operation["id"]), TIMEOUT).await;
@@ -81,30 +78,25 @@ async fn soak_member_removal_is_finished_when_the_dead_host_returns() {
 async fn soak_host_task_does_not_touch_an_etcd_with_another_name() {
     let cluster = LabCluster::with_members(3).await;
     let host_index = cluster.follower_index().await;
-    let dead = &cluster.env.lab.hosts()[host_index];
+    let dead = cluster.host(host_index);
     // A running etcd does not reread its configuration file.
     cluster.env.lab.exec(dead, "sed -i \"s/^name:.*/name: 'another'/\" /etc/etcd/etcd.conf && sync").await;
     let (path, task) = cluster.remove_dead(host_index).await;
     cluster.env.lab.start(dead).await;
-    let problem = until_some(TIMEOUT, "the console says what is wrong", async || {
-        let tasks = cluster.env.app.get(&path).await;
-        Some(text(&tasks[0]["problem"])).filter(|problem| !problem.is_empty())
-    })
-    .await;
+    let tasks = cluster.env.app.wait_for(&path, |tasks| !tasks[0]["problem"].expect_str().is_empty()).await;
+    let problem = text(&tasks[0]["problem"]);
     assert!(problem.contains("another"), "{problem}");
     assert!(cluster.unit_state(dead).await.ends_with("enabled\n"));
     cluster.env.lab.exec(dead, "test -d /var/lib/etcd/member").await;
     let plan = cluster.plan("finish_removal", json!({"task": task["id"]})).await;
-    let failed = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
-    assert_eq!(failed.expect("a refusal")["name"], "whose_etcd");
+    let failed = plan["checks"].find_by("verdict", "fail");
+    assert_eq!(failed["name"], "whose_etcd");
 
     let forget = format!("{path}/{}", text(&task["id"]));
-    let (status, problem) = cluster.env.app.request(Method::DELETE, &forget, None).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
+    cluster.env.app.try_delete(&forget).await.assert_status(StatusCode::NO_CONTENT);
     assert_eq!(cluster.env.app.get(&path).await, json!([]));
     let audit = cluster.env.app.get("/audit").await;
     let forgotten = |e: &Value| e["action"] == "host_task.forget" && e["object"] == *dead.name;
-    assert!(audit["events"].as_array().expect("rows").iter().any(forgotten), "{audit}");
-    let (status, _) = cluster.env.app.request(Method::DELETE, &forget, None).await;
-    assert_eq!(status, StatusCode::NOT_FOUND);
+    assert!(audit["events"].items().any(forgotten), "{audit}");
+    cluster.env.app.try_delete(&forget).await.assert_status(StatusCode::NOT_FOUND);
 }

@@ -2,6 +2,7 @@
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 use std::process::Stdio;
@@ -12,8 +13,7 @@ use tokio::process::Command;
 #[tokio::test(flavor = "multi_thread")]
 async fn three_fresh_hosts_become_a_healthy_cluster() {
     let env = LabEnv::new(3).await;
-    let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
-    let detail = env.app.wait_done(&operation, TIMEOUT).await;
+    let detail = env.install().await;
     env.assert_installed().await;
     let cluster = text(&detail["summary"]["cluster"]);
     until(Duration::from_secs(20), "the live view is healthy", async || {
@@ -21,8 +21,7 @@ async fn three_fresh_hosts_become_a_healthy_cluster() {
         view["tolerance"] == json!({"voters": 3, "healthy": 3, "quorum": 2}) && view["leader"].is_string()
     })
     .await;
-    let actions: Vec<String> =
-        env.app.get("/audit").await["events"].as_array().expect("rows").iter().map(|e| text(&e["action"])).collect();
+    let actions: Vec<String> = env.app.get("/audit").await["events"].items().map(|e| text(&e["action"])).collect();
     for expected in ["host.add", "host.trust", "operation.start", "operation.done"] {
         assert!(actions.iter().any(|a| a == expected), "no {expected} among {actions:?}");
     }
@@ -34,10 +33,8 @@ async fn cluster_is_installed_and_monitored_through_ssh_only() {
     // Block the console's direct access to port 2379.
     let host = &env.lab.hosts()[0];
     env.lab.exec(host, "nft add table ip t && nft add chain ip t in '{type filter hook input priority 0;}' && nft add rule ip t in ip saddr 10.77.0.1 tcp dport 2379 drop").await;
-    let mut params = env.install_params("tunnelled");
-    params["reach"] = json!("ssh");
-    let operation = env.app.start_operation("install_cluster", params).await;
-    let detail = env.app.wait_done(&operation, TIMEOUT).await;
+    let params = env.install_params_with(&json!({"name": "tunnelled", "reach": "ssh"}));
+    let detail = env.app.run("install_cluster", params).await;
     let cluster = text(&detail["summary"]["cluster"]);
     until(Duration::from_secs(20), "the member is seen through the tunnel", async || {
         env.app.get(&format!("/clusters/{cluster}/status")).await["tolerance"]["healthy"] == 1
@@ -48,12 +45,10 @@ async fn cluster_is_installed_and_monitored_through_ssh_only() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_pushes_binaries_to_hosts_without_a_download() {
     let env = LabEnv::new(1).await;
-    let mut params = env.install_params("pushed");
-    params["source"] = json!({"from": "push"});
+    let params = env.install_params_with(&json!({"name": "pushed", "source": {"from": "push"}}));
     // Without curl nothing can be downloaded on the host.
     env.lab.exec(&env.lab.hosts()[0], "mv /usr/bin/curl /usr/bin/curl.away").await;
-    let operation = env.app.start_operation("install_cluster", params).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.app.run("install_cluster", params).await;
     env.assert_installed().await;
 }
 
@@ -66,7 +61,7 @@ async fn the_runbook_reaches_the_same_end_state() {
 
 /// Installs by running the plan's runbook script instead of the operation.
 pub(super) async fn install_by_runbook(env: &LabEnv, params: Value) {
-    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
+    let plan = env.app.plan("install_cluster", params).await;
     let script = text(&plan["runbook"]);
     let options = format!("-F {}/ssh_config", env.lab.dir().display());
     let mut bash = Command::new("bash")
@@ -80,6 +75,6 @@ pub(super) async fn install_by_runbook(env: &LabEnv, params: Value) {
     let mut stdin = bash.stdin.take().expect("piped");
     stdin.write_all(script.as_bytes()).await.expect("the script is read");
     drop(stdin);
-    let output = tokio::time::timeout(TIMEOUT, bash.wait_with_output()).await.expect("ends in time").expect("ends");
+    let output = tokio::time::timeout(TIMEOUT, bash.wait_with_output()).await.expect("timeout").expect("exit");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

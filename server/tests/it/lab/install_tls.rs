@@ -2,19 +2,16 @@
 
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
-use super::soak::ABORT_AFTER_ENV;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
-use reqwest::Method;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use serde_json::{Value, json};
 
 const ETCDCTL: &str = "etcdctl --endpoints=https://localhost:2379 --cacert=/etc/etcd/tls/ca.crt";
 const CERTIFICATE: &str = "--cert=/etc/etcd/tls/member.crt --key=/etc/etcd/tls/member.key";
 
 fn tls_params(env: &LabEnv, name: &str) -> Value {
-    let mut params = env.install_params(name);
-    params["scheme"] = json!("https");
-    params
+    env.install_params_with(&json!({"name": name, "scheme": "https"}))
 }
 
 async fn etcdctl(env: &LabEnv, host: usize, arguments: &str) -> String {
@@ -72,23 +69,19 @@ async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
     let victim = env.lab.hosts()[1].clone();
     for (step, choice, outcome) in [("write_files", "undo", "unwound"), ("start", "retry", "done")] {
         let params = tls_params(&env, "demo");
-        let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
-        let index = plan["steps"].as_array().expect("steps").iter().position(|s| s["key"] == step).expect(step);
+        let plan = env.app.plan("install_cluster", params.clone()).await;
+        let index = plan["steps"].items().position(|s| s["key"] == step).expect(step);
         // The console exits when the step starts, and one host has lost power when it restarts.
-        env.app.kill().await;
-        env.app.set_environment(ABORT_AFTER_ENV, Some(&(2 * index + 1).to_string()));
-        env.app.launch().await;
+        env.app.restart_with_abort(2 * index + 1).await;
         let operation = env.app.start_operation("install_cluster", params).await;
         env.app.wait_for_exit(TIMEOUT).await;
         env.lab.kill(&victim).await;
-        env.app.set_environment(ABORT_AFTER_ENV, None);
-        env.app.launch().await;
+        env.app.launch_without_abort().await;
         let paused = env.app.wait_idle(&operation, TIMEOUT).await;
         assert!(text(&paused["summary"]["reason"]).contains(&victim.name), "{}", paused["summary"]);
         env.lab.start(&victim).await;
-        env.app.post(&format!("/operations/{operation}/{choice}"), json!({})).await;
-        let finished = env.app.wait_idle(&operation, TIMEOUT).await;
-        assert_eq!(finished["summary"]["state"], outcome, "{}", finished["summary"]);
+        env.app.apply_action(&operation, choice).await;
+        env.app.wait_state(&operation, outcome).await;
         if choice == "undo" {
             for host in env.lab.hosts() {
                 assert_eq!(env.lab.exec(host, "ls -d /etc/etcd /usr/bin/etcd 2>/dev/null; true").await, "");
@@ -101,18 +94,15 @@ async fn soak_a_tls_install_that_loses_a_host_is_rolled_back_or_retried() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_plan_warns_if_the_daily_backup_has_no_storage() {
     let env = LabEnv::new(1).await;
-    let mut params = env.install_params("demo");
-    params["daily_backup"] = json!(true);
+    let params = env.install_params_with(&json!({"daily_backup": true}));
     let warning = async || {
-        let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
-        plan["checks"].as_array().expect("checks").iter().find(|check| check["name"] == "daily_backup").cloned()
+        let plan = env.app.plan("install_cluster", params.clone()).await;
+        plan["checks"].items().find(|check| check["name"] == "daily_backup").cloned()
     };
     assert_eq!(warning().await, None);
     let storage = text(&env.app.get("/vaults").await[0]["id"]);
-    let (status, body) = env.app.request(Method::DELETE, &format!("/vaults/{storage}"), None).await;
-    assert!(status.is_success(), "{status} {body}");
-    let check = warning().await.expect("a warning");
+    env.app.try_delete(&format!("/vaults/{storage}")).await.assert_success();
+    let check = warning().await.expect("warning");
     assert!(check["verdict"] == "warn" && text(&check["answer"]).contains("backup storage"), "{check}");
-    let operation = env.app.start_operation("install_cluster", params.clone()).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.app.run("install_cluster", params.clone()).await;
 }

@@ -2,8 +2,8 @@
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
-use super::soak::ABORT_AFTER_ENV;
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
 
 /// The files, directories and accounts that any of the layouts creates. Member data is never deleted, so it is left
@@ -12,23 +12,18 @@ const FILES: &str = "find /etc/etcd* /etc/ssl/etcd /usr/bin/etcd* /usr/local/bin
     /usr/lib/systemd/system/etcd* /etc/systemd/system/*.wants/etcd* -printf '%p %u:%g %m\n' 2>/dev/null | sort; true";
 
 impl LabCluster {
-    async fn exec_on_host(&self, host: usize, script: &str) -> String {
-        self.env.lab.exec(&self.env.lab.hosts()[host], script).await
-    }
-
     /// Returns the check called `name` from the plan that adds a member on `host`.
     async fn add_member_check(&self, host: usize, name: &str) -> Value {
         let plan = self.plan("add_member", self.add_params(host)).await;
-        let check = plan["checks"].as_array().expect("checks").iter().find(|check| check["name"] == name);
-        check.unwrap_or_else(|| panic!("no check {name} in {}", plan["checks"])).clone()
+        plan["checks"].find_by("name", name).clone()
     }
 
     /// Stops the member on `host` and replaces it on the same host.
     async fn replace_in_place(&self, host: usize, name: &str, voters: usize) {
         let view = self.view().await;
-        let member = view["members"].as_array().expect("members").iter().find(|member| member["name"] == name);
+        let member = view["members"].items().find(|member| member["name"] == name);
         let id = text(&member.expect(name)["id"]);
-        self.exec_on_host(host, "systemctl stop etcd").await;
+        self.exec(host, "systemctl stop etcd").await;
         self.wait_for_voters(voters - 1, voters).await;
         self.run("replace_member", self.replace_params(&id, host)).await;
         self.wait_healthy(voters).await;
@@ -49,13 +44,10 @@ async fn a_new_member_copies_the_layout_and_gets_its_own_certificate() {
     cluster.env.etcdctl(1, "put through new").await;
     let files =
         "stat -c '%n %U:%G %a' /etc/etcd.env /etc/ssl/etcd/* /usr/local/bin/etcd; cat /etc/systemd/system/etcd.service";
-    assert_eq!(cluster.exec_on_host(1, files).await, cluster.exec_on_host(0, files).await.replace(old_name, new_name));
+    assert_eq!(cluster.exec(1, files).await, cluster.exec(0, files).await.replace(old_name, new_name));
     let key = "sha256sum </etc/ssl/etcd/$(cd /etc/ssl/etcd; ls *.key)";
-    assert_ne!(cluster.exec_on_host(1, key).await, cluster.exec_on_host(0, key).await);
-    assert_eq!(
-        cluster.exec_on_host(1, "ls -d /usr/bin/etcd /etc/etcd 2>/dev/null; getent passwd etcd; true").await,
-        ""
-    );
+    assert_ne!(cluster.exec(1, key).await, cluster.exec(0, key).await);
+    assert_eq!(cluster.exec(1, "ls -d /usr/bin/etcd /etc/etcd 2>/dev/null; getent passwd etcd; true").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,13 +55,13 @@ async fn soak_a_debian_cluster_gets_the_package_where_the_host_offers_it() {
     let cluster = LabCluster::adopted("debian", 3, 1).await;
     let state = "dpkg-query --show --showformat '${db:Status-Status} ' etcd-server 2>/dev/null
         systemctl show --property=FragmentPath --value etcd | sed s,^/usr,,; systemctl is-enabled etcd; ls /var/lib/etcd/default";
-    cluster.exec_on_host(1, "apt-get update").await;
+    cluster.exec(1, "apt-get update").await;
     cluster.run("add_member", cluster.add_params(1)).await;
-    assert_eq!(cluster.exec_on_host(1, state).await, "installed /lib/systemd/system/etcd.service\nenabled\nmember\n");
+    assert_eq!(cluster.exec(1, state).await, "installed /lib/systemd/system/etcd.service\nenabled\nmember\n");
 
     assert_eq!(cluster.add_member_check(2, "package").await["verdict"], "warn");
     cluster.run("add_member", cluster.add_params(2)).await;
-    assert_eq!(cluster.exec_on_host(2, state).await, "/etc/systemd/system/etcd.service\nenabled\nmember\n");
+    assert_eq!(cluster.exec(2, state).await, "/etc/systemd/system/etcd.service\nenabled\nmember\n");
     cluster.wait_healthy(3).await;
     cluster.replace_in_place(1, &cluster.env.lab.hosts()[1].name, 3).await;
     assert_eq!(cluster.env.etcdctl(1, "member list").await.lines().count(), 3);
@@ -83,7 +75,7 @@ async fn soak_new_members_advertise_names_like_their_peers() {
     cluster.run("add_member", params).await;
     cluster.wait_healthy(3).await;
     let members = cluster.env.etcdctl(2, "member list").await;
-    let listed = cluster.exec_on_host(1, "grep ^initial-cluster: /etc/etcd/etcd.conf").await;
+    let listed = cluster.exec(1, "grep ^initial-cluster: /etc/etcd/etcd.conf").await;
     for host in cluster.env.lab.hosts() {
         assert!(members.contains(&format!("http://{0}:2380, http://{0}:2379", host.name)), "{members}");
         assert!(listed.contains(&format!("=http://{}:2380", host.name)), "{listed}");
@@ -94,10 +86,10 @@ async fn soak_new_members_advertise_names_like_their_peers() {
 async fn soak_a_replacement_on_the_same_host_keeps_its_certificate_without_the_ca_key() {
     let cluster = LabCluster::adopted("flags", 3, 3).await;
     let files = "sha256sum /etc/etcd/own.*";
-    let before = cluster.exec_on_host(2, files).await;
+    let before = cluster.exec(2, files).await;
     cluster.replace_in_place(2, &cluster.env.lab.hosts()[2].name.replace("lab", "node"), 3).await;
     cluster.env.etcdctl(2, "put through new").await;
-    assert_eq!(cluster.exec_on_host(2, files).await, before);
+    assert_eq!(cluster.exec(2, files).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,30 +97,25 @@ async fn soak_a_rollback_removes_the_copied_layout() {
     for layout in ["env-tls+fast", "debian"] {
         let mut cluster = LabCluster::adopted(layout, 2, 1).await;
         cluster.import_ca().await;
-        cluster.exec_on_host(1, "apt-get update").await;
-        let before = cluster.exec_on_host(1, FILES).await;
+        cluster.exec(1, "apt-get update").await;
+        let before = cluster.exec(1, FILES).await;
         let plan = cluster.plan("add_member", cluster.add_params(1)).await;
-        let steps = plan["steps"].as_array().expect("steps");
-        let start = steps.iter().position(|step| text(&step["key"]).starts_with("start_")).expect("a start");
+        let start =
+            plan["steps"].items().position(|step| text(&step["key"]).starts_with("start_")).expect("start step");
         // The console exits before the start step. The step then fails, because etcd's data directory is in use.
-        cluster.env.app.set_environment(ABORT_AFTER_ENV, Some(&(2 * start + 1).to_string()));
-        cluster.env.app.kill().await;
-        cluster.env.app.launch().await;
+        cluster.env.app.restart_with_abort(2 * start + 1).await;
         let operation = cluster.env.app.start_operation("add_member", cluster.add_params(1)).await;
         cluster.env.app.wait_for_exit(TIMEOUT).await;
         let wal = if layout == "debian" { "/var/lib/etcd/default/wal" } else { "/var/lib/etcd/wal" };
-        cluster.exec_on_host(1, &format!("mkdir {wal}")).await;
-        cluster.env.app.set_environment(ABORT_AFTER_ENV, None);
-        cluster.env.app.launch().await;
+        cluster.exec(1, &format!("mkdir {wal}")).await;
+        cluster.env.app.launch_without_abort().await;
         let app = &cluster.env.app;
-        assert_eq!(app.wait_idle(&operation, TIMEOUT).await["summary"]["state"], "stuck");
-        cluster.exec_on_host(1, &format!("rmdir {wal}")).await;
-        app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-        let rolled_back = app.wait_idle(&operation, TIMEOUT).await;
-        assert_eq!(rolled_back["summary"]["state"], "unwound", "{layout}: {}", rolled_back["summary"]);
-        assert_eq!(cluster.exec_on_host(1, FILES).await, before, "{layout}");
+        app.wait_state(&operation, "stuck").await;
+        cluster.exec(1, &format!("rmdir {wal}")).await;
+        app.roll_back(&operation).await;
+        assert_eq!(cluster.exec(1, FILES).await, before, "{layout}");
         let list_leftovers = "ls -d /var/lib/etcd /etc/default/etcd 2>/dev/null; getent passwd etcd; true";
-        assert_eq!(cluster.exec_on_host(1, list_leftovers).await, "", "{layout}");
+        assert_eq!(cluster.exec(1, list_leftovers).await, "", "{layout}");
         assert_eq!(cluster.env.etcdctl(0, "member list").await.lines().count(), 1, "{layout}");
     }
 }

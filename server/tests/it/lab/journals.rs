@@ -2,14 +2,14 @@
 
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn journals_resume_from_a_cursor_explain_errors_and_name_dead_hosts() {
     let env = LabEnv::new(3).await;
-    let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.install().await;
     let id = text(&env.app.get("/clusters").await[0]["id"]);
     let hosts = env.lab.hosts();
     let journals = async |query: &str| env.app.get(&format!("/clusters/{id}/journals{query}")).await;
@@ -17,11 +17,10 @@ async fn journals_resume_from_a_cursor_explain_errors_and_name_dead_hosts() {
 
     let initial = journals("").await;
     for host in hosts {
-        let member_journal =
-            initial.as_array().expect("members").iter().find(|j| j["member"] == host.name).expect("its journal");
+        let member_journal = initial.find_by("member", &host.name);
         assert!(member_journal["problem"].is_null(), "{member_journal}");
         let ready = lines(member_journal).into_iter().find(|line| line["text"] == "ready to serve client requests");
-        assert_eq!(ready.expect("etcd said so")["level"], "info");
+        assert_eq!(ready.expect("readiness line")["level"], "info");
     }
 
     // A member without data whose cluster state is `new`: etcd refuses to start, and the console explains the error.
@@ -35,27 +34,27 @@ async fn journals_resume_from_a_cursor_explain_errors_and_name_dead_hosts() {
     // On a loaded machine, warnings about slow requests come first and have explanations too.
     let is_refusal = |line: &Value| line.to_string().contains("already been bootstrapped");
     let mut after_cursor = Value::Null;
-    until(TIMEOUT, "it says why it does not start", async || {
+    until(TIMEOUT, "the start failure is explained", async || {
         after_cursor = journals(&format!("?member={}&after={}", broken.name, percent_encode(&cursor))).await;
         lines(&after_cursor[0]).iter().any(|line| is_refusal(line) && !line["explanation"].is_null())
     })
     .await;
     let new_lines = lines(&after_cursor[0]);
-    assert!(new_lines.iter().all(|line| !lines(&member_journal[0]).contains(line)), "only what came after the cursor");
+    assert!(
+        new_lines.iter().all(|line| !lines(&member_journal[0]).contains(line)),
+        "the cursor must exclude earlier lines"
+    );
     let explained =
-        new_lines.iter().find(|line| is_refusal(line) && !line["explanation"].is_null()).expect("explained");
+        new_lines.iter().find(|line| is_refusal(line) && !line["explanation"].is_null()).expect("explanation");
     assert_eq!(explained["explanation"]["remedy"], "replace_member");
-    assert!(new_lines.iter().any(|line| text(&line["text"]).contains("Stopped etcd")), "systemd's lines are there too");
+    assert!(new_lines.iter().any(|line| text(&line["text"]).contains("Stopped etcd")), "systemd's lines are missing");
 
     env.lab.kill(broken).await;
     let after_power_loss = journals("?lines=1").await;
-    for journal in after_power_loss.as_array().expect("members") {
+    for journal in after_power_loss.items() {
         let is_down = journal["member"] == broken.name;
-        assert_eq!(
-            (lines(journal).len(), journal["problem"].is_null()),
-            (usize::from(!is_down), !is_down),
-            "{journal}"
-        );
+        assert_eq!(lines(journal).len(), usize::from(!is_down), "{journal}");
+        assert_eq!(journal["problem"].is_null(), !is_down, "{journal}");
     }
 }
 

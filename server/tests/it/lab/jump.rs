@@ -1,10 +1,11 @@
 //! A host behind a jump host is added, trusted, installed and monitored while all direct connections are blocked.
 
-use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::{App, text};
+use super::LabEnv;
+use quorate_testkit::app::text;
+use quorate_testkit::json::ReplyExt;
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use quorate_testkit::until::until;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -24,13 +25,11 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     let (jump_host, inner_host) = (env.lab.hosts()[0].clone(), env.lab.hosts()[1].clone());
     let bastion = env.host_ids[0].clone();
     // Remove the direct registration. The etcd archive must be pushed, because the mirror is on the blocked machine.
-    env.app.request(Method::DELETE, &format!("/hosts/{}", env.host_ids[1]), None).await;
+    env.app.try_delete(&format!("/hosts/{}", env.host_ids[1])).await;
     block_console(&env.lab, &inner_host).await;
     let host_entry = json!({"target": inner_host.target(logins::SUDO), "name": inner_host.name, "jump": bastion});
-    let added = env.app.post("/hosts", json!({ "hosts": [host_entry] })).await;
-    let id = text(&added[0]["id"]);
-    let offered = env.app.offered_fingerprints(&id).await;
-    env.app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
+    let id = env.app.add_host(host_entry).await;
+    env.app.trust_host(&id).await;
     let row = env.app.post(&format!("/hosts/{id}/facts"), json!({})).await;
     assert_eq!((&row["facts"]["hostname"], &row["jump"]), (&json!(inner_host.name), &json!(bastion)));
 
@@ -39,60 +38,54 @@ async fn cluster_is_installed_and_monitored_through_a_jump_host() {
     params["members"].as_array_mut().expect("members").remove(0);
     params["reach"] = json!("ssh");
     params["source"] = json!({"from": "push"});
-    let operation = env.app.start_operation("install_cluster", params).await;
-    let cluster = text(&env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
+    let cluster = text(&env.app.run("install_cluster", params).await["summary"]["cluster"]);
     let is_healthy = async || {
         let status = env.app.get(&format!("/clusters/{cluster}/status")).await;
         status["tolerance"]["healthy"] == 1
     };
-    until(Duration::from_secs(20), "the member is seen through both", is_healthy).await;
+    until(Duration::from_secs(20), "the member is healthy through the jump host", is_healthy).await;
 
-    let (status, problem) = env.app.request(Method::DELETE, &format!("/hosts/{bastion}"), None).await;
-    assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+    let problem = env.app.try_delete(&format!("/hosts/{bastion}")).await.assert_status(StatusCode::CONFLICT);
     let title = text(&problem["title"]).to_lowercase();
     assert!(title.contains(&format!("{} is reached through {}", inner_host.name, jump_host.name)), "{problem}");
 
     // The jump host's key changes. The error names the jump host, and trusting its new key restores access.
     env.lab.wipe(&jump_host).await;
-    let (status, problem) = env.app.request(Method::POST, &format!("/hosts/{id}/facts"), Some(json!({}))).await;
-    assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
+    let problem =
+        env.app.try_post(&format!("/hosts/{id}/facts"), json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     let title = text(&problem["title"]);
     assert!(title.contains(&format!("{}: the host key does not match the trusted key", jump_host.name)), "{title}");
     let trust = async |id: &str| text(&env.app.get(&format!("/hosts/{id}")).await["trust"]["state"]);
-    until(Duration::from_secs(20), "the way's key is seen to be another", async || trust(&bastion).await == "changed")
-        .await;
-    assert_eq!(trust(&id).await, "trusted", "the host behind it is who it was");
-    until(Duration::from_secs(30), "the member is not seen any more", async || !is_healthy().await).await;
+    until(Duration::from_secs(20), "the jump host's key change is detected", async || {
+        trust(&bastion).await == "changed"
+    })
+    .await;
+    assert_eq!(trust(&id).await, "trusted");
+    until(Duration::from_secs(30), "the member is unreachable", async || !is_healthy().await).await;
     let key = text(&env.app.get("/ssh-key").await["public_key"]);
     env.lab.authorize_on(&jump_host, &key).await;
-    let offered = env.app.offered_fingerprints(&bastion).await;
-    env.app.post(&format!("/hosts/{bastion}/trust"), json!({ "fingerprints": offered })).await;
-    until(Duration::from_secs(30), "the member is seen again", is_healthy).await;
+    env.app.trust_host(&bastion).await;
+    until(Duration::from_secs(30), "the member is healthy again", is_healthy).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_keys_are_fetched_once_the_jump_host_is_trusted() {
-    let lab = Lab::lease(2).await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
-    lab.authorize(&text(&app.get("/ssh-key").await["public_key"])).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
     let (jump_host, inner_host) = (&lab.hosts()[0], &lab.hosts()[1]);
     block_console(&lab, inner_host).await;
     let add = async |target: String, name: &str, jump: Value| {
         let host_entry = json!({"target": target, "name": name, "jump": jump});
-        text(&app.post("/hosts", json!({ "hosts": [host_entry] })).await[0]["id"])
+        app.add_host(host_entry).await
     };
     let bastion = add(jump_host.target(logins::PLAIN), &jump_host.name, Value::Null).await;
     let offered = app.offered_fingerprints(&bastion).await;
     let id = add(inner_host.target(logins::SUDO), &inner_host.name, json!(bastion)).await;
-    let (status, problem) = app.request(Method::POST, &format!("/hosts/{id}/keys"), Some(json!({}))).await;
-    assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
+    let problem = app.try_post(&format!("/hosts/{id}/keys"), json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     let title = text(&problem["title"]);
     assert!(title.contains(&format!("jump host {}: the host key is not trusted", jump_host.name)), "{title}");
 
     app.post(&format!("/hosts/{bastion}/trust"), json!({ "fingerprints": offered })).await;
-    let offered = app.offered_fingerprints(&id).await;
-    app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
+    app.trust_host(&id).await;
     assert_eq!(app.post(&format!("/hosts/{id}/facts"), json!({})).await["facts"]["root"], true);
     // A jump host is healthy without root access.
     let row = app.post(&format!("/hosts/{bastion}/facts"), json!({})).await;

@@ -2,6 +2,7 @@
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -22,7 +23,7 @@ async fn soak_key_saves_report_correct_results_when_the_leader_loses_power() {
         loop {
             let (after_power_loss, n) = (leader_dead.load(Ordering::Relaxed), responses.len());
             let put = json!({"key": format!("/save/{n}"), "seen": "0", "value": format!("value {n}")});
-            let response = app.request(Method::PUT, &path, Some(put)).await;
+            let response = app.try_put(&path, put).await;
             let saved = response.0 == StatusCode::OK;
             responses.push(response);
             under_load.store(n >= WARM_UP_SAVES, Ordering::Relaxed);
@@ -33,7 +34,7 @@ async fn soak_key_saves_report_correct_results_when_the_leader_loses_power() {
         }
     };
     let power_off = async {
-        until(TIMEOUT, "saves are on their way", async || under_load.load(Ordering::Relaxed)).await;
+        until(TIMEOUT, "the writer is running", async || under_load.load(Ordering::Relaxed)).await;
         lab.kill(&leader).await;
         leader_dead.store(true, Ordering::Relaxed);
     };
@@ -47,17 +48,14 @@ async fn soak_key_saves_report_correct_results_when_the_leader_loses_power() {
         })
         .await;
         if *status == StatusCode::OK {
-            assert_eq!(
-                (read_status, &value["text"]),
-                (StatusCode::OK, &json!(format!("value {n}"))),
-                "{n}: {response}"
-            );
+            assert_eq!(read_status, StatusCode::OK, "{n}: {response}");
+            assert_eq!(value["text"], json!(format!("value {n}")), "{n}: {response}");
             assert_eq!(value["meta"]["mod_revision"], response["revision"], "{n}");
         } else {
-            let message = response["title"].as_str().expect("words");
+            let message = response["title"].expect_str();
             assert!(status.is_server_error() && !message.is_empty(), "{n}: {status} {response}");
             let unknown = message.contains("is unknown") || message.contains("did not confirm");
-            assert!(unknown || read_status == StatusCode::NOT_FOUND, "{n}: {message}, but it is there");
+            assert!(unknown || read_status == StatusCode::NOT_FOUND, "{n}: {message}, but the key exists");
         }
     }
     lab.start(&leader).await;
@@ -72,7 +70,7 @@ async fn keys_are_imported_copied_and_deleted_and_survive_a_shrink_to_one_member
 
     let upload = reqwest::Client::new().post(app.url(&format!("/api/v1/clusters/{id}/keys/files?name=keys.ndjson")));
     let uploaded = upload.bearer_auth(app.token()).body(r#"{"key": "/old/a", "value": "1"}"#).send().await;
-    let file: Value = uploaded.expect("a response").json().await.expect("json");
+    let file: Value = uploaded.expect("response").json().await.expect("json");
     cluster.run("import_keys", json!({"cluster": id, "file": file["id"], "mode": "skip"})).await;
     assert_eq!(stored().await, "/old/a\n1\n");
 

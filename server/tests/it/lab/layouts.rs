@@ -1,9 +1,8 @@
 //! Clusters that `end2end/lab/layouts.sh` builds without the console.
 
+use super::LabEnv;
 use super::cluster::LabCluster;
-use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::text;
-use reqwest::Method;
+use quorate_testkit::json::ReplyExt;
 use serde_json::{Value, json};
 
 /// The directory with the certificates and the `etcdctl` wrapper on each original member's host.
@@ -53,9 +52,8 @@ impl LabCluster {
     /// Builds a layout as [`LabEnv::with_layout`] does, and adopts it.
     pub(super) async fn adopted(layout: &str, hosts: usize, members: usize) -> Self {
         let env = LabEnv::with_layout(layout, hosts, members).await;
-        let operation = env.app.start_operation("adopt_cluster", env.adopt_params().await).await;
-        let id = text(&env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
-        let cluster = Self { env, id };
+        let params = env.adopt_params().await;
+        let cluster = Self::adopt(env, params).await;
         cluster.wait_healthy(members).await;
         cluster
     }
@@ -64,8 +62,6 @@ impl LabCluster {
     pub(super) async fn import_ca(&self) {
         let Some(key) = self.env.client_file("ca.key").await else { return };
         let body = json!({"certificate": self.env.client_file("ca.pem").await, "key": key});
-        let (status, response) =
-            self.env.app.request(Method::PUT, &format!("/clusters/{}/ca", self.id), Some(body)).await;
-        assert!(status.is_success(), "importing the CA: {status} {response}");
+        self.put("/ca", body).await.assert_success();
     }
 }

@@ -1,20 +1,14 @@
 //! Bulk checks of a hundred hosts: real sshd processes on many ports of the leased machines, some with deliberate
 //! faults.
 
-use super::LabEnv;
+use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::{App, text};
-use quorate_testkit::lab::{Lab, logins};
+use quorate_testkit::json::{ReplyExt, ValueExt};
+use quorate_testkit::lab::logins;
 use quorate_testkit::until::until;
-use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(180);
-
-async fn sweep_status(app: &App) -> Value {
-    app.get("/hosts/checks").await
-}
 
 /// Returns the number of hosts that match `filter`.
 async fn count_hosts(app: &App, filter: &str) -> usize {
@@ -22,8 +16,7 @@ async fn count_hosts(app: &App, filter: &str) -> usize {
 }
 
 async fn wait_for_sweep(app: &App) -> Value {
-    until(TIMEOUT, "the look at many hosts ends", async || sweep_status(app).await["running"] == false).await;
-    sweep_status(app).await
+    app.wait_for("/hosts/checks", |sweep| sweep["running"] == false).await
 }
 
 /// Trusts all offered host keys. This is safe because the lab's hosts were created for the test.
@@ -31,7 +24,7 @@ async fn trust_all(app: &App, ids: &[String]) {
     until(TIMEOUT, "all keys are fetched", async || {
         let rows = app.get("/hosts").await;
         let has_no_keys_yet = |row: &Value| row["trust"]["offered"].as_array().is_some_and(Vec::is_empty);
-        !rows.as_array().expect("rows").iter().any(|row| has_no_keys_yet(row) && row["contact"]["state"] != "failed")
+        !rows.items().any(|row| has_no_keys_yet(row) && row["contact"]["state"] != "failed")
     })
     .await;
     for id in ids {
@@ -46,10 +39,7 @@ async fn trust_all(app: &App, ids: &[String]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
-    let lab = Lab::lease(2).await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
-    lab.authorize(&text(&app.get("/ssh-key").await["public_key"])).await;
+    let LabEnv { _dir, lab, mut app, .. } = LabEnv::unregistered(2).await;
     for host in lab.hosts() {
         lab.open_extra_ssh_ports(host, 48).await;
     }
@@ -67,7 +57,7 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     entries.extend([host_entry(0, "guest", 22, json!([])), host_entry(1, "guest", 22, json!([]))]);
     assert_eq!(entries.len(), 100);
     let added = app.post("/hosts", json!({ "hosts": entries })).await;
-    let ids: Vec<String> = added.as_array().expect("rows").iter().map(|row| text(&row["id"])).collect();
+    let ids: Vec<String> = added.items().map(|row| text(&row["id"])).collect();
     trust_all(&app, &ids).await;
 
     // While a sweep runs, a host that is requested twice is checked once, and progress only increases.
@@ -76,13 +66,13 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     let extended = app.post("/hosts/checks", json!({"filter": "rack=1"})).await;
     assert!(extended["of"].as_u64().is_some_and(|total| (100..=148).contains(&total)), "{extended}");
     let mut progress_values = BTreeSet::new();
-    until(TIMEOUT, "the look ends", async || {
-        let current = sweep_status(&app).await;
-        progress_values.insert(current["done"].as_u64().expect("a number"));
+    until(TIMEOUT, "the sweep ends", async || {
+        let current = app.get("/hosts/checks").await;
+        progress_values.insert(current["done"].as_u64().expect("number"));
         current["running"] == false
     })
     .await;
-    assert!(progress_values.len() > 2, "there was progress to see: {progress_values:?}");
+    assert!(progress_values.len() > 2, "too few progress values: {progress_values:?}");
     let finished = wait_for_sweep(&app).await;
     assert_eq!((&finished["done"], &finished["failed"]), (&finished["of"], &json!(4)), "{finished}");
 
@@ -92,16 +82,15 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
 
     // Cancelling ends the sweep at once. Checks in progress are still recorded on their hosts.
     app.post("/hosts/checks", json!({})).await;
-    let (status, cancelled) = app.request(Method::DELETE, "/hosts/checks", None).await;
+    let (status, cancelled) = app.try_delete("/hosts/checks").await;
     assert!(status.is_success() && cancelled["running"] == false, "{cancelled}");
     assert!(cancelled["done"].as_u64() < Some(100), "{cancelled}");
-    assert_eq!(sweep_status(&app).await, cancelled, "what ends later counts no more");
+    assert_eq!(app.get("/hosts/checks").await, cancelled, "late results must not change a cancelled sweep");
 
     // After a crash, the console has no sweep but still has every host.
     app.post("/hosts/checks", json!({})).await;
-    app.kill().await;
-    app.launch().await;
-    assert_eq!(sweep_status(&app).await["of"], 0);
+    app.restart().await;
+    assert_eq!(app.get("/hosts/checks").await["of"], 0);
     assert_eq!(count_hosts(&app, "").await, 100);
     app.post("/hosts/checks", json!({"filter": "m0-3001"})).await;
     let finished = wait_for_sweep(&app).await;
@@ -114,8 +103,7 @@ async fn host_is_rechecked_after_a_login_fix_and_its_history_records_it() {
     let (host, path) = (&env.lab.hosts()[0], format!("/hosts/{}", env.host_ids[0]));
     let edit = async |login: &str| {
         let body = json!({"name": host.name, "target": host.target(login), "elevation": "sudo"});
-        let (status, row) = env.app.request(Method::PUT, &path, Some(body)).await;
-        assert!(status.is_success(), "{row}");
+        env.app.try_put(&path, body).await.assert_success();
     };
     let wait_for_contact = async |state: &str| {
         let description = format!("its contact is {state}");
@@ -135,11 +123,8 @@ async fn host_is_rechecked_after_a_login_fix_and_its_history_records_it() {
     let events = env.app.get(&format!("{path}/events")).await;
     let events = events.as_array().expect("events");
     let kinds: Vec<&str> = events.iter().rev().filter_map(|event| event["kind"].as_str()).collect();
-    assert_eq!(
-        kinds,
-        ["added", "trusted", "edited", "lost", "edited", "back", "machine", "operation", "etcd"],
-        "{events:#?}"
-    );
+    let expected = ["added", "trusted", "edited", "lost", "edited", "back", "machine", "operation", "etcd"];
+    assert_eq!(kinds, expected, "{events:#?}");
     let text_of = |kind: &str| {
         let event = events.iter().find(|event| event["kind"] == kind).expect(kind);
         text(&event["text"])

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::link_etcd_binaries;
-use quorate_testkit::lab::LabHost;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 use std::panic::AssertUnwindSafe;
@@ -32,23 +32,14 @@ impl LayoutTest {
         cluster.env.etcdctl(0, "put kept yes").await;
         let layout_test = Self { cluster, members: (0..members).collect(), snapshot: String::new() };
         if layout.starts_with("debian") {
-            layout_test.exec(hosts - 1, "apt-get update").await;
+            layout_test.cluster.exec(hosts - 1, "apt-get update").await;
         }
         layout_test
     }
 
-    fn host(&self, index: usize) -> &LabHost {
-        &self.cluster.env.lab.hosts()[index]
-    }
-
-    async fn exec(&self, index: usize, script: &str) -> String {
-        self.cluster.env.lab.exec(self.host(index), script).await
-    }
-
     async fn member_id(&self, index: usize) -> String {
         let view = self.cluster.view().await;
-        let members = view["members"].as_array().expect("members");
-        let member = members.iter().find(|member| member["host"] == self.cluster.env.host_ids[index]);
+        let member = view["members"].items().find(|member| member["host"] == self.cluster.env.host_ids[index]);
         text(&member.unwrap_or_else(|| panic!("no member on host {index}: {view}"))["id"])
     }
 
@@ -66,32 +57,28 @@ impl LayoutTest {
     }
 
     async fn exec_on_members(&self, script: &str) -> Vec<String> {
-        join_all(self.members.iter().map(|&index| self.exec(index, script))).await
+        join_all(self.members.iter().map(|&index| self.cluster.exec(index, script))).await
     }
 
     /// Waits until the console has stopped the former member on this host.
     async fn wait_until_retired(&self, index: usize) {
-        let (env, path) = (&self.cluster.env, format!("/hosts/{}", self.cluster.env.host_ids[index]));
-        until(TIMEOUT, "the former member is retired", async || {
-            env.app.get(&format!("{path}/tasks")).await == json!([]) && env.app.get(&path).await["operation"].is_null()
-        })
-        .await;
-        let state = self.exec(index, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
+        self.cluster.wait_until_host_is_idle(index).await;
+        let state = self.cluster.exec(index, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
         assert_eq!(state, "inactive\ndisabled\n", "on host {index}");
     }
 
     async fn snapshot(&mut self) {
         self.snapshot = self.cluster.verified_snapshot().await;
         let bundle = self.cluster.env.app.get(&format!("/snapshots/{}/bundle", self.snapshot)).await;
-        let members = bundle["members"].as_array().expect("members");
-        let complete = members.iter().filter(|m| m["problem"] == "" && m["files"].to_string().contains(":2380"));
+        let complete =
+            bundle["members"].items().filter(|m| m["problem"] == "" && m["files"].to_string().contains(":2380"));
         assert_eq!(complete.count(), self.members.len(), "{bundle}");
     }
 
     async fn rolling_restart(&self) {
         let invocation = "systemctl show --property=InvocationID etcd";
         let before = self.exec_on_members(invocation).await;
-        self.cluster.run("rolling_restart", json!({"cluster": self.cluster.id})).await;
+        self.cluster.run("rolling_restart", self.cluster.params()).await;
         assert!(
             self.exec_on_members(invocation).await.iter().all(|id| !before.contains(id)),
             "a member was not restarted"
@@ -137,7 +124,7 @@ impl LayoutTest {
 
     async fn replace(&mut self, failed: usize, replacement: usize) {
         let id = self.member_id(failed).await;
-        self.cluster.env.lab.kill(self.host(failed)).await;
+        self.cluster.env.lab.kill(self.cluster.host(failed)).await;
         self.cluster.wait_for_voters(self.members.len() - 1, self.members.len()).await;
         self.cluster.run("replace_member", self.cluster.replace_params(&id, replacement)).await;
         self.members.retain(|&member| member != failed);
@@ -148,7 +135,7 @@ impl LayoutTest {
     async fn recover_quorum(&mut self) -> Vec<usize> {
         let lost = self.members.split_off(1);
         for &index in &lost {
-            self.cluster.env.lab.kill(self.host(index)).await;
+            self.cluster.env.lab.kill(self.cluster.host(index)).await;
         }
         let unfenced: Vec<&String> = lost.iter().map(|&index| &self.cluster.env.host_ids[index]).collect();
         self.cluster.run_and_proceed("rescue_cluster", json!({"cluster": self.cluster.id, "unfenced": unfenced})).await;
@@ -157,7 +144,7 @@ impl LayoutTest {
 
     /// The lost hosts boot with their old data, are fenced, and join again.
     async fn rejoin(&mut self, lost: &[usize]) {
-        join_all(lost.iter().map(|&index| self.cluster.env.lab.start(self.host(index)))).await;
+        join_all(lost.iter().map(|&index| self.cluster.env.lab.start(self.cluster.host(index)))).await;
         join_all(lost.iter().map(|&index| self.wait_until_retired(index))).await;
         self.add(lost).await;
     }
@@ -165,9 +152,9 @@ impl LayoutTest {
     async fn reboot(&self) {
         let lab = &self.cluster.env.lab;
         for &index in &self.members {
-            lab.kill(self.host(index)).await;
+            lab.kill(self.cluster.host(index)).await;
         }
-        join_all(self.members.iter().map(|&index| lab.start(self.host(index)))).await;
+        join_all(self.members.iter().map(|&index| lab.start(self.cluster.host(index)))).await;
         until(TIMEOUT, "every member is ready", async || {
             self.exec_on_members("systemctl is-active etcd; true").await.iter().all(|state| state == "active\n")
         })
@@ -199,8 +186,7 @@ impl LayoutTest {
     async fn is_broken(&self) -> bool {
         let operations = self.cluster.env.app.get("/operations").await;
         let unfinished = |operation: &Value| operation["state"] != "done";
-        operations.as_array().expect("operations").iter().any(unfinished)
-            || self.cluster.view().await["tolerance"]["healthy"] != self.members.len()
+        operations.items().any(unfinished) || self.cluster.view().await["tolerance"]["healthy"] != self.members.len()
     }
 }
 
@@ -261,17 +247,15 @@ async fn soak_restore_rollback_revert_and_uninstall_keep_flag_files_intact() {
     };
 
     let params = json!({"cluster": cluster.id, "snapshot": layout_test.snapshot});
-    let restore = app.start_operation("restore_in_place", params.clone()).await;
-    assert_eq!(app.wait_idle(&restore, TIMEOUT).await["summary"]["state"], "waiting");
-    app.post(&format!("/operations/{restore}/undo"), json!({})).await;
-    assert_eq!(app.wait_idle(&restore, TIMEOUT).await["summary"]["state"], "unwound");
+    let restore = app.run_until("waiting", "restore_in_place", params.clone()).await;
+    app.roll_back(&restore).await;
     assert_unchanged().await;
 
     cluster.run_and_proceed("restore_in_place", params).await;
-    cluster.run("return_from_restore", json!({"cluster": cluster.id})).await;
+    cluster.run("return_from_restore", cluster.params()).await;
     assert_unchanged().await;
 
-    cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
+    cluster.run("uninstall_cluster", cluster.params()).await;
     assert_eq!(layout_test.exec_on_members(files).await, before);
     assert_eq!(
         layout_test.exec_on_members("ls /srv/fast/wal; ls -d /var/lib/etcd/member 2>/dev/null; true").await,

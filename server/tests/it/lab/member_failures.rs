@@ -3,14 +3,13 @@
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
-use super::soak::ABORT_AFTER_ENV;
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
 
 impl LabCluster {
     /// Starts an operation and aborts the console just before the effects of step `key`. Then runs `meanwhile`,
-    /// restarts the
-    /// console and returns the operation ID.
+    /// restarts the console and returns the operation ID.
     async fn interrupt_before_step(
         &mut self,
         kind: &str,
@@ -19,32 +18,22 @@ impl LabCluster {
         meanwhile: impl AsyncFn(&Self),
     ) -> String {
         let plan = self.plan(kind, params.clone()).await;
-        let steps = plan["steps"].as_array().expect("steps");
-        let step = steps.iter().position(|step| step["key"] == key).unwrap_or_else(|| panic!("no {key} in {steps:?}"));
+        let step = plan["steps"].items().position(|step| step["key"] == key).expect(key);
         // Each earlier step writes two log entries, and this step writes its first.
-        self.env.app.set_environment(ABORT_AFTER_ENV, Some(&(2 * step + 1).to_string()));
-        self.env.app.kill().await;
-        self.env.app.launch().await;
+        self.env.app.restart_with_abort(2 * step + 1).await;
         let operation = self.env.app.start_operation(kind, params).await;
         self.env.app.wait_for_exit(TIMEOUT).await;
         meanwhile(self).await;
-        self.env.app.set_environment(ABORT_AFTER_ENV, None);
-        self.env.app.launch().await;
+        self.env.app.launch_without_abort().await;
         operation
     }
 
     /// Waits until the operation pauses, and asserts that its reason contains `expected`.
     async fn assert_paused(&self, operation: &str, expected: &str) {
-        let paused = self.env.app.wait_idle(operation, TIMEOUT).await;
-        assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
+        let paused = self.env.app.wait_state(operation, "stuck").await;
         let reason = text(&paused["summary"]["reason"]);
         assert!(reason.contains(expected), "{reason}");
         assert!(paused["choices"].as_array().expect("choices").contains(&json!("retry")), "{}", paused["choices"]);
-    }
-
-    async fn retry(&self, operation: &str) {
-        self.env.app.post(&format!("/operations/{operation}/retry"), json!({})).await;
-        self.env.app.wait_done(operation, TIMEOUT).await;
     }
 }
 
@@ -62,11 +51,10 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     cluster.assert_paused(&operation, &spare.name).await;
     cluster.wait_for_voters(2, 2).await;
     cluster.env.lab.start(&spare).await;
-    cluster.retry(&operation).await;
+    cluster.env.app.finish_with(&operation, "retry").await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
-    let id = cluster.member_id(&spare).await;
-    cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
+    cluster.remove_member(&spare).await;
 
     // Power off during catch-up: the operation waits, and continues when the host is back.
     let operation =
@@ -75,15 +63,14 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     cluster.env.lab.start(&spare).await;
     cluster.env.app.wait_done(&operation, TIMEOUT).await;
     cluster.wait_healthy(3).await;
-    let id = cluster.member_id(&spare).await;
-    cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
+    cluster.remove_member(&spare).await;
 
     // Power off after the promotion: two of three voters are still a quorum.
     let operation = cluster.interrupt_before_step("add_member", add, "remove_archive", power_off).await;
     cluster.assert_paused(&operation, &spare.name).await;
     cluster.wait_for_voters(2, 3).await;
     cluster.env.lab.start(&spare).await;
-    cluster.retry(&operation).await;
+    cluster.env.app.finish_with(&operation, "retry").await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
 }
@@ -101,7 +88,7 @@ async fn soak_add_member_pauses_while_the_former_leader_is_down() {
     assert!(cluster.member(spare).await.is_none());
     cluster.env.lab.start(&leader).await;
     cluster.wait_healthy(3).await;
-    cluster.retry(&operation).await;
+    cluster.env.app.finish_with(&operation, "retry").await;
     cluster.wait_healthy(4).await;
     cluster.env.assert_installed().await;
 }
@@ -121,12 +108,12 @@ async fn soak_partition_blocks_a_member_removal_and_the_member_keeps_running() {
     cluster.assert_paused(&operation, "writes would stop").await;
     cluster.wait_for_voters(2, 3).await;
     let state = cluster.env.lab.exec(&leaving, "systemctl is-active etcd; systemctl is-enabled etcd").await;
-    assert_eq!(state, "active\nenabled\n", "a removal that was refused costs no running member");
+    assert_eq!(state, "active\nenabled\n", "a rejected removal must not stop the member");
     for host in &hosts {
         cluster.env.lab.heal(host).await;
     }
     cluster.wait_healthy(3).await;
-    cluster.retry(&operation).await;
+    cluster.env.app.finish_with(&operation, "retry").await;
     cluster.wait_healthy(2).await;
     assert!(cluster.member(&leaving).await.is_none());
 }
@@ -141,43 +128,41 @@ async fn soak_add_member_detects_a_peer_port_blocked_in_one_direction() {
              nft add rule inet blocked in ip saddr {from} tcp dport 2380 drop"
         )
     };
-    let failed_checks = async || -> Vec<String> {
+    let plan_failures = async || -> Vec<String> {
         let plan = cluster.plan("add_member", cluster.add_params(2)).await;
-        let checks = plan["checks"].as_array().expect("checks").iter();
-        checks.filter(|c| c["verdict"] == "fail").map(|c| format!("{}: {}", c["subject"], c["answer"])).collect()
+        plan["checks"]
+            .items()
+            .filter(|c| c["verdict"] == "fail")
+            .map(|c| format!("{}: {}", c["subject"], c["answer"]))
+            .collect()
     };
-    assert_eq!(failed_checks().await, Vec::<String>::new());
+    assert_eq!(plan_failures().await, Vec::<String>::new());
     for (blocked, from) in [(&hosts[0], &hosts[2]), (&hosts[2], &hosts[0])] {
         cluster.env.lab.exec(blocked, &block(&from.address)).await;
-        let failures = failed_checks().await;
+        let failures = plan_failures().await;
         assert_eq!(failures.len(), 1, "{failures:?}");
         let names_both_hosts = [&blocked.name, &from.name].iter().all(|name| failures[0].contains(name.as_str()));
         assert!(names_both_hosts && failures[0].contains("2380"), "{failures:?}");
         cluster.env.lab.exec(blocked, "nft delete table inet blocked").await;
     }
-    assert_eq!(failed_checks().await, Vec::<String>::new());
+    assert_eq!(plan_failures().await, Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_member_data_directory_can_be_a_mount_point_and_keeps_old_data() {
     let cluster = LabCluster::with_members(2).await;
-    let spare = &cluster.env.lab.hosts()[2];
-    cluster.env.lab.exec(spare, "mkdir /var/lib/etcd && mount -t tmpfs -o size=1g,mode=755 none /var/lib/etcd").await;
-    cluster.env.lab.exec(spare, "mkdir -p /var/lib/etcd/member/wal /var/lib/etcd/lost+found").await;
+    let spare = cluster.host(2);
+    cluster.exec(2, "mkdir /var/lib/etcd && mount -t tmpfs -o size=1g,mode=755 none /var/lib/etcd").await;
+    cluster.exec(2, "mkdir -p /var/lib/etcd/member/wal /var/lib/etcd/lost+found").await;
     let plan = cluster.plan("add_member", cluster.add_params(2)).await;
-    let failed_check = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
-    assert!(failed_check.expect("a refusal").to_string().contains("member/"));
-    cluster.env.lab.exec(spare, "mv /var/lib/etcd/member /root/kept").await;
+    let failed_check = plan["checks"].find_by("verdict", "fail");
+    assert!(failed_check.to_string().contains("member/"));
+    cluster.exec(2, "mv /var/lib/etcd/member /root/kept").await;
 
     cluster.run("add_member", cluster.add_params(2)).await;
     cluster.wait_healthy(3).await;
-    let id = cluster.member_id(spare).await;
-    cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
-    let listing = cluster
-        .env
-        .lab
-        .exec(spare, "findmnt -n -o FSTYPE /var/lib/etcd; ls /var/lib/etcd | sed s/aside-.*/aside/")
-        .await;
+    cluster.remove_member(spare).await;
+    let listing = cluster.exec(2, "findmnt -n -o FSTYPE /var/lib/etcd; ls /var/lib/etcd | sed s/aside-.*/aside/").await;
     assert_eq!(listing, "tmpfs\naside\nlost+found\n");
 }
 

@@ -2,10 +2,12 @@
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
+use super::crash::sigkill_in_every_step;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ReplyExt, ValueExt, failed_checks};
 use quorate_testkit::lab::LabHost;
 use quorate_testkit::until::until;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -14,23 +16,21 @@ async fn member_is_added_elected_restarted_removed_and_added_again() {
     let hosts = cluster.env.lab.hosts();
 
     let added = cluster.run("add_member", cluster.add_params(2)).await;
-    assert!(added["log"].as_array().expect("log").iter().all(|e| e["kind"] != "failed"), "{}", added["log"]);
+    assert!(added["log"].items().all(|e| e["kind"] != "failed"), "{}", added["log"]);
     cluster.env.assert_installed().await;
     cluster.assert_configurations(&[&hosts[0], &hosts[1], &hosts[2]]).await;
     cluster.wait_healthy(3).await;
-    let new_member = cluster.member(&hosts[2]).await.expect("a member");
-    assert_eq!(
-        (text(&new_member["role"]), text(&new_member["host"])),
-        ("voter".into(), cluster.env.host_ids[2].clone())
-    );
+    let new_member = cluster.member(&hosts[2]).await.expect("member");
+    assert_eq!(text(&new_member["role"]), "voter");
+    assert_eq!(text(&new_member["host"]), cluster.env.host_ids[2]);
 
     let id = cluster.member_id(&hosts[2]).await;
     cluster.run("move_leader", json!({"cluster": cluster.id, "member": id})).await;
-    until(TIMEOUT, "it leads on the screen", async || cluster.view().await["leader"] == *id).await;
+    until(TIMEOUT, "the view shows the new leader", async || cluster.view().await["leader"] == *id).await;
 
-    let before = cluster.env.lab.exec(&hosts[2], "systemctl show --property=MainPID etcd").await;
-    cluster.run("rolling_restart", json!({"cluster": cluster.id})).await;
-    assert_ne!(cluster.env.lab.exec(&hosts[2], "systemctl show --property=MainPID etcd").await, before);
+    let before = cluster.exec(2, "systemctl show --property=MainPID etcd").await;
+    cluster.run("rolling_restart", cluster.params()).await;
+    assert_ne!(cluster.exec(2, "systemctl show --property=MainPID etcd").await, before);
     cluster.wait_healthy(3).await;
 
     // Remove the leader.
@@ -49,32 +49,15 @@ async fn member_is_added_elected_restarted_removed_and_added_again() {
     // The removed member's host can take a new member.
     cluster.run("add_member", cluster.add_params(leader_index)).await;
     cluster.wait_healthy(3).await;
-    assert_ne!(cluster.member_id(&leader).await, id, "a new member with a new id");
+    assert_ne!(cluster.member_id(&leader).await, id);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_add_member_adds_exactly_one_member_despite_crashes_in_every_step() {
     let mut cluster = LabCluster::with_members(2).await;
     let plan = cluster.plan("add_member", cluster.add_params(2)).await;
-    let steps = plan["steps"].as_array().expect("steps").len();
     let operation = cluster.env.app.start_operation("add_member", plan["params"].clone()).await;
-    for step in 0..steps {
-        let mut finished = false;
-        until(TIMEOUT, "the step begins", async || {
-            let detail = cluster.env.app.get(&format!("/operations/{operation}")).await;
-            finished = detail["summary"]["state"] != "running";
-            finished || detail["steps"][step] != "waiting"
-        })
-        .await;
-        if finished {
-            break;
-        }
-        cluster.env.app.kill().await;
-        cluster.env.app.launch().await;
-    }
-    let detail = cluster.env.app.wait_done(&operation, TIMEOUT).await;
-    let starts = detail["log"].as_array().expect("log").iter().filter(|e| e["kind"] == "started").count();
-    assert!(starts > steps, "the console died inside a step at least once: {starts} starts of {steps} steps");
+    sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
 }
@@ -84,23 +67,19 @@ async fn soak_add_member_is_fully_rolled_back_from_its_last_step() {
     let cluster = LabCluster::with_members(2).await;
     let hosts = cluster.env.lab.hosts();
     let spare = &hosts[2];
-    let before = cluster.env.lab.exec(&hosts[0], "cat /etc/etcd/etcd.conf").await;
+    let before = cluster.exec(0, "cat /etc/etcd/etcd.conf").await;
     // Make another member's configuration read-only. The write fails after the new member has been promoted.
-    cluster.env.lab.exec(&hosts[1], "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd").await;
-    let operation = cluster.env.app.start_operation("add_member", cluster.add_params(2)).await;
-    let paused = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(paused["summary"]["state"], "stuck", "{}", paused["summary"]);
+    cluster.exec(1, "chattr +i /etc/etcd/etcd.conf || mount --bind -o ro /etc/etcd /etc/etcd").await;
+    let operation = cluster.env.app.run_until("stuck", "add_member", cluster.add_params(2)).await;
     cluster.wait_healthy(3).await;
-    cluster.env.lab.exec(&hosts[1], "chattr -i /etc/etcd/etcd.conf; umount /etc/etcd 2>/dev/null; true").await;
-    cluster.env.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    let undone = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(undone["summary"]["state"], "unwound", "{}", undone["summary"]);
+    cluster.exec(1, "chattr -i /etc/etcd/etcd.conf; umount /etc/etcd 2>/dev/null; true").await;
+    cluster.env.app.roll_back(&operation).await;
     cluster.wait_healthy(2).await;
-    assert_eq!(cluster.env.lab.exec(&hosts[0], "cat /etc/etcd/etcd.conf").await, before);
+    assert_eq!(cluster.exec(0, "cat /etc/etcd/etcd.conf").await, before);
     let host_state = cluster.env.lab.exec(spare, "systemctl is-active etcd; ls /usr/bin/etcd 2>&1; true").await;
     assert!(host_state.starts_with("inactive") && host_state.contains("No such file"), "{host_state}");
     let rows = cluster.env.app.get("/hosts").await;
-    let row = rows.as_array().expect("rows").iter().find(|row| row["name"] == spare.name).cloned().expect("a row");
+    let row = rows.items().find(|row| row["name"] == spare.name).cloned().expect("row");
     assert!(row["cluster"].is_null() && row["operation"].is_null(), "{row}");
 }
 
@@ -111,21 +90,13 @@ async fn soak_dead_member_can_be_removed_but_one_needed_for_quorum_cannot() {
     let (needed, dead) = (cluster.member_id(&hosts[0]).await, &hosts[2]);
     let id = cluster.member_id(dead).await;
     cluster.env.lab.kill(dead).await;
-    until(TIMEOUT, "the screen shows that it is gone", async || {
-        cluster.member(dead).await.is_some_and(|m| m["reachability"]["state"] == "unreachable")
-    })
-    .await;
+    cluster.wait_until_unreachable(dead).await;
 
     // Quorum now needs both healthy members, and etcd 3.5.16 cannot add a member in this state.
     let plan = cluster.plan("remove_member", json!({"cluster": cluster.id, "member": needed})).await;
-    let failed_checks = |plan: &Value| -> Vec<String> {
-        let checks = plan["checks"].as_array().expect("checks").iter();
-        checks.filter(|c| c["verdict"] == "fail").map(|c| text(&c["answer"])).collect()
-    };
-    assert!(failed_checks(&plan)[0].contains("writes would stop"), "{:?}", failed_checks(&plan));
+    assert!(failed_checks(&plan)[0]["answer"].expect_str().contains("writes would stop"), "{}", plan["checks"]);
     let start = json!({"kind": "remove_member", "params": plan["params"], "digest": plan["digest"], "confirm": "demo"});
-    let (status, _) = cluster.env.app.request(Method::POST, "/operations", Some(start)).await;
-    assert_eq!(status, StatusCode::CONFLICT);
+    cluster.env.app.try_post("/operations", start).await.assert_status(StatusCode::CONFLICT);
 
     // The dead member can be removed although its host is down.
     cluster.run("remove_member", json!({"cluster": cluster.id, "member": id})).await;
@@ -134,9 +105,9 @@ async fn soak_dead_member_can_be_removed_but_one_needed_for_quorum_cannot() {
 
     // The host returns with its old etcd, which finds that it was removed and does not rejoin.
     cluster.env.lab.start(dead).await;
-    until(TIMEOUT, "the host answers", async || {
+    until(TIMEOUT, "the host responds", async || {
         let facts = format!("/hosts/{}/facts", cluster.env.host_ids[2]);
-        cluster.env.app.request(Method::POST, &facts, Some(json!({}))).await.0.is_success()
+        cluster.env.app.try_post(&facts, json!({})).await.0.is_success()
     })
     .await;
     cluster.wait_healthy(2).await;
@@ -149,10 +120,7 @@ async fn a_member_that_lost_its_data_is_replaced_on_its_own_host() {
     let hosts = cluster.env.lab.hosts();
     let (broken, id) = (&hosts[2], cluster.member_id(&hosts[2]).await);
     cluster.env.lab.exec(broken, "systemctl stop etcd; rm -rf /var/lib/etcd/member/wal; systemctl disable etcd").await;
-    until(TIMEOUT, "the screen shows that it is gone", async || {
-        cluster.member(broken).await.is_some_and(|m| m["reachability"]["state"] == "unreachable")
-    })
-    .await;
+    cluster.wait_until_unreachable(broken).await;
     cluster.run("replace_member", cluster.replace_params(&id, 2)).await;
     cluster.wait_healthy(3).await;
     cluster.env.assert_installed().await;
@@ -165,12 +133,11 @@ async fn drift_is_repaired_settings_are_changed_and_the_cluster_is_uninstalled()
     let cluster = LabCluster::with_members(3).await;
     let hosts = cluster.env.lab.hosts();
     let drift = async || {
-        let report = cluster.env.app.get(&format!("/clusters/{}/configurations", cluster.id)).await;
-        let drift_items = |member: &Value| -> Vec<String> {
-            member["drift"].as_array().expect("drift").iter().map(|d| text(&d["what"])).collect()
-        };
+        let report = cluster.get("/configurations").await;
+        let drift_items =
+            |member: &Value| -> Vec<String> { member["drift"].items().map(|d| text(&d["what"])).collect() };
         let mut drifted: Vec<(String, Vec<String>)> =
-            report.as_array().expect("members").iter().map(|m| (text(&m["name"]), drift_items(m))).collect();
+            report.items().map(|m| (text(&m["name"]), drift_items(m))).collect();
         drifted.retain(|(_, drift)| !drift.is_empty());
         drifted
     };
@@ -178,13 +145,11 @@ async fn drift_is_repaired_settings_are_changed_and_the_cluster_is_uninstalled()
     let break_script = "sed -i s/^quota-backend-bytes:.*/quota-backend-bytes:\\ 99999999/ /etc/etcd/etcd.conf; \
                  chown root:root /etc/etcd/etcd.conf; systemctl disable etcd; \
                  echo [Service] >/etc/systemd/system/etcd.service.d/quorate.conf";
-    cluster.env.lab.exec(&hosts[1], break_script).await;
+    cluster.exec(1, break_script).await;
     let report = drift().await;
-    assert_eq!(
-        report,
-        [(hosts[1].name.clone(), ["quota-backend-bytes", "drop-in", "owner", "enabled"].map(str::to_owned).to_vec())]
-    );
-    cluster.run("repair_drift", json!({"cluster": cluster.id})).await;
+    let expected = ["quota-backend-bytes", "drop-in", "owner", "enabled"].map(str::to_owned).to_vec();
+    assert_eq!(report, [(hosts[1].name.clone(), expected)]);
+    cluster.run("repair_drift", cluster.params()).await;
     assert_eq!(drift().await, []);
     cluster.env.assert_installed().await;
 
@@ -201,9 +166,9 @@ async fn drift_is_repaired_settings_are_changed_and_the_cluster_is_uninstalled()
         assert_eq!(lines, "quota-backend-bytes: 4294967296\nlog-level: 'warn'\n");
         assert_ne!(pid(host).await, before, "{} was restarted", host.name);
     }
-    until(TIMEOUT, "the screen knows the quota", async || cluster.view().await["quota"] == "4294967296").await;
+    until(TIMEOUT, "the view shows the quota", async || cluster.view().await["quota"] == "4294967296").await;
 
-    cluster.run("uninstall_cluster", json!({"cluster": cluster.id})).await;
+    cluster.run("uninstall_cluster", cluster.params()).await;
     assert_eq!(cluster.env.app.get("/clusters").await, json!([]));
     for host in hosts {
         let host_state =
@@ -218,21 +183,20 @@ async fn soak_member_removed_with_etcdctl_is_noticed_by_the_view_and_planner() {
     let hosts = cluster.env.lab.hosts();
     let id = cluster.member_id(&hosts[2]).await;
     // etcd rejects the removal until all voters have been connected for five seconds.
-    until(TIMEOUT, "etcdctl removes it", async || {
+    until(TIMEOUT, "etcdctl removes the member", async || {
         cluster.env.lab.try_exec(&hosts[0], &format!("etcdctl member remove {id}")).await.status.success()
     })
     .await;
-    until(TIMEOUT, "the screen follows", async || cluster.member(&hosts[2]).await.is_none()).await;
+    until(TIMEOUT, "the view drops the member", async || cluster.member(&hosts[2]).await.is_none()).await;
     let member = cluster.member_id(&hosts[0]).await;
     // The removed member may have been the leader. A plan needs a confirmed member list, which requires a new leader.
-    until(TIMEOUT, "the plan names who left", async || {
+    until(TIMEOUT, "the plan names the removed member", async || {
         let plan = cluster.plan("rolling_restart", json!({"cluster": cluster.id, "members": [member]})).await;
-        let checks = plan["checks"].as_array().expect("checks");
-        checks.iter().any(|c| c["name"] == "expected_members" && text(&c["answer"]).contains(&hosts[2].name))
+        plan["checks"].items().any(|c| c["name"] == "expected_members" && text(&c["answer"]).contains(&hosts[2].name))
     })
     .await;
     // The removed member's ID is now unknown.
-    let request = json!({"kind": "remove_member", "params": {"cluster": cluster.id, "member": id}});
-    let (status, response) = cluster.env.app.request(Method::POST, "/plans", Some(request)).await;
+    let (status, response) =
+        cluster.env.app.try_plan("remove_member", json!({"cluster": cluster.id, "member": id})).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{response}");
 }

@@ -28,7 +28,7 @@ pub(super) struct Mirror {
 impl Mirror {
     /// Starts a proxy for the lab's own mirror.
     pub(super) async fn start(lab: &Lab, fault: Fault) -> Self {
-        let listener = TcpListener::bind((lab.console_address(), 0)).await.expect("a port on the lab's bridge");
+        let listener = TcpListener::bind((lab.console_address(), 0)).await.expect("port on the lab's bridge");
         let url = format!("http://{}", listener.local_addr().expect("address"));
         let (fault, receiver) = watch::channel(fault);
         let upstream = lab.mirror();
@@ -54,8 +54,8 @@ impl Mirror {
 /// Serves one request. A client that disconnects is not a test failure.
 async fn serve_request(mut stream: TcpStream, upstream: String, mut fault: watch::Receiver<Fault>) {
     let Some(path) = read_request_path(&mut stream).await else { return };
-    let file = reqwest::get(format!("{upstream}{path}")).await.expect("the lab's mirror answers");
-    let file = file.error_for_status().expect("the lab's mirror has it").bytes().await.expect("whole");
+    let file = reqwest::get(format!("{upstream}{path}")).await.expect("mirror response");
+    let file = file.error_for_status().expect("mirror file").bytes().await.expect("body");
     let fault = if path.ends_with("/SHA256SUMS") {
         Fault::None
     } else {

@@ -4,8 +4,8 @@
 use super::install::install_by_runbook;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::LabHost;
-use reqwest::Method;
 use serde_json::{Value, json};
 
 /// Prints the package versions, the path of the unit file and the unit state.
@@ -28,9 +28,7 @@ async fn env_with_packages(hosts: usize) -> LabEnv {
 }
 
 fn package_params(env: &LabEnv) -> Value {
-    let mut params = env.install_params("packaged");
-    params["source"] = json!({"from": "package"});
-    params
+    env.install_params_with(&json!({"name": "packaged", "source": {"from": "package"}}))
 }
 
 async fn package_state(env: &LabEnv, host: &LabHost) -> String {
@@ -44,32 +42,32 @@ async fn packages_are_installed_pinned_and_kept_after_an_uninstall() {
     let members = full_params["members"].as_array().expect("members");
     let mut first_params = full_params.clone();
     first_params["members"] = json!(members[..1]);
-    let operation = env.app.start_operation("install_cluster", first_params).await;
-    let cluster = text(&env.app.wait_done(&operation, TIMEOUT).await["summary"]["cluster"]);
+    let cluster = text(&env.app.run("install_cluster", first_params).await["summary"]["cluster"]);
     let add_params = json!({"cluster": cluster, "members": members[1..], "source": {"from": "package"}});
-    let added = env.app.start_operation("add_member", add_params).await;
-    env.app.wait_done(&added, TIMEOUT).await;
+    env.app.run("add_member", add_params).await;
     env.assert_installed().await;
     for host in env.lab.hosts() {
         let expected =
             "etcd-client 3.5.16-4 hi \netcd-server 3.5.16-4 hi \n/etc/systemd/system/etcd.service\nactive\nenabled\n";
         assert_eq!(package_state(&env, host).await, expected, "on {}", host.name);
-        assert_eq!(env.lab.exec(host, "ls /var/lib/etcd").await, "member\n", "the package made no cluster of its own");
+        assert_eq!(
+            env.lab.exec(host, "ls /var/lib/etcd").await,
+            "member\n",
+            "the package must not bootstrap a cluster"
+        );
     }
     // The console's unit next to the package's unit is not drift.
-    for member in env.app.get(&format!("/clusters/{cluster}/configurations")).await.as_array().expect("members") {
+    for member in env.app.get(&format!("/clusters/{cluster}/configurations")).await.items() {
         assert_eq!(member["drift"], json!([]), "{member}");
     }
 
     // After an uninstall, the hosts reuse the installed packages although no repository offers them.
-    let uninstalled = env.app.start_operation("uninstall_cluster", json!({"cluster": cluster})).await;
-    env.app.wait_done(&uninstalled, TIMEOUT).await;
+    env.app.run("uninstall_cluster", json!({"cluster": cluster})).await;
     for host in env.lab.hosts() {
         assert!(package_state(&env, host).await.ends_with("inactive\ndisabled\n"), "on {}", host.name);
         env.lab.exec(host, "rm /etc/apt/sources.list.d/* && apt-get update").await;
     }
-    let reinstall = env.app.start_operation("install_cluster", full_params).await;
-    env.app.wait_done(&reinstall, TIMEOUT).await;
+    env.app.run("install_cluster", full_params).await;
     env.assert_installed().await;
 }
 
@@ -90,26 +88,18 @@ async fn soak_rollback_removes_the_packages_and_restores_replaced_files() {
     assert_eq!(before[0], "");
 
     let operation = env.app.start_operation("install_cluster", package_params(&env)).await;
-    let path = format!("/operations/{operation}");
     // Stop right after the package step, before the console writes its own unit.
     env.app.wait_for_step(&operation, 1, TIMEOUT).await;
-    let (status, body) = env.app.request(Method::POST, &format!("{path}/cancel"), Some(json!({}))).await;
-    assert!(status.is_success(), "{status} {body}");
+    env.app.apply_action(&operation, "cancel").await;
     let stopped = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(
-        (&stopped["steps"][1], &stopped["steps"][2]),
-        (&json!("done"), &json!("waiting")),
-        "{}",
-        stopped["steps"]
-    );
+    assert_eq!(stopped["steps"][1], "done", "{}", stopped["steps"]);
+    assert_eq!(stopped["steps"][2], "waiting", "{}", stopped["steps"]);
     for host in env.lab.hosts() {
         let unit_state =
             env.lab.exec(host, "systemctl is-active etcd; systemctl is-enabled etcd; ls /var/lib/etcd; true").await;
         assert_eq!(unit_state, "inactive\nmasked\n", "the package started nothing on {}", host.name);
     }
-    env.app.post(&format!("{path}/undo"), json!({})).await;
-    let rolled_back = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(rolled_back["summary"]["state"], "unwound", "{}", rolled_back["summary"]);
+    env.app.roll_back(&operation).await;
     assert_eq!([leftovers(fresh).await, leftovers(used).await], before);
 }
 
@@ -130,11 +120,8 @@ async fn unavailable_package_version_is_rejected_with_the_available_ones() {
     assert_eq!(checked["facts"]["packages"]["manager"], "apt", "{checked}");
     let mut params = package_params(&env);
     params["version"] = json!("3.5.30");
-    let plan = env.app.post("/plans", json!({"kind": "install_cluster", "params": params})).await;
-    let checks = plan["checks"].as_array().expect("checks");
-    let source_check = checks.iter().find(|check| check["name"] == "binaries").expect("a check of the source");
-    assert_eq!(
-        (&source_check["verdict"], &source_check["answer"]),
-        (&json!("fail"), &json!("apt has 3.5.16, not 3.5.30"))
-    );
+    let plan = env.app.plan("install_cluster", params).await;
+    let source_check = plan["checks"].find_by("name", "binaries");
+    assert_eq!(source_check["verdict"], "fail");
+    assert_eq!(source_check["answer"], "apt has 3.5.16, not 3.5.30");
 }

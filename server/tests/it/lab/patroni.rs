@@ -40,12 +40,12 @@ impl Patroni {
     pub(super) async fn start(bin_dir: PathBuf, endpoints: &[String], login: Option<(&str, &str)>) -> Self {
         let versions = fs::read_dir("/usr/lib/postgresql").expect("PostgreSQL, which `make soak` installs");
         let postgres = versions.flatten().map(|entry| entry.path().join("bin")).find(|bin| bin.join("initdb").exists());
-        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("port"));
         let mut patroni = Self {
-            dir: tempfile::tempdir().expect("a directory"),
+            dir: tempfile::tempdir().expect("directory"),
             bin_dir,
             postgres: postgres.expect("initdb"),
-            ports: listeners.map(|listener| listener.local_addr().expect("an address").port()),
+            ports: listeners.map(|listener| listener.local_addr().expect("address").port()),
             agent: None,
             session: None,
         };
@@ -75,9 +75,9 @@ impl Patroni {
             Connection { endpoints, directory, login }.patroni()
         );
         fs::write(self.dir.path().join("patroni.yml"), configuration).expect("written");
-        let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log");
+        let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("log");
         let mut command = self.command(self.bin_dir.join("patroni"));
-        command.arg("patroni.yml").stdout(log.try_clone().expect("a handle")).stderr(log);
+        command.arg("patroni.yml").stdout(log.try_clone().expect("handle")).stderr(log);
         self.agent = Some(command.spawn().expect("Patroni, which `make soak` installs"));
     }
 
@@ -111,7 +111,7 @@ impl Patroni {
         let before = self.query("select count(*) from commits");
         self.wait_for_lock_renewal().await;
         assert!(!self.log().to_lowercase().contains("demot"), "the primary was demoted");
-        assert_eq!(self.session.as_mut().expect("a session").try_wait().expect("a status"), None, "the session ended");
+        assert_eq!(self.session.as_mut().expect("session").try_wait().expect("status"), None, "the session ended");
         assert_ne!(self.query("select count(*) from commits"), before, "nothing was committed");
     }
 

@@ -4,20 +4,10 @@ use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::{App, text};
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::lab::logins;
-use quorate_testkit::until::{until, until_some};
-use reqwest::Method;
+use quorate_testkit::until::until;
 use serde_json::{Value, json};
-
-/// Polls `path` until `is_ready` accepts the response. Fails at once if the response reports a problem.
-async fn wait_until_ready(app: &App, path: &str, is_ready: impl Fn(&Value) -> bool) -> Value {
-    until_some(TIMEOUT, path, async || {
-        let current = app.get(path).await;
-        assert_eq!(current["problem"], "", "{current}");
-        is_ready(&current).then_some(current)
-    })
-    .await
-}
 
 /// Installs one member on the first of two hosts, and writes the keys `kept` and `leased`.
 async fn install(version: &str) -> LabCluster {
@@ -26,9 +16,8 @@ async fn install(version: &str) -> LabCluster {
     params["version"] = json!(version);
     let cluster = LabCluster::install(env, 1, params).await;
     assert_eq!(cluster.view().await["members"][0]["status"]["version"], version);
-    cluster
-        .exec_on_first("etcdctl put kept yes; etcdctl put leased a --lease=$(etcdctl lease grant 900 | cut -d' ' -f2)")
-        .await;
+    let script = "etcdctl put kept yes; etcdctl put leased a --lease=$(etcdctl lease grant 900 | cut -d' ' -f2)";
+    cluster.exec(0, script).await;
     cluster
 }
 
@@ -36,7 +25,7 @@ async fn install(version: &str) -> LabCluster {
 async fn assert_leases(app: &App, cluster: &str) {
     until(TIMEOUT, "a listing from the index", async || {
         let page = app.get(&format!("/clusters/{cluster}/keys")).await;
-        let entries = page["entries"].as_array().expect("entries").iter();
+        let entries = page["entries"].items();
         let leases: Vec<_> = entries.map(|entry| (text(&entry["name"]), !entry["meta"]["lease"].is_null())).collect();
         assert_eq!(leases, [("kept".to_owned(), false), ("leased".to_owned(), true)], "{page}");
         page["source"] == "index"
@@ -44,20 +33,13 @@ async fn assert_leases(app: &App, cluster: &str) {
     .await;
 }
 
-/// Takes a snapshot and waits until a temporary etcd has read it.
-async fn take_snapshot(cluster: &LabCluster) -> Value {
-    let app = &cluster.env.app;
-    let id = text(&app.post(&format!("/clusters/{}/snapshots", cluster.id), json!({})).await["id"]);
-    wait_until_ready(app, &format!("/snapshots/{id}"), |current| !current["content"].is_null()).await
-}
-
 /// Uploads the file of a snapshot and opens the upload, which records only its release line.
 async fn upload_and_open(app: &App, snapshot: &Value) {
     let file = std::fs::read(app.data_dir().join("vault").join(text(&snapshot["name"]))).expect("the snapshot's file");
     let request = reqwest::Client::new().post(app.url("/api/v1/snapshots")).bearer_auth(app.token()).body(file);
-    let upload: Value = request.send().await.expect("a response").json().await.expect("a snapshot");
+    let upload: Value = request.send().await.expect("response").json().await.expect("snapshot");
     let opened = text(&app.post(&format!("/snapshots/{}/open", text(&upload["id"])), json!({})).await["id"]);
-    wait_until_ready(app, &format!("/opened-snapshots/{opened}"), |current| current["phase"] == "open").await;
+    app.wait_without_problem(&format!("/opened-snapshots/{opened}"), |current| current["phase"] == "open").await;
     assert_eq!(app.get(&format!("/clusters/{opened}/keys/value?key=kept")).await["text"], "yes");
 }
 
@@ -65,20 +47,19 @@ async fn check_main_features(version: &str) {
     let cluster = install(version).await;
     let env = &cluster.env;
     assert_leases(&env.app, &cluster.id).await;
-    let snapshot = take_snapshot(&cluster).await;
+    let snapshot = cluster.take_snapshot().await;
     upload_and_open(&env.app, &snapshot).await;
 
-    cluster.exec_on_first("etcdctl del kept").await;
+    cluster.exec(0, "etcdctl del kept").await;
     cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot["id"]})).await;
     cluster.run("add_member", cluster.add_params(1)).await;
     cluster.wait_healthy(2).await;
 
     env.lab.kill(&env.lab.hosts()[1]).await;
     cluster.run_and_proceed("rescue_cluster", json!({"cluster": cluster.id, "unfenced": [env.host_ids[1]]})).await;
-    assert_eq!(cluster.exec_on_first("etcdctl member list | wc -l; etcdctl get kept").await, "1\nkept\nyes\n");
+    assert_eq!(cluster.exec(0, "etcdctl member list | wc -l; etcdctl get kept").await, "1\nkept\nyes\n");
 
-    let (status, problem) = env.app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await;
-    assert!(status.is_success(), "{problem}");
+    env.app.try_delete(&format!("/clusters/{}", cluster.id)).await.assert_success();
     let adopted = cluster.run("adopt_cluster", json!({"name": "adopted", "host": env.host_ids[0]})).await;
     let cluster = LabCluster { id: text(&adopted["summary"]["cluster"]), ..cluster };
     cluster.wait_healthy(1).await;
@@ -103,11 +84,11 @@ async fn the_main_features_work_on_etcd_3_7() {
 async fn soak_drill_and_restore_to_a_new_cluster_work_on_each_minor_version() {
     for version in [ETCD_3_5, ETCD_3_6, ETCD_3_7] {
         let cluster = install(version).await;
-        let (env, snapshot) = (&cluster.env, take_snapshot(&cluster).await);
+        let (env, snapshot) = (&cluster.env, cluster.take_snapshot().await);
         let drills = format!("/snapshots/{}/drills", text(&snapshot["id"]));
         let drill = text(&env.app.post(&drills, json!({"host": env.host_ids[1]})).await["id"]);
         let drill =
-            wait_until_ready(&env.app, &format!("/drills/{drill}"), |current| !current["ended_at"].is_null()).await;
+            env.app.wait_without_problem(&format!("/drills/{drill}"), |current| !current["ended_at"].is_null()).await;
         assert_eq!(drill["content"], snapshot["content"], "{version}");
 
         let mut install = env.install_params("copy");

@@ -1,11 +1,11 @@
 //! Quorum recovery through the console: the survivor report, fencing of lost members that boot again (with retries),
-//! and
-//! console crashes in every step. The lab tests of the `operations` crate cover the details on the hosts.
+//! and console crashes in every step. The lab tests of the `operations` crate cover the details on the hosts.
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ValueExt, failed_checks};
 use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
@@ -26,50 +26,39 @@ async fn soak_lost_members_that_boot_after_a_rescue_are_fenced() {
         lab.kill(host).await;
     }
     let survivors = app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
-    assert_eq!(
-        (&survivors["members"][0]["member"], &survivors["comes_back"]),
-        (&json!(first.name), &Value::Null),
-        "{survivors}"
-    );
-    assert_eq!(
-        (&survivors["ways"][0]["way"]["from"], &survivors["ways"][0]["refused"]),
-        (&json!("survivor"), &json!("")),
-        "{survivors}"
-    );
-    let params = json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[1..]});
-    cluster.run_and_proceed("rescue_cluster", params).await;
+    assert_eq!(survivors["members"][0]["member"], json!(first.name), "{survivors}");
+    assert_eq!(survivors["comes_back"], Value::Null, "{survivors}");
+    assert_eq!(survivors["ways"][0]["way"]["from"], "survivor", "{survivors}");
+    assert_eq!(survivors["ways"][0]["refused"], "", "{survivors}");
+    cluster.recover_without(1).await;
     cluster.wait_healthy(1).await;
 
     let tasks = async |host_index: usize| app.get(&format!("/hosts/{}/tasks", cluster.env.host_ids[host_index])).await;
     for host_index in [1, 2] {
-        assert_eq!(tasks(host_index).await[0]["rescued"], true, "an alarm stands until it is fenced");
+        assert_eq!(tasks(host_index).await[0]["rescued"], true, "the fencing task is pending");
     }
     let lost_names: Vec<&str> = lab.hosts()[1..].iter().map(|host| host.name.as_str()).collect();
     let view = cluster.view().await;
-    assert_eq!(view["unfenced"], json!(lost_names), "wherever the cluster is shown");
+    assert_eq!(view["unfenced"], json!(lost_names));
     let status = app.get(&format!("/clusters/{}/status", cluster.id)).await;
     let expected = format!("Not fenced: {}; 1 of 1 voters", lost_names.join(", "));
     assert!(text(&status["health"]["text"]).starts_with(&expected), "{status}");
     for host in &lab.hosts()[1..] {
         lab.start(host).await;
     }
-    let fence = until_some(TIMEOUT, "a fence rests stuck", async || {
+    let fence = until_some(TIMEOUT, "a fencing operation pauses", async || {
         let operations = app.get("/operations").await;
         let is_paused_fence = |o: &&Value| o["kind"] == "finish_removal" && o["state"] == "stuck";
-        operations.as_array().expect("rows").iter().find(is_paused_fence).map(|o| text(&o["id"]))
+        operations.items().find(is_paused_fence).map(|o| text(&o["id"]))
     })
     .await;
     // The console retries without user action, and succeeds once the fault is gone.
     lab.exec(failing_host, "rm /usr/local/bin/mv").await;
-    let finished = until_some(TIMEOUT, "it goes on", async || {
-        let detail = app.get(&format!("/operations/{fence}")).await;
-        (detail["summary"]["state"] == "done").then_some(detail)
-    })
-    .await;
+    let finished = app.wait_for(&format!("/operations/{fence}"), |detail| detail["summary"]["state"] == "done").await;
     let retried = |entry: &&Value| entry["kind"] == "retried" && entry["detail"] == "console";
-    assert!(finished["log"].as_array().expect("log").iter().any(|entry| retried(&entry)), "{}", finished["log"]);
-    until(TIMEOUT, "both are fenced", async || tasks(1).await == json!([]) && tasks(2).await == json!([])).await;
-    until(TIMEOUT, "nothing is said of them any more", async || cluster.view().await["unfenced"] == json!([])).await;
+    assert!(finished["log"].items().any(|entry| retried(&entry)), "{}", finished["log"]);
+    until(TIMEOUT, "both hosts are fenced", async || tasks(1).await == json!([]) && tasks(2).await == json!([])).await;
+    until(TIMEOUT, "the view lists no unfenced host", async || cluster.view().await["unfenced"] == json!([])).await;
     for host in &lab.hosts()[1..] {
         let state = lab.exec(host, "systemctl is-active etcd; systemctl is-enabled etcd; true").await;
         assert_eq!(state, "inactive\ndisabled\n", "on {}", host.name);
@@ -90,26 +79,16 @@ async fn soak_rescue_does_not_mistake_an_unmounted_data_disk_for_an_empty_one() 
         lab.exec(host, unmount_script).await;
     }
     let survivors = app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
-    let members = survivors["members"].as_array().expect("members");
-    let unmounted = members.iter().filter(|member| member["unmounted"] == "/var/lib/etcd");
+    let unmounted = survivors["members"].items().filter(|member| member["unmounted"] == "/var/lib/etcd");
     assert_eq!(unmounted.count(), 2, "{survivors}");
     assert!(text(&survivors["comes_back"]).starts_with("Mount /var/lib/etcd on lab"), "{survivors}");
 
-    let failed_checks = async |left_out: &[String]| {
+    let plan_failures = async |left_out: &[String]| {
         let plan = cluster.plan("rescue_cluster", json!({"cluster": cluster.id, "left_out": left_out})).await;
-        let checks = plan["checks"].as_array().expect("checks").clone();
-        checks
-            .into_iter()
-            .filter(|check| check["verdict"] == "fail")
-            .map(|check| text(&check["name"]))
-            .collect::<Vec<_>>()
+        failed_checks(&plan).into_iter().map(|check| text(&check["name"])).collect::<Vec<_>>()
     };
-    assert_eq!(failed_checks(&[]).await, ["no_quorum", "survivor", "survivor"]);
-    assert_eq!(
-        failed_checks(&cluster.env.host_ids[1..]).await,
-        Vec::<String>::new(),
-        "a person says that the disks are gone"
-    );
+    assert_eq!(plan_failures(&[]).await, ["no_quorum", "survivor", "survivor"]);
+    assert_eq!(plan_failures(&cluster.env.host_ids[1..]).await, Vec::<String>::new(), "the hosts are left out");
     for host in &lab.hosts()[1..] {
         lab.exec(host, "mount /var/lib/etcd && systemctl start --no-block etcd").await;
     }
@@ -144,7 +123,7 @@ impl LabCluster {
         }
         assert_eq!(lab.exec(first, "systemctl list-units --all 'quorate-rescue-*' --no-legend").await, "");
         let tasks = self.env.app.get(&format!("/hosts/{}/tasks", self.env.host_ids[1])).await;
-        assert_eq!(tasks.as_array().map(Vec::len), Some(1), "the other is fenced once it is back: {tasks}");
+        assert_eq!(tasks.as_array().map(Vec::len), Some(1), "the lost host has a fencing task: {tasks}");
     }
 }
 

@@ -21,14 +21,14 @@ impl LabCluster {
     }
 
     async fn assert_recoverable(&self) {
-        let survivors = self.env.app.get(&format!("/clusters/{}/survivors", self.id)).await;
+        let survivors = self.get("/survivors").await;
         let actual = (&survivors["comes_back"], &survivors["membership"]["other_voters"]);
         assert_eq!(actual, (&Value::Null, &json!([UNSTARTED_PEER_URL])), "{survivors}");
     }
 
     async fn wait_for_no_quorum(&self, text_suffix: &str) {
         until(TIMEOUT, text_suffix, async || {
-            let status = self.env.app.get(&format!("/clusters/{}/status", self.id)).await;
+            let status = self.get("/status").await;
             status["health"]["level"] == "no_quorum" && text(&status["health"]["text"]).ends_with(text_suffix)
         })
         .await;
@@ -38,31 +38,28 @@ impl LabCluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_member_with_an_unstarted_voter_is_recovered_even_if_etcd_does_not_stop() {
     let cluster = LabCluster::with_hosts(1, 1).await;
-    cluster.exec_on_first("etcdctl put app/3 value-3").await;
+    cluster.exec(0, "etcdctl put app/3 value-3").await;
     // etcd ignores this signal, and systemd would wait for ever.
     let hang = "printf '[Service]\\nKillSignal=SIGWINCH\\nTimeoutStopSec=infinity\\n' \
                 >/etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload";
-    cluster.exec_on_first(hang).await;
+    cluster.exec(0, hang).await;
     cluster.add_unstarted_voter().await;
     cluster.wait_for_no_quorum("1 of 2 voters reachable, 2 needed").await;
     cluster.assert_recoverable().await;
 
     let app = &cluster.env.app;
-    let operation = app.start_operation("rescue_cluster", json!({"cluster": cluster.id})).await;
-    let waiting = app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
-    cluster.exec_on_first("rm /etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload").await;
-    app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-    app.wait_done(&operation, TIMEOUT).await;
-    assert_eq!(cluster.exec_on_first("etcdctl member list").await.lines().count(), 1);
-    assert_eq!(cluster.exec_on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
+    let operation = app.run_until("waiting", "rescue_cluster", cluster.params()).await;
+    cluster.exec(0, "rm /etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload").await;
+    app.finish_with(&operation, "proceed").await;
+    assert_eq!(cluster.exec(0, "etcdctl member list").await.lines().count(), 1);
+    assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_two_of_four_voters_are_recovered_whether_they_run_or_not() {
     let cluster = LabCluster::with_members(3).await;
     let lab = &cluster.env.lab;
-    cluster.exec_on_first("etcdctl put app/3 value-3").await;
+    cluster.exec(0, "etcdctl put app/3 value-3").await;
     cluster.add_unstarted_voter().await;
     lab.kill(&lab.hosts()[2]).await;
     cluster.wait_for_no_quorum("2 of 4 voters reachable, 3 needed").await;
@@ -73,9 +70,7 @@ async fn soak_two_of_four_voters_are_recovered_whether_they_run_or_not() {
             .await;
     }
     cluster.assert_recoverable().await;
-    cluster
-        .run_and_proceed("rescue_cluster", json!({"cluster": cluster.id, "unfenced": &cluster.env.host_ids[2..]}))
-        .await;
-    assert_eq!(cluster.exec_on_first("etcdctl member list").await.lines().count(), 2);
-    assert_eq!(cluster.exec_on_first("etcdctl get app/3 --print-value-only").await, "value-3\n");
+    cluster.recover_without(2).await;
+    assert_eq!(cluster.exec(0, "etcdctl member list").await.lines().count(), 2);
+    assert_eq!(cluster.exec(0, "etcdctl get app/3 --print-value-only").await, "value-3\n");
 }

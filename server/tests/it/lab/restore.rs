@@ -1,19 +1,18 @@
 //! In-place restore through a real console: two concurrent starts, and a crash in every step. The lab tests of the
 //! `operations` crate verify the restored data in detail.
 
-use super::TIMEOUT;
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{VERSION, link_etcd_binaries};
-use quorate_testkit::until::until_some;
-use reqwest::{Method, StatusCode};
+use quorate_testkit::json::{ValueExt, start_body};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 impl LabCluster {
     /// Writes five keys, takes a verified snapshot, deletes the keys, and returns the parameters of a restore.
     pub(super) async fn prepare_restore(&self) -> Value {
-        let first = &self.env.lab.hosts()[0];
+        let first = self.host(0);
         for n in 0..5 {
             self.env.lab.exec(first, &format!("etcdctl put app/{n} value-{n}")).await;
         }
@@ -25,21 +24,13 @@ impl LabCluster {
     /// Takes a snapshot into the default vault and waits until its content is verified. Call this only once per
     /// console.
     pub(super) async fn verified_snapshot(&self) -> String {
-        let app = &self.env.app;
-        link_etcd_binaries(app.data_dir(), VERSION);
-        let id = text(&app.post(&format!("/clusters/{}/snapshots", self.id), json!({})).await["id"]);
-        until_some(TIMEOUT, "a snapshot that was gone through", async || {
-            let current = app.get(&format!("/snapshots/{id}")).await;
-            assert_eq!((&current["problem"], current["state"] == "failed"), (&json!(""), false), "{current}");
-            (current["state"] == "good" && !current["content"].is_null()).then_some(())
-        })
-        .await;
-        id
+        link_etcd_binaries(self.env.app.data_dir(), VERSION);
+        text(&self.take_snapshot().await["id"])
     }
 
     /// Deletes the keys that a restore must bring back, and writes a key that it must remove.
     pub(super) async fn change_keys(&self) {
-        let first = &self.env.lab.hosts()[0];
+        let first = self.host(0);
         let script = "etcdctl del app/ --prefix && etcdctl put later written-after-the-snapshot";
         self.env.lab.exec(first, script).await;
     }
@@ -55,10 +46,8 @@ impl LabCluster {
             assert!(conf.contains("initial-cluster-state: 'existing'") && !conf.contains("127.0.0.1"), "{conf}");
             let listing = "ls -A /etc/systemd/system/etcd.service.d /var/lib/etcd; ls /var/lib/quorate-host/jobs 2>/dev/null; true";
             let listing = lab.exec(host, listing).await;
-            assert!(
-                !listing.contains("hold") && !listing.contains(".restore") && !listing.contains("quorate-o"),
-                "{listing}"
-            );
+            assert!(!listing.contains("hold"), "{listing}");
+            assert!(!listing.contains(".restore") && !listing.contains("quorate-o"), "{listing}");
         }
     }
 }
@@ -69,24 +58,19 @@ async fn restore_starts_only_once_and_survives_sigkill_in_every_step() {
     let params = cluster.prepare_restore().await;
     let start = async || {
         let plan = cluster.plan("restore_in_place", params.clone()).await;
-        let body = json!({
-            "kind": "restore_in_place",
-            "params": plan["params"],
-            "digest": plan["digest"],
-            "confirm": plan["confirm"],
-        });
-        cluster.env.app.request(Method::POST, "/operations", Some(body)).await
+        let body = start_body("restore_in_place", &plan);
+        cluster.env.app.try_post("/operations", body).await
     };
     let (first, second) = tokio::join!(start(), start());
     let (winner, loser) = if first.0.is_success() { (first, second) } else { (second, first) };
     assert_eq!((winner.0, loser.0), (StatusCode::ACCEPTED, StatusCode::CONFLICT), "{} {}", winner.1, loser.1);
     let operation = text(&winner.1["operation"]);
-    assert!(text(&loser.1["title"]).contains(&operation), "it is named: {}", loser.1);
+    assert!(text(&loser.1["title"]).contains(&operation), "the conflict names the operation: {}", loser.1);
 
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.wait_healthy(3).await;
     cluster.assert_restored().await;
     let operations = cluster.env.app.get("/operations").await;
-    let restores = operations.as_array().expect("rows").iter().filter(|row| row["kind"] == "restore_in_place");
+    let restores = operations.items().filter(|row| row["kind"] == "restore_in_place");
     assert_eq!(restores.count(), 1);
 }

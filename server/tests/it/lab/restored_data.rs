@@ -3,8 +3,7 @@
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
 use quorate_testkit::app::text;
-use quorate_testkit::until::until_some;
-use reqwest::Method;
+use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -12,8 +11,7 @@ const SMALL_QUOTA: u64 = 16 << 20;
 
 async fn with_quota(hosts: usize, members: usize, quota: u64) -> LabCluster {
     let env = LabEnv::new(hosts).await;
-    let mut params = env.install_params("demo");
-    params["quota"] = json!(quota.to_string());
+    let params = env.install_params_with(&json!({"quota": quota.to_string()}));
     LabCluster::install(env, members, params).await
 }
 
@@ -22,7 +20,7 @@ async fn fill_to_nospace(cluster: &LabCluster, key: &str) {
     let script = format!(
         "n=0; while yes | head -c 1000000 | etcdctl put {key} >/dev/null 2>&1; do n=$((n + 1)); done; etcdctl alarm list"
     );
-    assert!(cluster.exec_on_first(&script).await.contains("NOSPACE"));
+    assert!(cluster.exec(0, &script).await.contains("NOSPACE"));
 }
 
 fn warning(plan: &Value, name: &str) -> String {
@@ -37,16 +35,16 @@ async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
     // The installation's test write leaves a revision behind.
     let reset = "systemctl stop etcd && rm -r /var/lib/etcd/member \
                  && sed -i \"/^initial-cluster-state/s/existing/new/\" /etc/etcd/etcd.conf && systemctl start etcd";
-    cluster.exec_on_first(reset).await;
-    until_some(TIMEOUT, "the console sees the empty cluster", async || {
+    cluster.exec(0, reset).await;
+    until(TIMEOUT, "the console sees the empty cluster", async || {
         let member = cluster.view().await["members"][0].clone();
-        (member["status"]["revision"] == "1" && member["reachability"]["state"] == "answering").then_some(())
+        member["status"]["revision"] == "1" && member["reachability"]["state"] == "answering"
     })
     .await;
     let snapshot = cluster.verified_snapshot().await;
     cluster.change_keys().await;
     cluster.run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
-    assert_eq!(cluster.exec_on_first("etcdctl get '' --from-key").await, "");
+    assert_eq!(cluster.exec(0, "etcdctl get '' --from-key").await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,20 +55,17 @@ async fn an_inherited_nospace_alarm_is_shown_and_cleared_before_clients_are_let_
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
     let plan = cluster.plan("restore_in_place", restore.clone()).await;
     assert!(warning(&plan, "inherited_alarms").contains("NOSPACE"));
-    let operation = app.start_operation("restore_in_place", restore).await;
-    let waiting = app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
-    assert_eq!(cluster.exec_on_first("etcdctl alarm list").await, "");
-    app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
-    app.wait_done(&operation, TIMEOUT).await;
-    assert_eq!(cluster.exec_on_first("etcdctl get big --print-value-only | wc -c").await, "1000001\n");
-    cluster.exec_on_first("for n in 1 2 3 4; do yes | head -c 1000000 | etcdctl put big || exit; done").await;
+    let operation = app.run_until("waiting", "restore_in_place", restore).await;
+    assert_eq!(cluster.exec(0, "etcdctl alarm list").await, "");
+    app.finish_with(&operation, "proceed").await;
+    assert_eq!(cluster.exec(0, "etcdctl get big --print-value-only | wc -c").await, "1000001\n");
+    cluster.exec(0, "for n in 1 2 3 4; do yes | head -c 1000000 | etcdctl put big || exit; done").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery() {
     let cluster = with_quota(2, 1, SMALL_QUOTA).await;
-    let (env, second) = (&cluster.env, &cluster.env.lab.hosts()[1]);
+    let (env, second) = (&cluster.env, cluster.host(1));
     fill_to_nospace(&cluster, "big").await;
     let mut install = env.install_params("copy");
     install["members"].as_array_mut().expect("members").remove(0);
@@ -83,7 +78,7 @@ async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery()
     let recovery = json!({"cluster": cluster.id, "bump": {"by": "not"}});
     assert!(warning(&cluster.plan("rescue_cluster", recovery.clone()).await, "inherited_alarms").contains("NOSPACE"));
     cluster.run_and_proceed("rescue_cluster", recovery).await;
-    assert_eq!(cluster.exec_on_first("etcdctl alarm list; etcdctl put a b").await, "OK\n");
+    assert_eq!(cluster.exec(0, "etcdctl alarm list; etcdctl put a b").await, "OK\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,32 +87,28 @@ async fn soak_live_keys_beyond_the_quota_pause_the_restore_while_it_can_be_rolle
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big/$n").await;
     let restore = json!({"cluster": cluster.id, "snapshot": cluster.verified_snapshot().await});
-    cluster
-        .exec_on_first(&format!(
-            "sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA}/' /etc/etcd/etcd.conf"
-        ))
-        .await;
+    let script = format!("sed -i 's/^quota-backend-bytes:.*/quota-backend-bytes: {SMALL_QUOTA}/' /etc/etcd/etcd.conf");
+    cluster.exec(0, &script).await;
     let operation = app.start_operation("restore_in_place", restore).await;
     let paused = app.wait_idle(&operation, TIMEOUT).await;
     assert!(text(&paused["summary"]["reason"]).contains("raise quota-backend-bytes"), "{}", paused["summary"]);
-    app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    assert_eq!(app.wait_idle(&operation, TIMEOUT).await["summary"]["state"], "unwound");
+    app.roll_back(&operation).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn v2_keys_are_reported_by_snapshots_restores_and_adoption() {
     let cluster = LabCluster::with_hosts(1, 1).await;
-    let (app, host) = (&cluster.env.app, &cluster.env.lab.hosts()[0]);
+    let (app, host) = (&cluster.env.app, cluster.host(0));
     let enable = "echo 'enable-v2: true' >>/etc/etcd/etcd.conf && systemctl restart etcd \
                   && ETCDCTL_API=2 etcdctl set /service/pg/leader db1";
-    cluster.exec_on_first(enable).await;
+    cluster.exec(0, enable).await;
     cluster.wait_healthy(1).await;
     let snapshot = cluster.verified_snapshot().await;
     assert_eq!(app.get(&format!("/snapshots/{snapshot}")).await["omits_v2_data"], true);
     let restore = cluster.plan("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
     assert!(warning(&restore, "v2_data").contains("v2 keys"));
-    assert!(warning(&cluster.plan("rescue_cluster", json!({"cluster": cluster.id})).await, "v2_data").contains("lost"));
-    assert!(app.request(Method::DELETE, &format!("/clusters/{}", cluster.id), None).await.0.is_success());
+    assert!(warning(&cluster.plan("rescue_cluster", cluster.params()).await, "v2_data").contains("lost"));
+    assert!(app.try_delete(&format!("/clusters/{}", cluster.id)).await.0.is_success());
     let adopt = json!({"name": "old", "endpoint": format!("http://{}:2379", host.address)});
     assert_eq!(warning(&cluster.plan("adopt_cluster", adopt).await, "v2_data"), "the v2 store has keys");
 }
@@ -133,15 +124,14 @@ async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
         "yes | head -c 1500000 >/tmp/value; for n in $(seq {keys}); do \
          etcdctl --command-timeout=60s put big/$n </tmp/value >/dev/null || exit; done"
     );
-    cluster.exec_on_first(&write).await;
+    cluster.exec(0, &write).await;
     let run_and_proceed = async |kind: &str, params: Value| {
         let operation = app.start_operation(kind, params).await;
         let waiting = app.wait_idle(&operation, timeout).await;
         assert_eq!(waiting["summary"]["state"], "waiting", "{}", waiting["summary"]);
-        app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
+        app.apply_action(&operation, "proceed").await;
         app.wait_done(&operation, timeout).await;
-        let count =
-            cluster.exec_on_first("etcdctl get big/ --prefix --count-only --write-out=fields | grep Count").await;
+        let count = cluster.exec(0, "etcdctl get big/ --prefix --count-only --write-out=fields | grep Count").await;
         assert_eq!(count, format!("\"Count\" : {keys}\n"));
     };
     cluster.wait_healthy(1).await;
@@ -152,12 +142,12 @@ async fn soak_a_database_of_two_and_a_half_gib_is_restored_and_recovered() {
         (row["state"] == "good").then_some(())
     })
     .await;
-    cluster.exec_on_first("etcdctl del big/1").await;
+    cluster.exec(0, "etcdctl del big/1").await;
     run_and_proceed("restore_in_place", json!({"cluster": cluster.id, "snapshot": snapshot})).await;
 
     cluster.add_unstarted_voter().await;
     let survivors = app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
-    let bytes: u64 = text(&survivors["members"][0]["remains"]["bytes"]).parse().expect("a number");
+    let bytes: u64 = text(&survivors["members"][0]["remains"]["bytes"]).parse().expect("number");
     assert!(bytes > SIZE, "{survivors}");
-    run_and_proceed("rescue_cluster", json!({"cluster": cluster.id})).await;
+    run_and_proceed("rescue_cluster", cluster.params()).await;
 }

@@ -4,10 +4,11 @@
 use super::crash::sigkill_in_every_step;
 use super::jump::block_console;
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::{App, text};
-use quorate_testkit::lab::{Lab, LabHost, logins};
+use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
+use quorate_testkit::lab::{LabHost, logins};
 use quorate_testkit::until::until;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 const KIND: &str = "rotate_ssh_key";
@@ -15,33 +16,30 @@ const KIND: &str = "rotate_ssh_key";
 impl LabEnv {
     async fn console_key(&self) -> String {
         let line = text(&self.app.get("/ssh-key").await["public_key"]);
-        line.split(' ').nth(1).expect("a key").to_owned()
+        line.split(' ').nth(1).expect("key").to_owned()
     }
 
-    /// Counts how often `key` occurs in the `authorized_keys` file of `login`.
-    async fn count_authorized(&self, host: &LabHost, login: &str, key: &str) -> usize {
-        let file = format!("cat /home/{login}/.ssh/authorized_keys");
-        self.lab.exec(host, &file).await.matches(key).count()
+    /// Counts how often each key occurs in the `authorized_keys` file of `login`.
+    async fn count_authorized<const N: usize>(&self, host: &LabHost, login: &str, keys: [&str; N]) -> [usize; N] {
+        let file = self.lab.exec(host, &format!("cat /home/{login}/.ssh/authorized_keys")).await;
+        keys.map(|key| file.matches(key).count())
     }
 
     /// Returns whether the console can log in to the host and collect its facts.
     async fn can_connect(&self, id: &str) -> bool {
-        self.app.request(Method::POST, &format!("/hosts/{id}/facts"), Some(json!({}))).await.0 == StatusCode::OK
+        self.app.try_post(&format!("/hosts/{id}/facts"), json!({})).await.0 == StatusCode::OK
     }
 }
 
 /// Returns the operation's latest output lines for `host`.
 fn output_lines<'a>(detail: &'a Value, host: &str) -> Vec<&'a str> {
-    let lines = detail["output"].as_array().expect("output").iter().filter(|line| line["host"] == host);
-    lines.map(|line| line["text"].as_str().expect("text")).collect()
+    let lines = detail["output"].items().filter(|line| line["host"] == host);
+    lines.map(|line| line["text"].expect_str()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() {
-    let lab = Lab::lease(3).await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
-    lab.authorize(&text(&app.get("/ssh-key").await["public_key"])).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(3).await;
     let [jump_host, inner_host, offline_host] = std::array::from_fn(|n| lab.hosts()[n].clone());
     let restricted =
         format!("sed -i 's/^ssh-ed25519/from=\"{}\" &/' /home/ops/.ssh/authorized_keys", jump_host.address);
@@ -51,20 +49,18 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
     for (host, login) in [(&jump_host, logins::PLAIN), (&inner_host, logins::SUDO), (&offline_host, logins::SUDO)] {
         let jump = if host == &inner_host { json!(ids[0]) } else { Value::Null };
         let host_entry = json!({"target": host.target(login), "name": host.name, "jump": jump});
-        let id = text(&app.post("/hosts", json!({ "hosts": [host_entry] })).await[0]["id"]);
-        let offered = app.offered_fingerprints(&id).await;
-        app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
+        let id = app.add_host(host_entry).await;
+        app.trust_host(&id).await;
         ids.push(id);
     }
-    let mut env = LabEnv { app, lab, host_ids: ids, _dir: dir };
+    let mut env = LabEnv { app, lab, host_ids: ids, _dir };
 
     let old_key = env.console_key().await;
     env.lab.kill(&offline_host).await;
-    until(TIMEOUT, "its connection is seen to be gone", async || !env.can_connect(&env.host_ids[2]).await).await;
-    let plan = env.app.post("/plans", json!({"kind": KIND, "params": {}})).await;
-    let skipped_check =
-        plan["checks"].as_array().expect("checks").iter().find(|check| check["subject"] == offline_host.name);
-    assert_eq!(skipped_check.expect("a check")["verdict"], "warn", "{}", plan["checks"]);
+    until(TIMEOUT, "the host is unreachable", async || !env.can_connect(&env.host_ids[2]).await).await;
+    let plan = env.app.plan(KIND, json!({})).await;
+    let skipped_check = plan["checks"].items().find(|check| check["subject"] == offline_host.name);
+    assert_eq!(skipped_check.expect("check")["verdict"], "warn", "{}", plan["checks"]);
     let operation = env.app.start_operation(KIND, json!({})).await;
     sigkill_in_every_step(&mut env, &operation).await;
 
@@ -73,8 +69,7 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
     for (host, login, id) in
         [(&jump_host, logins::PLAIN, &env.host_ids[0]), (&inner_host, logins::SUDO, &env.host_ids[1])]
     {
-        let occurrences =
-            [env.count_authorized(host, login, &new_key).await, env.count_authorized(host, login, &old_key).await];
+        let occurrences = env.count_authorized(host, login, [&new_key, &old_key]).await;
         assert_eq!(occurrences, [1, 0], "on {}", host.name);
         assert!(env.can_connect(id).await, "{}", host.name);
         assert_eq!(env.app.get(&format!("/hosts/{id}")).await["key"], Value::Null);
@@ -82,36 +77,27 @@ async fn soak_ssh_key_rotation_survives_crashes_and_updates_a_down_host_later() 
     let lines = env.lab.exec(&inner_host, "cat /home/ops/.ssh/authorized_keys").await;
     assert!(
         lines.contains(&format!("from=\"{}\" ssh-ed25519 {new_key}", jump_host.address)),
-        "no more than before: {lines}"
+        "the key's options must be kept: {lines}"
     );
     let detail = env.app.get(&format!("/operations/{operation}")).await;
     assert!(
-        output_lines(&detail, "").iter().any(|host_entry| host_entry.starts_with(&offline_host.name)),
-        "it is named: {:?}",
+        output_lines(&detail, "").iter().any(|line| line.starts_with(&offline_host.name)),
+        "the skipped host is named: {:?}",
         detail["output"]
     );
     let keys = env.app.get("/ssh-keys").await;
     assert_eq!((keys.as_array().map(Vec::len), &keys[0]["hosts"]), (Some(1), &json!([offline_host.name])), "{keys}");
     let old_key_path = format!("/ssh-keys/{}", text(&keys[0]["id"]));
-    assert_eq!(env.app.request(Method::DELETE, &old_key_path, None).await.0, StatusCode::CONFLICT, "it is needed");
+    assert_eq!(env.app.try_delete(&old_key_path).await.0, StatusCode::CONFLICT, "a host still uses the key");
 
     env.lab.start(&offline_host).await;
-    until(TIMEOUT, "it is entered with the key that it knows", async || env.can_connect(&env.host_ids[2]).await).await;
-    let operation = env.app.start_operation(KIND, json!({"finish": true})).await;
-    let detail = env.app.wait_done(&operation, TIMEOUT).await;
-    let occurrences = [
-        env.count_authorized(&offline_host, logins::SUDO, &new_key).await,
-        env.count_authorized(&offline_host, logins::SUDO, &old_key).await,
-    ];
+    until(TIMEOUT, "the old key still logs in", async || env.can_connect(&env.host_ids[2]).await).await;
+    let detail = env.app.run(KIND, json!({"finish": true})).await;
+    let occurrences = env.count_authorized(&offline_host, logins::SUDO, [&new_key, &old_key]).await;
     assert_eq!(occurrences, [1, 0], "{:?}", output_lines(&detail, &offline_host.name));
-    assert_eq!(
-        (env.console_key().await, env.app.get("/ssh-keys").await),
-        (new_key, json!([])),
-        "nothing is left of the old one"
-    );
+    assert_eq!((env.console_key().await, env.app.get("/ssh-keys").await), (new_key, json!([])));
     assert!(env.can_connect(&env.host_ids[2]).await);
-    let body = json!({"kind": KIND, "params": {"finish": true}});
-    let (status, problem) = env.app.request(Method::POST, "/plans", Some(body)).await;
+    let (status, problem) = env.app.try_plan(KIND, json!({"finish": true})).await;
     assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "nothing is left to finish: {problem}");
     let audit = env.app.get("/audit").await;
     let rows = audit["events"].as_array().expect("rows");
@@ -131,28 +117,23 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
         exec /bin/mv \"$@\"";
     env.lab.fake_program(host, "mv", blocking_mv).await;
     let operation = env.app.start_operation(KIND, json!({})).await;
-    let path = format!("/operations/{operation}");
     env.app.wait_for_step(&operation, 2, TIMEOUT).await;
-    env.app.post(&format!("{path}/cancel"), json!({})).await;
+    env.app.apply_action(&operation, "cancel").await;
     env.lab.exec(host, "touch /var/tmp/continue").await;
     let stopped = env.app.wait_idle(&operation, TIMEOUT).await;
     assert_eq!((&stopped["summary"]["state"], &stopped["steps"][2]), (&json!("stuck"), &json!("done")), "{stopped}");
-    assert_eq!(env.count_authorized(host, logins::SUDO, &old_key).await, 0);
-    let (status, _) = env
-        .app
-        .request(Method::DELETE, &format!("/ssh-keys/{}", text(&env.app.get("/ssh-keys").await[0]["id"])), None)
-        .await;
-    assert_eq!(status, StatusCode::CONFLICT, "the way back needs it");
-    env.app.post(&format!("{path}/undo"), json!({})).await;
-    let rolled_back = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(rolled_back["summary"]["state"], "unwound", "{}", rolled_back["summary"]);
+    assert_eq!(env.count_authorized(host, logins::SUDO, [&old_key]).await, [0]);
+    let (status, _) =
+        env.app.try_delete(&format!("/ssh-keys/{}", text(&env.app.get("/ssh-keys").await[0]["id"]))).await;
+    assert_eq!(status, StatusCode::CONFLICT, "the rollback needs the key");
+    env.app.roll_back(&operation).await;
     assert_eq!((env.console_key().await, env.app.get("/ssh-keys").await), (old_key, json!([])));
     let mut lines: Vec<String> =
         env.lab.exec(host, "cat /home/ops/.ssh/authorized_keys").await.lines().map(str::to_owned).collect();
     let mut original_lines: Vec<&str> = before.lines().collect();
     lines.sort();
     original_lines.sort_unstable();
-    assert_eq!(lines, original_lines, "the same lines");
+    assert_eq!(lines, original_lines);
     assert!(env.can_connect(&env.host_ids[0]).await);
 }
 
@@ -164,28 +145,17 @@ async fn login_that_loses_both_ssh_keys_regains_the_new_key_and_is_deferred() {
     // Simulate another program that empties the file just as the old key is removed.
     let mv = "/bin/mv \"$@\" || exit; for last; do :; done; case $last in */authorized_keys) : >\"$last\" ;; esac";
     env.lab.fake_program(host, "mv", mv).await;
-    let operation = env.app.start_operation(KIND, json!({})).await;
-    let detail = env.app.wait_done(&operation, TIMEOUT).await;
+    let detail = env.app.run(KIND, json!({})).await;
     let new_key = env.console_key().await;
     let (lines, occurrences) =
-        (output_lines(&detail, &host.name), env.count_authorized(host, logins::SUDO, &new_key).await);
-    assert!(
-        occurrences == 1 && lines.iter().any(|line| line.contains("The key was added again")),
-        "{occurrences}: {lines:?}"
-    );
-    assert_eq!(env.app.get("/ssh-keys").await[0]["hosts"], json!([host.name]), "it is named");
+        (output_lines(&detail, &host.name), env.count_authorized(host, logins::SUDO, [&new_key]).await);
+    assert_eq!(occurrences, [1], "{lines:?}");
+    assert!(lines.iter().any(|line| line.contains("The key was added again")), "{lines:?}");
+    assert_eq!(env.app.get("/ssh-keys").await[0]["hosts"], json!([host.name]));
 
     env.lab.exec(host, "rm /usr/local/bin/mv").await;
-    let operation = env.app.start_operation(KIND, json!({"finish": true})).await;
-    let detail = env.app.wait_done(&operation, TIMEOUT).await;
-    let occurrences = [
-        env.count_authorized(host, logins::SUDO, &new_key).await,
-        env.count_authorized(host, logins::SUDO, &old_key).await,
-    ];
-    assert_eq!(
-        (occurrences, env.app.get("/ssh-keys").await),
-        ([1, 0], json!([])),
-        "{:?}",
-        output_lines(&detail, &host.name)
-    );
+    let detail = env.app.run(KIND, json!({"finish": true})).await;
+    let occurrences = env.count_authorized(host, logins::SUDO, [&new_key, &old_key]).await;
+    assert_eq!(occurrences, [1, 0], "{:?}", output_lines(&detail, &host.name));
+    assert_eq!(env.app.get("/ssh-keys").await, json!([]), "{:?}", output_lines(&detail, &host.name));
 }

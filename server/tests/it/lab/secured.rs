@@ -18,8 +18,8 @@ async fn soak_secured_cluster_is_restored_in_place_and_rescued_from_one_host() {
     let assert_original_state = async || {
         assert_eq!(etcdctl("get '' --prefix").await, original_keys);
         let anonymous_read = lab.try_exec(first, &format!("{anonymous_etcdctl} get app/1")).await;
-        assert!(!anonymous_read.status.success(), "it still wants a login");
-        assert_eq!(lab.exec(first, "ls /srv/etcd/member").await, "snap\n", "its log is still elsewhere");
+        assert!(!anonymous_read.status.success());
+        assert_eq!(lab.exec(first, "ls /srv/etcd/member").await, "snap\n", "the WAL stays in its own directory");
         let listing = lab.exec(first, "ls -A /srv/etcd /srv/wal").await;
         assert!(!listing.contains(".restore") && !listing.contains(".rescue"), "{listing}");
     };

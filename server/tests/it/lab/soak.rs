@@ -1,15 +1,12 @@
 //! Crash tests for `make soak`. The console aborts once after each log entry of an install, an in-place restore and a
-//! quorum
-//! recovery. It is also killed in every step of a restore to a new cluster and of a return from a restore.
+//! quorum recovery. It is also killed in every step of a restore to a new cluster and of a return from a restore.
 
 use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use super::{LabEnv, TIMEOUT};
-use quorate_testkit::app::text;
+use quorate_testkit::app::{ABORT_AFTER_ENV, text};
+use quorate_testkit::json::{ValueExt, start_body};
 use serde_json::{Value, json};
-
-/// The environment variable that makes the console abort after the given number of operation log entries.
-pub(super) const ABORT_AFTER_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_install_survives_a_crash_after_each_log_entry() {
@@ -18,14 +15,12 @@ async fn soak_install_survives_a_crash_after_each_log_entry() {
     while abort_after < entries {
         abort_after += 1;
         let mut env = LabEnv::with_login(3, "root", &[(ABORT_AFTER_ENV, &abort_after.to_string())]).await;
-        let plan =
-            env.app.post("/plans", json!({"kind": "install_cluster", "params": env.install_params("demo")})).await;
-        entries = u32::try_from(plan["steps"].as_array().expect("steps").len() * 2).expect("few");
-        let start = json!({"kind": "install_cluster", "params": plan["params"], "digest": plan["digest"]});
+        let plan = env.app.plan("install_cluster", env.install_params("demo")).await;
+        entries = u32::try_from(plan["steps"].as_array().expect("steps").len() * 2).expect("small number");
+        let start = start_body("install_cluster", &plan);
         let operation = text(&env.app.post("/operations", start).await["operation"]);
         env.app.wait_for_exit(TIMEOUT).await;
-        env.app.set_environment(ABORT_AFTER_ENV, None);
-        env.app.launch().await;
+        env.app.launch_without_abort().await;
         env.app.wait_done(&operation, TIMEOUT).await;
         env.assert_installed().await;
     }
@@ -43,35 +38,30 @@ impl LabEnv {
 
     pub(super) async fn newest_operation(&self, kind: &str) -> String {
         let operations = self.app.get("/operations").await;
-        text(&operations.as_array().expect("rows").iter().find(|row| row["kind"] == kind).expect("one")["id"])
+        text(&operations.find_by("kind", kind)["id"])
     }
 
     /// Runs an operation on a console that aborts after `abort_after` log entries, then restarts the console and
-    /// finishes the
-    /// operation, confirming the step that waits for a user. Returns the total number of entries that the engine
-    /// writes.
+    /// finishes the operation, confirming the step that waits for a user. Returns the total number of entries that the
+    /// engine writes.
     async fn run_with_abort(&mut self, abort_after: usize, kind: &str, params: Value) -> usize {
-        let plan = self.app.post("/plans", json!({"kind": kind, "params": params})).await;
+        let plan = self.app.plan(kind, params).await;
         let steps = plan["steps"].as_array().expect("steps").clone();
-        let waiting_step = steps.iter().position(|step| !step["waits"].is_null()).expect("a step that waits");
-        let start =
-            json!({"kind": kind, "params": plan["params"], "digest": plan["digest"], "confirm": plan["confirm"]});
-        self.app.kill().await;
-        self.app.set_environment(ABORT_AFTER_ENV, Some(&abort_after.to_string()));
-        self.app.launch().await;
+        let waiting_step = steps.iter().position(|step| !step["waits"].is_null()).expect("waiting step");
+        let start = start_body(kind, &plan);
+        self.app.restart_with_abort(abort_after).await;
         self.post_allowing_crash("/operations", &start).await;
         // Each earlier step writes two entries, and the waiting step writes one more before it waits.
         if abort_after > waiting_step * 2 + 1 {
             let operation = self.newest_operation(kind).await;
-            assert_eq!(self.app.wait_idle(&operation, TIMEOUT).await["summary"]["state"], "waiting");
+            self.app.wait_state(&operation, "waiting").await;
             self.post_allowing_crash(&format!("/operations/{operation}/proceed"), &json!({})).await;
         }
         self.app.wait_for_exit(TIMEOUT).await;
-        self.app.set_environment(ABORT_AFTER_ENV, None);
-        self.app.launch().await;
+        self.app.launch_without_abort().await;
         let operation = self.newest_operation(kind).await;
         if self.app.wait_idle(&operation, TIMEOUT).await["summary"]["state"] == "waiting" {
-            self.app.post(&format!("/operations/{operation}/proceed"), json!({})).await;
+            self.app.apply_action(&operation, "proceed").await;
         }
         self.app.wait_done(&operation, TIMEOUT).await;
         steps.len() * 2 + 1
@@ -121,10 +111,10 @@ async fn soak_restore_new_and_return_from_restore_survive_sigkill_in_every_step(
     cluster.run_and_proceed("restore_in_place", params).await;
     cluster.wait_healthy(1).await;
     assert_eq!(etcdctl(&cluster.env, 0, "get app/3 --print-value-only").await, "value-3\n");
-    let return_params = json!({"cluster": cluster.id});
+    let return_params = cluster.params();
     let operation = cluster.env.app.start_operation("return_from_restore", return_params).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.wait_healthy(1).await;
     let values = etcdctl(&cluster.env, 0, "get '' --prefix --print-value-only").await;
-    assert_eq!(values, "written-after-the-snapshot\n", "all that was there before the restore, and nothing else");
+    assert_eq!(values, "written-after-the-snapshot\n", "only the data from before the restore");
 }

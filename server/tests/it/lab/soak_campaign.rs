@@ -47,8 +47,7 @@ impl Campaign {
     async fn start(seed: u64) -> Self {
         let env = LabEnv::with_login(HOSTS, logins::SUDO, &ENVIRONMENT).await;
         join_all(env.lab.hosts().iter().map(|host| env.lab.use_memory_disk(host))).await;
-        let mut params = env.install_params("campaign");
-        params["version"] = json!(VERSIONS[0]);
+        let params = env.install_params_with(&json!({"name": "campaign", "version": VERSIONS[0]}));
         let cluster = LabCluster::install(env, 3, params).await;
         let writer = Writer::start(cluster.env.lab.hosts());
         Self { cluster, random: StdRng::seed_from_u64(seed), writer, members: vec![0, 1, 2], version_index: 0 }
@@ -67,7 +66,7 @@ impl Campaign {
         kinds.extend((self.version_index + 1 < VERSIONS.len()).then_some("upgrade_cluster"));
         kinds.extend((self.version_index > 0).then_some("downgrade_cluster"));
         let kind = *kinds.choose(&mut self.random).expect("kinds");
-        let mut params = json!({"cluster": self.cluster.id});
+        let mut params = self.cluster.params();
         if matches!(kind, "remove_member" | "replace_member") {
             let leaving = self.members.remove(self.random.random_range(0..self.members.len()));
             params["member"] = json!(self.cluster.member_id(&self.host(leaving)).await);
@@ -99,7 +98,7 @@ impl Campaign {
         let steps = app.get(&path).await["steps"].as_array().expect("steps").len();
         // A fraction, so that the number of steps does not change the random sequence.
         let step = self.random.random_range(0..1000) * steps / 1000;
-        until(TIMEOUT, "the step begins", async || {
+        until(TIMEOUT, "the step starts", async || {
             sleep(Duration::from_millis(50)).await;
             let detail = app.get(&path).await;
             detail["steps"][step] != "waiting" || !is_active(&detail)
@@ -153,7 +152,7 @@ impl Campaign {
                 _ => break,
             };
             reasons.extend((choice == "retry").then(|| text(&summary["reason"])));
-            app.post(&format!("/operations/{operation}/{choice}"), json!({})).await;
+            app.apply_action(operation, choice).await;
         }
         app.wait_done(operation, TIMEOUT).await;
         reasons
@@ -161,18 +160,11 @@ impl Campaign {
 
     /// Waits until all hosts are ready for the next operation.
     async fn settle(&self) {
-        let env = &self.cluster.env;
         self.cluster.wait_healthy(self.members.len()).await;
-        for (index, id) in env.host_ids.iter().enumerate().filter(|(index, _)| !self.members.contains(index)) {
-            until(TIMEOUT, "the former member's host is cleaned up", async || {
-                env.app.get(&format!("/hosts/{id}/tasks")).await == json!([])
-                    && env.app.get(&format!("/hosts/{id}")).await["operation"].is_null()
-            })
-            .await;
+        for index in (0..HOSTS).filter(|index| !self.members.contains(index)) {
+            self.cluster.wait_until_host_is_idle(index).await;
             // The data that a removal keeps would use up the memory in a long campaign.
-            env.lab
-                .exec(&self.host(index), "find /var/lib/etcd* -name '*.wal' -delete -o -name '*.tmp' -delete; true")
-                .await;
+            self.cluster.exec(index, "find /var/lib/etcd* -name '*.wal' -delete -o -name '*.tmp' -delete; true").await;
         }
     }
 

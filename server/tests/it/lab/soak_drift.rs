@@ -2,16 +2,17 @@
 
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
 
 /// The names of the drifted items of all members, sorted.
 async fn drift(cluster: &LabCluster) -> Vec<String> {
-    let report = cluster.env.app.get(&format!("/clusters/{}/configurations", cluster.id)).await;
+    let report = cluster.get("/configurations").await;
     assert!(!report.to_string().contains("s3cret"), "{report}");
     let mut names = Vec::new();
-    for member in report.as_array().expect("members") {
+    for member in report.items() {
         assert_eq!((&member["problem"], &member["not_here"]), (&json!(""), &json!("")), "{member}");
-        names.extend(member["drift"].as_array().expect("drift").iter().map(|item: &Value| text(&item["what"])));
+        names.extend(member["drift"].items().map(|item: &Value| text(&item["what"])));
     }
     names.sort();
     names
@@ -21,9 +22,9 @@ async fn drift(cluster: &LabCluster) -> Vec<String> {
 async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
     let cluster = LabCluster::adopted(layout, 3, 3).await;
     assert_eq!(drift(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");
-    cluster.env.lab.exec(&cluster.env.lab.hosts()[1], break_script).await;
+    cluster.exec(1, break_script).await;
     assert_eq!(drift(&cluster).await[3..], ["initial-cluster-token"]);
-    cluster.run("repair_drift", json!({"cluster": cluster.id})).await;
+    cluster.run("repair_drift", cluster.params()).await;
     assert_eq!(drift(&cluster).await, [""; 0]);
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"auto_compaction_hours": 0}})).await;
     assert_eq!(drift(&cluster).await, [""; 0]);
@@ -31,11 +32,8 @@ async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repairs_drift_in_an_environment_file_with_a_password() {
-    assert_drift_is_repaired(
-        "env-root",
-        "printf 'ETCDCTL_USER=root:s3cret\\nETCD_INITIAL_CLUSTER_TOKEN=other' >>/etc/etcd.env",
-    )
-    .await;
+    let script = "printf 'ETCDCTL_USER=root:s3cret\\nETCD_INITIAL_CLUSTER_TOKEN=other' >>/etc/etcd.env";
+    assert_drift_is_repaired("env-root", script).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

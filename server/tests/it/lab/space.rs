@@ -6,6 +6,7 @@ use super::cluster::LabCluster;
 use super::crash::sigkill_in_every_step;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -44,14 +45,10 @@ impl LabCluster {
         cluster
     }
 
-    fn id_params(&self) -> Value {
-        json!({"cluster": self.id})
-    }
-
     /// Writes values of 1 MB until `count` are written or etcd refuses. `key` can use `$i`.
     async fn write_megabytes(&self, key: &str, count: usize) {
         let put = format!("head -c 1000000 /dev/zero | tr '\\0' x | /root/client/etcdctl put {key}");
-        self.exec_on_first(&format!("for i in $(seq {count}); do {put} || break; done")).await;
+        self.exec(0, &format!("for i in $(seq {count}); do {put} || break; done")).await;
     }
 
     async fn fill_to_alarm(&self) {
@@ -66,7 +63,7 @@ impl LabCluster {
     /// Runs the operation that the finding links to.
     async fn apply_fix(&self, code: &str) {
         let active_finding = until_some(TIMEOUT, "the finding appears", async || finding(self, code).await).await;
-        self.run(&text(&active_finding["fix"]), self.id_params()).await;
+        self.run(&text(&active_finding["fix"]), self.params()).await;
     }
 
     async fn etcd_status(&self, host: usize) -> Value {
@@ -80,7 +77,7 @@ impl LabCluster {
             let value = self.env.etcdctl(host, "get account --consistency=s --print-value-only").await;
             assert_eq!(value.trim(), ORIGINAL, "on host {host}");
             let status = self.etcd_status(host).await;
-            assert!(status["dbSize"].as_u64().expect("a size") < largest_database, "{status}");
+            assert!(status["dbSize"].as_u64().expect("size") < largest_database, "{status}");
         }
         self.env.etcdctl(VICTIM, "put after yes").await;
     }
@@ -98,17 +95,17 @@ impl LabCluster {
              systemctl stop etcd; grep -qa {ORIGINAL} $db; LC_ALL=C sed -i s/{ORIGINAL}/{ALTERED}/g $db
              systemctl start etcd; echo ${{db%/member/snap/db}}"
         );
-        let data_dir = self.env.lab.exec(&self.env.lab.hosts()[VICTIM], &script).await;
+        let data_dir = self.exec(VICTIM, &script).await;
         self.expect_alarm("CORRUPT").await;
         data_dir.trim().to_owned()
     }
 
     async fn run_runbook(&self, kind: &str) {
-        let script = text(&self.plan(kind, self.id_params()).await["runbook"]);
+        let script = text(&self.plan(kind, self.params()).await["runbook"]);
         let options = format!("-F {}/ssh_config", self.env.lab.dir().display());
         let mut bash = Command::new("bash");
         bash.args(["-c", &script]).env("SSH_OPTIONS", options).kill_on_drop(true);
-        let output = tokio::time::timeout(TIMEOUT, bash.output()).await.expect("ends in time").expect("bash runs");
+        let output = tokio::time::timeout(TIMEOUT, bash.output()).await.expect("timeout").expect("bash runs");
         assert!(output.status.success(), "{kind}: {}", String::from_utf8_lossy(&output.stderr));
     }
 }
@@ -119,9 +116,9 @@ async fn check_maintenance(layout: &str) {
 
     cluster.write_megabytes("history", 6).await;
     cluster.run("compact", json!({"cluster": cluster.id, "keep_revisions": 0})).await;
-    let compacted_read = cluster.exec_on_first("/root/client/etcdctl get account --rev=2 2>&1 || true").await;
+    let compacted_read = cluster.exec(0, "/root/client/etcdctl get account --rev=2 2>&1 || true").await;
     assert!(compacted_read.contains("has been compacted"), "{compacted_read}");
-    cluster.run("defragment", cluster.id_params()).await;
+    cluster.run("defragment", cluster.params()).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
     cluster.fill_to_alarm().await;
@@ -137,8 +134,7 @@ async fn check_maintenance(layout: &str) {
 
     let data_dir = cluster.alter_database().await;
     let report = cluster.consistency().await;
-    let differing: Vec<&Value> =
-        report["members"].as_array().expect("members").iter().filter(|m| m["differs"] == true).collect();
+    let differing: Vec<&Value> = report["members"].items().filter(|m| m["differs"] == true).collect();
     assert_eq!((text(&report["verdict"]).as_str(), differing.len()), ("diverged", 1), "{report}");
     assert_eq!(differing[0]["name"], env.lab.hosts()[VICTIM].name.replace("lab", "node"));
     // Make the corrupt member the leader, which would normally be the source of the rebuild.
@@ -193,15 +189,15 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
     let cluster = LabCluster::with_small_quota("yaml", 20).await;
     let app = &cluster.env.app;
     cluster.fill_to_alarm().await;
-    let operation = app.start_operation("reclaim_space", cluster.id_params()).await;
+    let operation = app.start_operation("reclaim_space", cluster.params()).await;
     let paused = app.wait_idle(&operation, TIMEOUT).await;
     let reason = paused["summary"]["reason"].to_string();
     assert!(reason.contains("the live data") && reason.contains("raise the quota"), "{}", paused["summary"]);
     assert!(cluster.env.etcdctl(0, "alarm list").await.contains("NOSPACE"));
 
-    app.post(&format!("/operations/{operation}/hand-over"), json!({})).await;
+    app.apply_action(&operation, "hand-over").await;
     cluster.run("edit_settings", json!({"cluster": cluster.id, "settings": {"quota": 4 * QUOTA}})).await;
-    cluster.run("reclaim_space", cluster.id_params()).await;
+    cluster.run("reclaim_space", cluster.params()).await;
     cluster.assert_writable_and_intact(4 * QUOTA).await;
 }
 
@@ -209,11 +205,11 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
 async fn soak_both_alarms_are_cleared_despite_sigkill_in_every_step() {
     let mut cluster = LabCluster::with_small_quota("yaml", 0).await;
     cluster.fill_to_alarm().await;
-    let operation = cluster.env.app.start_operation("reclaim_space", cluster.id_params()).await;
+    let operation = cluster.env.app.start_operation("reclaim_space", cluster.params()).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
     cluster.alter_database().await;
-    let operation = cluster.env.app.start_operation("repair_corruption", cluster.id_params()).await;
+    let operation = cluster.env.app.start_operation("repair_corruption", cluster.params()).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;
     cluster.assert_writable_and_intact(3 << 20).await;
 }

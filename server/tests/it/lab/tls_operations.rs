@@ -3,7 +3,6 @@
 mod soak;
 mod soak_patroni;
 
-use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
 use serde_json::{Value, json};
@@ -14,9 +13,9 @@ async fn enable_tls_serves_plain_and_tls_clients_and_then_only_tls() {
     let operation = cluster.start_until_waiting("enable_tls").await;
     cluster.issue_client("new").await;
     assert_eq!([cluster.count_accepting(None).await, cluster.count_accepting(Some("new")).await], [3, 3]);
-    cluster.continue_to_end(&operation).await;
+    cluster.env.app.finish_with(&operation, "proceed").await;
     assert_eq!([cluster.count_accepting(None).await, cluster.count_accepting(Some("new")).await], [0, 3]);
-    let members = cluster.exec_on_first(&format!("{} member list", cluster.etcdctl_as(Some("new"), 0))).await;
+    let members = cluster.exec(0, &format!("{} member list", cluster.etcdctl_as(Some("new"), 0))).await;
     assert_eq!(members.matches("https://").count(), 6, "{members}");
     cluster.wait_healthy(3).await;
 }
@@ -26,50 +25,28 @@ async fn renewal_needs_no_restart_and_rotation_rejects_the_old_ca() {
     let cluster = LabCluster::adopted("env-tls+fast", 3, 3).await;
     cluster.import_ca().await;
     let state = "systemctl show -p MainPID etcd; cat /etc/etcd/tls/own.pem";
-    let before = cluster.exec_on_first(state).await;
-    cluster.run("renew_certificates", cluster.cluster_params()).await;
-    let after = cluster.exec_on_first(state).await;
+    let before = cluster.exec(0, state).await;
+    cluster.run("renew_certificates", cluster.params()).await;
+    let after = cluster.exec(0, state).await;
     assert!(before != after && before.lines().next() == after.lines().next(), "{before}{after}");
-    let [before, after] = [before, after].map(|text| quorate_pki::inspect(&text).expect("a certificate"));
+    let [before, after] = [before, after].map(|text| quorate_pki::inspect(&text).expect("certificate"));
     assert_eq!((before.common_name, before.names), (after.common_name, after.names));
 
     cluster.issue_client("old").await;
     let operation = cluster.start_until_waiting("rotate_ca").await;
     cluster.issue_client("new").await;
     assert_eq!([cluster.count_accepting(Some("old")).await, cluster.count_accepting(Some("new")).await], [3, 3]);
-    cluster.continue_to_end(&operation).await;
+    cluster.env.app.finish_with(&operation, "proceed").await;
     // With the new CA file, only the members can refuse the old certificate.
-    cluster.exec_on_first("cp /root/new/ca /root/old/ca").await;
+    cluster.exec(0, "cp /root/new/ca /root/old/ca").await;
     assert_eq!([cluster.count_accepting(Some("old")).await, cluster.count_accepting(Some("new")).await], [0, 3]);
     cluster.wait_healthy(3).await;
 }
 
 impl LabCluster {
-    fn cluster_params(&self) -> Value {
-        json!({"cluster": self.id})
-    }
-
     /// Starts `kind` and returns its ID when it waits for the user.
     async fn start_until_waiting(&self, kind: &str) -> String {
-        let operation = self.env.app.start_operation(kind, self.cluster_params()).await;
-        self.assert_stops_in(&operation, "waiting").await;
-        operation
-    }
-
-    async fn assert_stops_in(&self, operation: &str, state: &str) {
-        let detail = self.env.app.wait_idle(operation, TIMEOUT).await;
-        let output = detail["output"].as_array().expect("output");
-        let last: Vec<&Value> = output[output.len().saturating_sub(45)..].iter().map(|line| &line["text"]).collect();
-        assert_eq!(detail["summary"]["state"], state, "{}\n{last:#?}", detail["summary"]);
-    }
-
-    async fn apply_action(&self, operation: &str, action: &str) {
-        self.env.app.post(&format!("/operations/{operation}/{action}"), json!({})).await;
-    }
-
-    async fn continue_to_end(&self, operation: &str) {
-        self.apply_action(operation, "proceed").await;
-        self.assert_stops_in(operation, "done").await;
+        self.env.app.run_until("waiting", kind, self.params()).await
     }
 
     async fn client_certificate(&self, name: &str) -> Value {
@@ -107,6 +84,6 @@ impl LabCluster {
     async fn count_accepting(&self, client: Option<&str>) -> usize {
         let put = |host| format!("({} put probe x >/dev/null && echo accepted) &\n", self.etcdctl_as(client, host));
         let script: String = (0..self.env.lab.hosts().len()).map(put).collect();
-        self.exec_on_first(&format!("{script}wait")).await.matches("accepted").count()
+        self.exec(0, &format!("{script}wait")).await.matches("accepted").count()
     }
 }

@@ -1,12 +1,13 @@
 //! Trusting hosts without a manual key comparison: through pasted known_hosts lines or a host CA. Also covers trust
-//! that
-//! is granted during a key scan.
+//! that is granted during a key scan.
 
+use super::LabEnv;
 use quorate_testkit::app::{App, text};
 use quorate_testkit::host_ca::HostCa;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::lab::{Lab, LabHost, logins};
-use quorate_testkit::until::until;
-use reqwest::{Method, StatusCode};
+use quorate_testkit::until::until_some;
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::io::copy_bidirectional;
@@ -15,24 +16,10 @@ use tokio::sync::watch;
 
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Starts a console and leases hosts that authorize its SSH key. No host is registered yet.
-async fn unregistered_hosts(hosts: usize) -> (App, Lab, tempfile::TempDir) {
-    let lab = Lab::lease(hosts).await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let app = App::start(env!("CARGO_BIN_EXE_quorate"), &dir.path().join("data"), &[]).await;
-    lab.authorize(&text(&app.get("/ssh-key").await["public_key"])).await;
-    (app, lab, dir)
-}
-
 /// Waits until the host's row satisfies `predicate`, and returns the row.
 async fn wait_for_host(app: &App, id: &str, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
-    let mut row = Value::Null;
-    until(HOST_TIMEOUT, description, async || {
-        row = app.get(&format!("/hosts/{id}")).await;
-        predicate(&row)
-    })
-    .await;
-    row
+    let path = format!("/hosts/{id}");
+    until_some(HOST_TIMEOUT, description, async || Some(app.get(&path).await).filter(&predicate)).await
 }
 
 fn host_entry(host: &LabHost) -> Value {
@@ -51,7 +38,7 @@ async fn hashed_known_hosts(lab: &Lab, host: &LabHost) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
-    let (app, lab, _dir) = unregistered_hosts(2).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
     let (host_a, host_b) = (&lab.hosts()[0], &lab.hosts()[1]);
     // The lines for the second host contain the first host's keys.
     let mismatched_lines: String =
@@ -60,13 +47,13 @@ async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
     let rows =
         app.post("/hosts", json!({"hosts": [host_entry(host_a), host_entry(host_b)], "known_hosts": lines})).await;
     let [first, second] = [text(&rows[0]["id"]), text(&rows[1]["id"])];
-    let row = wait_for_host(&app, &first, "it is trusted and looked at", |row| row["facts"].is_object()).await;
+    let row = wait_for_host(&app, &first, "the host is trusted and checked", |row| row["facts"].is_object()).await;
     assert_eq!((&row["trust"]["state"], &row["trust"]["ca"]), (&json!("trusted"), &Value::Null), "{row}");
-    let row = wait_for_host(&app, &second, "it was asked", |row| row["contact"]["state"] == "failed").await;
+    let row = wait_for_host(&app, &second, "the key scan fails", |row| row["contact"]["state"] == "failed").await;
     assert_eq!(row["trust"]["state"], "waiting", "{row}");
     assert!(text(&row["contact"]["reason"]).contains("does not match the pasted known_hosts lines"), "{row}");
-    let (status, problem) = app.request(Method::POST, &format!("/hosts/{second}/facts"), Some(json!({}))).await;
-    assert_eq!(status, StatusCode::BAD_GATEWAY, "nothing is sent to it: {problem}");
+    let (status, problem) = app.try_post(&format!("/hosts/{second}/facts"), json!({})).await;
+    assert_eq!(status, StatusCode::BAD_GATEWAY, "the host is untrusted: {problem}");
     let audit_log = app.get("/audit").await.to_string();
     assert!(audit_log.contains("by pasted known_hosts lines: SHA256:"), "{audit_log}");
 
@@ -74,29 +61,28 @@ async fn pasted_known_hosts_trust_matching_hosts_and_report_a_mismatch() {
     let correct_lines: String = lab.host_keys(host_b).iter().map(|key| format!("{} {key}\n", host_b.address)).collect();
     let result = app.post("/hosts/known-hosts", json!({"known_hosts": correct_lines})).await;
     assert_eq!((&result["trusted"], &result["refused"]), (&json!([host_b.name]), &json!([])), "{result}");
-    wait_for_host(&app, &second, "it is looked at", |row| row["facts"].is_object()).await;
+    wait_for_host(&app, &second, "the host is checked", |row| row["facts"].is_object()).await;
     let revoked: String = lab.host_keys(host_b).iter().map(|key| format!("@revoked * {key}\n")).collect();
     let result = app.post("/hosts/known-hosts", json!({"known_hosts": revoked})).await;
     assert_eq!(result["refused"], json!([host_b.name]), "{result}");
     let row = app.get(&format!("/hosts/{second}")).await;
     assert_eq!(row["trust"]["state"], "waiting", "{row}");
-    let fingerprints: Vec<&Value> =
-        row["trust"]["offered"].as_array().expect("keys").iter().map(|key| &key["fingerprint"]).collect();
+    let fingerprints: Vec<&Value> = row["trust"]["offered"].items().map(|key| &key["fingerprint"]).collect();
     let trust = format!("/hosts/{second}/trust");
-    let (status, problem) = app.request(Method::POST, &trust, Some(json!({ "fingerprints": fingerprints }))).await;
-    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "nobody can trust a revoked key: {problem}");
+    let (status, problem) = app.try_post(&trust, json!({ "fingerprints": fingerprints })).await;
+    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "a revoked key cannot be trusted: {problem}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
-    let (app, lab, _dir) = unregistered_hosts(2).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
     let (ca, second_ca) = (HostCa::new(), HostCa::new());
     for host in lab.hosts() {
         ca.certify(&lab, host, &host.address, "-5m:+1h").await;
     }
     let hosts: Vec<Value> = lab.hosts().iter().map(host_entry).collect();
     let rows = app.post("/hosts", json!({ "hosts": hosts })).await;
-    let ids: Vec<String> = rows.as_array().expect("rows").iter().map(|row| text(&row["id"])).collect();
+    let ids: Vec<String> = rows.items().map(|row| text(&row["id"])).collect();
     app.offered_fingerprints(&ids[0]).await;
     app.offered_fingerprints(&ids[1]).await;
     // Add the CA first for unrelated host patterns, and then for these hosts.
@@ -104,19 +90,14 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     app.post("/host-cas", ca_body("elsewhere", "*.corp", &ca)).await;
     let corp = app.post("/host-cas", ca_body("corp", "10.77.*", &ca)).await;
     for id in &ids {
-        let row = wait_for_host(&app, id, "it is trusted by its certificate", |row| row["facts"].is_object()).await;
+        let row = wait_for_host(&app, id, "the certificate is trusted", |row| row["facts"].is_object()).await;
         assert_eq!((&row["trust"]["state"], &row["trust"]["ca"]), (&json!("trusted"), &corp["id"]), "{row}");
     }
-    let plan = app
-        .post(
-            "/plans",
-            json!({"kind": "install_cluster", "params": {"name": "x", "download_url": lab.mirror(),
-        "members": ids.iter().map(|id| json!({"host": id})).collect::<Vec<_>>()}}),
-        )
-        .await;
-    let same_machine_checks =
-        plan["checks"].as_array().expect("checks").iter().filter(|check| check["name"] == "own_machine").count();
-    assert_eq!(same_machine_checks, 0, "two hosts of one authority are two machines: {}", plan["checks"]);
+    let members: Vec<Value> = ids.iter().map(|id| json!({"host": id})).collect();
+    let plan =
+        app.plan("install_cluster", json!({"name": "x", "download_url": lab.mirror(), "members": members})).await;
+    let same_machine_checks = plan["checks"].items().filter(|check| check["name"] == "own_machine").count();
+    assert_eq!(same_machine_checks, 0, "a shared CA does not mean a shared machine: {}", plan["checks"]);
 
     // A new key with a valid certificate stays trusted. An expired certificate is reported until it is renewed.
     let (host, id) = (&lab.hosts()[0], &ids[0]);
@@ -127,8 +108,7 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
     assert_eq!(row["trust"]["ca"], corp["id"], "{row}");
     assert_ne!(row["trust"]["keys"], before, "the new key is known");
     ca.certify(&lab, host, &host.address, "-2h:-1h").await;
-    let (status, problem) = app.request(Method::POST, &facts, Some(json!({}))).await;
-    assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
+    let problem = app.try_post(&facts, json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     assert!(text(&problem["title"]).contains("certificate has expired"), "{problem}");
     ca.certify(&lab, host, &host.address, "-5m:+1h").await;
     let row = app.post(&facts, json!({})).await;
@@ -136,24 +116,19 @@ async fn host_ca_trusts_hosts_automatically_and_across_key_changes() {
 
     // Without a certificate, the console does not connect until a user trusts the key.
     HostCa::remove_certificate(&lab, host).await;
-    let (status, problem) = app.request(Method::POST, &facts, Some(json!({}))).await;
-    assert_eq!(status, StatusCode::BAD_GATEWAY, "{problem}");
+    app.try_post(&facts, json!({})).await.assert_status(StatusCode::BAD_GATEWAY);
     let row = app.get(&format!("/hosts/{id}")).await;
     assert_eq!(row["trust"]["state"], "waiting", "{row}");
     assert!(text(&row["contact"]["reason"]).contains("certificate"), "{row}");
 
     // Removing a CA that is in use requires distrusting its hosts. A host that another CA has signed is trusted again.
     let path = format!("/host-cas/{}", text(&corp["id"]));
-    let (status, problem) = app.request(Method::DELETE, &path, None).await;
-    assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+    let problem = app.try_delete(&path).await.assert_status(StatusCode::CONFLICT);
     assert!(text(&problem["title"]).contains(&lab.hosts()[1].name), "{problem}");
     let second_ca_row = app.post("/host-cas", ca_body("later", "10.77.*", &second_ca)).await;
     second_ca.certify(&lab, &lab.hosts()[1], &lab.hosts()[1].address, "-5m:+1h").await;
-    let (status, problem) = app.request(Method::DELETE, &format!("{path}?distrust=true"), None).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
-    let row =
-        wait_for_host(&app, &ids[1], "the other authority vouches for it", |row| row["trust"]["state"] == "trusted")
-            .await;
+    app.try_delete(&format!("{path}?distrust=true")).await.assert_status(StatusCode::NO_CONTENT);
+    let row = wait_for_host(&app, &ids[1], "the second CA is trusted", |row| row["trust"]["state"] == "trusted").await;
     assert_eq!(row["trust"]["ca"], second_ca_row["id"], "{row}");
     let audit_log = app.get("/audit").await.to_string();
     for expected in ["host_ca.add", "host_ca.remove", "by a certificate from corp"] {
@@ -171,7 +146,7 @@ struct Gate {
 
 impl Gate {
     async fn in_front_of(host: &LabHost) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
         let (port, sshd_address) = (listener.local_addr().expect("bound").port(), format!("{}:22", host.address));
         let (open, is_open) = watch::channel(true);
         let connections = watch::Sender::new(0);
@@ -181,7 +156,7 @@ impl Gate {
                 counter.send_modify(|connections| *connections += 1);
                 let (mut is_open, sshd_address) = (is_open.clone(), sshd_address.clone());
                 tokio::spawn(async move {
-                    is_open.wait_for(|open| *open).await.expect("the gate stands");
+                    is_open.wait_for(|open| *open).await.expect("gate");
                     let mut sshd = TcpStream::connect(sshd_address).await.expect("sshd");
                     let _ = copy_bidirectional(&mut stream, &mut sshd).await;
                 });
@@ -193,7 +168,7 @@ impl Gate {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_granted_during_a_key_scan_is_kept() {
-    let (app, lab, _dir) = unregistered_hosts(1).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(1).await;
     let gate = Gate::in_front_of(&lab.hosts()[0]).await;
     let target = format!("{}@127.0.0.1:{}", logins::SUDO, gate.port);
     let rows = app.post("/hosts", json!({"hosts": [{"target": target, "name": "gated"}]})).await;
@@ -203,9 +178,9 @@ async fn trust_granted_during_a_key_scan_is_kept() {
     gate.open.send_replace(false);
     let mut connections = gate.connections.subscribe();
     let keys_path = format!("/hosts/{id}/keys");
-    let scan = app.request(Method::POST, &keys_path, Some(json!({})));
+    let scan = app.try_post(&keys_path, json!({}));
     let grant_trust = async {
-        connections.changed().await.expect("the gate stands");
+        connections.changed().await.expect("gate");
         app.post(&format!("/hosts/{id}/trust"), json!({ "fingerprints": offered })).await;
         gate.open.send_replace(true);
     };
@@ -215,7 +190,7 @@ async fn trust_granted_during_a_key_scan_is_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_certificates_work_through_a_jump_host() {
-    let (app, lab, _dir) = unregistered_hosts(2).await;
+    let LabEnv { _dir, lab, app, .. } = LabEnv::unregistered(2).await;
     let (ca, [jump_host, inner_host]) = (HostCa::new(), [&lab.hosts()[0], &lab.hosts()[1]]);
     for host in [jump_host, inner_host] {
         ca.certify(&lab, host, &host.address, "-5m:+1h").await;
@@ -226,7 +201,7 @@ async fn host_certificates_work_through_a_jump_host() {
     // The jump host may not be trusted yet. In that case, the keys are fetched once it is.
     let hosts = json!([{"target": inner_host.target(logins::SUDO), "jump": jump}]);
     let rows = app.post("/hosts", json!({ "hosts": hosts })).await;
-    let row = wait_for_host(&app, &text(&rows[0]["id"]), "it is looked at", |row| row["facts"].is_object()).await;
+    let row = wait_for_host(&app, &text(&rows[0]["id"]), "the host is checked", |row| row["facts"].is_object()).await;
     assert!(row["trust"]["ca"].is_string(), "{row}");
     assert_eq!((&row["facts"]["hostname"], &row["jump"]), (&json!(inner_host.name), &jump), "{row}");
 }

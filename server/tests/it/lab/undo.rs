@@ -1,11 +1,10 @@
 //! Rollback restores the previous state exactly, at whichever step boundary the operation stopped.
 
-use super::{LabEnv, TIMEOUT};
+use super::LabEnv;
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::{Lab, LabHost};
-use quorate_testkit::until::until;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The test cancels at the start of each of these steps, so the operation stops after it: with no etcd files, with the
 /// files written, with etcd running, and at the last point where a cancel reliably arrives in time.
@@ -19,8 +18,7 @@ exec /usr/bin/systemctl \"$@\"";
 /// The `host_state` of a fresh host.
 const FRESH: &str = "inactive\n";
 /// The `host_state` of a fresh host after etcd ran and was rolled back. Data is never deleted, so the data directory
-/// and
-/// its owner remain.
+/// and its owner remain.
 const FRESH_WITH_DATA_DIR: &str = "/var/lib/etcd etcd:etcd 700\netcd\ninactive\n";
 
 /// Returns the names, owners, modes and checksums of everything that an install touches, except moved data directories.
@@ -62,25 +60,19 @@ async fn cancel_and_undo(env: &LabEnv, step: &str) -> Option<String> {
     let path = format!("/operations/{operation}");
     let plan = env.app.get(&path).await["plan"].take();
     let (cancel_index, start) = (step_index(&plan, step), step_index(&plan, "start"));
-    until(TIMEOUT, "the step begins", async || {
-        let detail = env.app.get(&path).await;
-        detail["steps"][cancel_index] != "waiting" || detail["summary"]["state"] != "running"
-    })
-    .await;
-    let (status, body) = env.app.request(Method::POST, &format!("{path}/cancel"), Some(json!({}))).await;
-    assert!(status.is_success(), "in {step}: {status} {body}");
+    env.app
+        .wait_for(&path, |detail| detail["steps"][cancel_index] != "waiting" || detail["summary"]["state"] != "running")
+        .await;
+    env.app.apply_action(&operation, "cancel").await;
     env.lab.exec(blocked_host, "rm /var/tmp/hold").await;
-    let stopped = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(stopped["summary"]["state"], "stuck", "in {step}: {}", stopped["summary"]);
-    assert_eq!(stopped["steps"][cancel_index], "done", "a cancel waits for the boundary: {}", stopped["steps"]);
-    env.app.post(&format!("{path}/undo"), json!({})).await;
-    let rolled_back = env.app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(rolled_back["summary"]["state"], "unwound", "from {step}: {}", rolled_back["summary"]);
+    let stopped = env.app.wait_state(&operation, "stuck").await;
+    assert_eq!(stopped["steps"][cancel_index], "done", "a cancel waits for the step to end: {}", stopped["steps"]);
+    env.app.roll_back(&operation).await;
     (stopped["steps"][start] != "waiting").then(|| text(&plan["params"]["token"]))
 }
 
 fn step_index(plan: &Value, key: &str) -> usize {
-    plan["steps"].as_array().expect("steps").iter().position(|step| step["key"] == key).expect(key)
+    plan["steps"].items().position(|step| step["key"] == key).expect(key)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,18 +87,13 @@ async fn rollback_leaves_fresh_hosts_unchanged() {
         let expected = if tokens.is_empty() { FRESH } else { FRESH_WITH_DATA_DIR };
         for host in env.lab.hosts() {
             assert_eq!(host_state(&env.lab, host).await, expected, "on {} from {step}", host.name);
-            assert_eq!(
-                moved_data_dirs(&env.lab, host).await,
-                expected_data_dirs(&tokens),
-                "on {} from {step}",
-                host.name
-            );
+            let moved = moved_data_dirs(&env.lab, host).await;
+            assert_eq!(moved, expected_data_dirs(&tokens), "on {} from {step}", host.name);
         }
     }
     assert!(tokens.len() >= 2, "etcd ran before the late steps");
     // The hosts are free again, so a final install succeeds.
-    let operation = env.app.start_operation("install_cluster", env.install_params("demo")).await;
-    env.app.wait_done(&operation, TIMEOUT).await;
+    env.install().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

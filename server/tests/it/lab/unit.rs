@@ -20,7 +20,7 @@ async fn write_file(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: 
 fn manual_commands(address: &str) -> String {
     let text = include_str!("../../../../docs/installation.md");
     let section = text.split_once("## Install without a package").expect("the section").1;
-    let block = section.split_once("```sh\n").and_then(|(_, rest)| rest.split_once("```")).expect("its commands").0;
+    let block = section.split_once("```sh\n").and_then(|(_, rest)| rest.split_once("```")).expect("code block").0;
     let commands: Vec<&str> = block.lines().collect();
     assert!(commands[0].starts_with("make build ") && commands[1].contains(" /usr/local/bin/quorate"), "{block}");
     let certificate = format!(
@@ -56,7 +56,7 @@ async fn assert_reaches_host(host: &LabHost, lab: &Lab, other: &LabHost, token: 
     let host_entry = json!({"target": other.target(logins::SUDO), "name": other.name});
     let added = call_api(host, token, Method::POST, "/hosts", &json!({ "hosts": [host_entry] })).await;
     let path = format!("/hosts/{}", text(&added[0]["id"]));
-    let offered = until_some(TIMEOUT, "the host's keys are there", async || {
+    let offered = until_some(TIMEOUT, "the host keys are fetched", async || {
         let trust = call_api(host, token, Method::GET, &path, &Value::Null).await["trust"].take();
         trust["offered"].as_array().filter(|keys| !keys.is_empty()).cloned()
     })
@@ -90,7 +90,7 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     let listing =
         lab.exec(host, "stat -c '%U %a' /var/lib/quorate /var/lib/quorate/quorate.db; ls /var/lib/quorate").await;
     assert!(listing.starts_with("quorate 700\nquorate 600\n"), "{listing}");
-    assert!(!listing.contains("master.key"), "the key does not lie beside the database: {listing}");
+    assert!(!listing.contains("master.key"), "the master key is in the data directory: {listing}");
     let score = lab.exec(host, "systemd-analyze security quorate.service --no-pager | tail -1").await;
     let score: f64 = score.split_whitespace().find_map(|word| word.parse().ok()).unwrap_or_else(|| panic!("{score}"));
     assert!(score < 3.0, "exposure {score}");
@@ -99,16 +99,11 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     let cli = |args: &str| format!("printf 'tide lamp orbit fig' | quorate {args} --config /etc/quorate/quorate.toml");
     lab.exec(host, &cli("user add --name anna --role admin --password-stdin")).await;
     let token = lab.exec(host, &cli("token create --name ci --role admin")).await;
-    assert_reaches_host(
-        host,
-        &lab,
-        other,
-        token.split_whitespace().find(|word| word.starts_with("quorate_")).expect("a token"),
-    )
-    .await;
+    let token = token.split_whitespace().find(|word| word.starts_with("quorate_")).expect("token");
+    assert_reaches_host(host, &lab, other, token).await;
     assert!(lab.exec(host, &cli("audit verify")).await.contains("The audit log is intact"));
     let find_foreign_owners = "find /var/lib/quorate ! -user quorate";
-    assert_eq!(lab.exec(host, find_foreign_owners).await, "", "nothing belongs to root afterwards");
+    assert_eq!(lab.exec(host, find_foreign_owners).await, "", "files with another owner");
     lab.exec(host, "systemctl reload quorate && systemctl is-active quorate").await;
 
     // Rotate the master key.

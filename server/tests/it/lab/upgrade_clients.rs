@@ -1,16 +1,12 @@
 //! Upgrades with clients that they could break, and the settings that the editor writes for them.
 
-use super::TIMEOUT;
 use super::cluster::LabCluster;
 use super::patroni::{LOGIN, Patroni};
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_6, ETCD_3_7};
+use quorate_testkit::json::{ValueExt, failed_checks};
 use serde_json::{Value, json};
 use std::path::PathBuf;
-
-fn upgrade_params(cluster: &LabCluster, version: &str) -> Value {
-    json!({"cluster": cluster.id, "version": version, "download_url": cluster.env.lab.mirror()})
-}
 
 fn flag_params(cluster: &LabCluster, flags: Value) -> Value {
     json!({"cluster": cluster.id, "settings": {"flags": flags}})
@@ -19,20 +15,19 @@ fn flag_params(cluster: &LabCluster, flags: Value) -> Value {
 /// The only failed check of the plan, as `name: answer. advice`.
 async fn failed_check(cluster: &LabCluster, params: Value) -> String {
     let plan = cluster.plan("upgrade_cluster", params).await;
-    let failed: Vec<&Value> =
-        plan["checks"].as_array().expect("checks").iter().filter(|check| check["verdict"] == "fail").collect();
+    let failed = failed_checks(&plan);
     let [check] = failed[..] else { panic!("expected one failed check: {}", plan["checks"]) };
     format!("{}: {}. {}", text(&check["name"]), text(&check["answer"]), text(&check["advice"]))
 }
 
 async fn v2_request(cluster: &LabCluster, method: &str, key: &str) {
     let address = &cluster.env.lab.hosts()[0].address;
-    cluster.exec_on_first(&format!("curl -fsS -X {method} http://{address}:2379/v2/keys{key} -d value=1")).await;
+    cluster.exec(0, &format!("curl -fsS -X {method} http://{address}:2379/v2/keys{key} -d value=1")).await;
 }
 
 async fn assert_all_run_version(cluster: &LabCluster, members: usize, version: &str) {
     for host in &cluster.env.lab.hosts()[..members] {
-        let response = cluster.exec_on_first(&format!("curl -fsS http://{}:2379/version", host.address)).await;
+        let response = cluster.exec(0, &format!("curl -fsS http://{}:2379/version", host.address)).await;
         assert!(response.contains(&format!(r#""etcdserver":"{version}""#)), "{}: {response}", host.name);
     }
 }
@@ -43,13 +38,13 @@ async fn a_live_v2_key_stops_the_upgrade_and_a_deleted_one_is_cleaned_up() {
     let flags = json!({"enable-v2": "true", "experimental-corrupt-check-time": "1h", "heartbeat-interval": "20", "election-timeout": "200"});
     cluster.run("edit_settings", flag_params(&cluster, flags)).await;
     v2_request(&cluster, "PUT", "/legacy").await;
-    let failure = failed_check(&cluster, upgrade_params(&cluster, ETCD_3_6)).await;
+    let failure = failed_check(&cluster, cluster.upgrade_params(ETCD_3_6)).await;
     assert!(failure.starts_with("v2_data") && failure.contains("1 key: /legacy"), "{failure}");
 
     v2_request(&cluster, "DELETE", "/legacy").await;
-    cluster.run("upgrade_cluster", upgrade_params(&cluster, ETCD_3_6)).await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
     assert_all_run_version(&cluster, 1, ETCD_3_6).await;
-    let file = cluster.exec_on_first("cat /etc/etcd/etcd.conf").await;
+    let file = cluster.exec(0, "cat /etc/etcd/etcd.conf").await;
     assert!(file.contains("\ncorrupt-check-time: 3600000000000\n"), "{file}");
     assert!(!file.contains("v2") && file.contains("snapshot-count: 100000\n"), "{file}");
 }
@@ -61,7 +56,7 @@ async fn soak_v2_keys_behind_a_disabled_api_stop_the_upgrade_until_it_is_overrid
     cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;
     v2_request(&cluster, "PUT", "/service/old/initialize").await;
     cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": ""}))).await;
-    let mut params = upgrade_params(&cluster, ETCD_3_7);
+    let mut params = cluster.upgrade_params(ETCD_3_7);
     let failure = failed_check(&cluster, params.clone()).await;
     assert!(failure.contains("Patroni cluster /service/old"), "{failure}");
 
@@ -77,7 +72,7 @@ async fn soak_three_members_with_the_v2_api_and_an_empty_directory_are_upgraded(
     cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;
     v2_request(&cluster, "PUT", "/directory/key").await;
     v2_request(&cluster, "DELETE", "/directory/key").await;
-    cluster.run("upgrade_cluster", upgrade_params(&cluster, ETCD_3_6)).await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
     assert_all_run_version(&cluster, 3, ETCD_3_6).await;
 }
 
@@ -94,24 +89,12 @@ async fn soak_a_value_that_etcd_rejects_is_rolled_back_on_the_first_member() {
         count
     };
     let params = flag_params(&cluster, json!({"cipher-suites": "NO_SUCH_CIPHER", "auth-token": "no-such-provider"}));
-    let operation = app.start_operation("edit_settings", params).await;
-    let paused = app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(
-        (text(&paused["summary"]["state"]).as_str(), changed_hosts().await),
-        ("stuck", 0),
-        "{}",
-        paused["summary"]
-    );
+    let operation = app.run_until("stuck", "edit_settings", params).await;
+    assert_eq!(changed_hosts().await, 0);
     cluster.wait_healthy(2).await;
 
-    app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-    let rolled_back = app.wait_idle(&operation, TIMEOUT).await;
-    assert_eq!(
-        (text(&rolled_back["summary"]["state"]).as_str(), changed_hosts().await),
-        ("unwound", 0),
-        "{}",
-        rolled_back["summary"]
-    );
+    app.roll_back(&operation).await;
+    assert_eq!(changed_hosts().await, 0);
     cluster.wait_healthy(2).await;
 }
 
@@ -136,7 +119,7 @@ async fn with_patroni(bin_dir: impl FnOnce(&LabCluster) -> PathBuf) -> (LabClust
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
     let (cluster, mut patroni) = with_patroni(|cluster| Patroni::pypi_bin_dir(&cluster.env.lab)).await;
-    cluster.run("upgrade_cluster", upgrade_params(&cluster, ETCD_3_7)).await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     assert_all_run_version(&cluster, 3, ETCD_3_7).await;
     patroni.assert_undisturbed().await;
 }
@@ -144,13 +127,13 @@ async fn soak_current_patroni_keeps_committing_during_an_upgrade_to_3_7() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_outdated_debian_patroni_blocks_the_upgrade_plan() {
     let (cluster, mut patroni) = with_patroni(|_| Patroni::debian_bin_dir()).await;
-    let mut params = upgrade_params(&cluster, ETCD_3_7);
+    let mut params = cluster.upgrade_params(ETCD_3_7);
     let failure = failed_check(&cluster, params.clone()).await;
     assert!(failure.starts_with("patroni_version: pg1 (Patroni ") && failure.contains("3.3.9, 4.0.8"), "{failure}");
 
     params["ignore_client_checks"] = json!(true);
     let plan = cluster.plan("upgrade_cluster", params).await;
-    let check = plan["checks"].as_array().expect("checks").iter().find(|check| check["name"] == "patroni_version");
+    let check = plan["checks"].items().find(|check| check["name"] == "patroni_version");
     assert_eq!(check.map(|check| text(&check["verdict"])).as_deref(), Some("warn"));
     patroni.assert_undisturbed().await;
 }

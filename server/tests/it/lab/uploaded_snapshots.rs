@@ -3,8 +3,9 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ValueExt, start_body};
 use quorate_testkit::until::until_some;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 /// The key and value in which etcd stores its cluster version.
@@ -14,13 +15,8 @@ impl LabCluster {
     /// Takes snapshots until one contains the cluster version, and returns its bytes from the vault.
     async fn snapshot_with_version(&self) -> Vec<u8> {
         let app = &self.env.app;
-        until_some(TIMEOUT, "a snapshot that names its etcd", async || {
-            let started = app.post(&format!("/clusters/{}/snapshots", self.id), json!({})).await;
-            let path = format!("/snapshots/{}", text(&started["id"]));
-            let good = until_some(TIMEOUT, "it is good", async || {
-                Some(app.get(&path).await).filter(|row| row["state"] == "good")
-            })
-            .await;
+        until_some(TIMEOUT, "a snapshot contains the cluster version", async || {
+            let good = app.wait_for(&self.start_snapshot().await, |snapshot| snapshot["state"] == "good").await;
             let bytes = std::fs::read(app.data_dir().join("vault").join(text(&good["name"]))).expect("the file");
             bytes.windows(VERSION_RECORD.len()).any(|window| window == VERSION_RECORD).then_some(bytes)
         })
@@ -32,9 +28,9 @@ impl LabCluster {
         let app = &self.env.app;
         let url = app.url(&format!("/api/v1/snapshots?cluster={}", self.id));
         let response =
-            reqwest::Client::new().post(url).bearer_auth(app.token()).body(bytes).send().await.expect("an answer");
+            reqwest::Client::new().post(url).bearer_auth(app.token()).body(bytes).send().await.expect("response");
         assert_eq!(response.status(), StatusCode::CREATED);
-        response.json().await.expect("a snapshot")
+        response.json().await.expect("snapshot")
     }
 }
 
@@ -53,22 +49,15 @@ async fn restore_rejects_a_snapshot_newer_than_the_installed_etcd() {
     let expected = "snapshot is from etcd 3.6; target version is 3.5.";
     let params = json!({"cluster": cluster.id, "snapshot": uploaded["id"]});
     let plan = cluster.plan("restore_in_place", params).await;
-    let checks = plan["checks"].as_array().expect("checks");
-    let version = checks.iter().find(|check| check["name"] == "version").expect("a check of the version");
+    let version = plan["checks"].find_by("name", "version");
     assert!(version["verdict"] == "fail" && text(&version["answer"]).starts_with(expected), "{version}");
-    let body = json!({
-        "kind": "restore_in_place",
-        "params": plan["params"],
-        "digest": plan["digest"],
-        "confirm": plan["confirm"],
-    });
-    let (status, problem) = cluster.env.app.request(Method::POST, "/operations", Some(body)).await;
+    let (status, problem) = cluster.env.app.try_post("/operations", start_body("restore_in_place", &plan)).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
 
     // Quorum recovery lists the snapshot, with the reason why it cannot be used.
-    let survivors = cluster.env.app.get(&format!("/clusters/{}/survivors", cluster.id)).await;
+    let survivors = cluster.get("/survivors").await;
     let options = survivors["ways"].as_array().expect("ways");
-    let option = |id: &Value| options.iter().find(|option| option["way"]["snapshot"] == *id).expect("a way");
+    let option = |id: &Value| options.iter().find(|option| option["way"]["snapshot"] == *id).expect("recovery option");
     assert!(text(&option(&uploaded["id"])["refused"]).starts_with(expected), "{survivors}");
     assert!(options.iter().any(|option| option["way"]["from"] == "snapshot" && option["refused"] == ""), "{survivors}");
 }

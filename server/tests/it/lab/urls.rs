@@ -3,6 +3,7 @@
 use super::TIMEOUT;
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::LabHost;
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
@@ -28,8 +29,8 @@ impl LabCluster {
     /// Asserts that the cluster view, etcd and every etcd.conf show the member on `host` at these ports.
     async fn assert_member_ports(&self, host: &LabHost, peer: u16, client: u16) {
         let (peer_url, client_url) = (url(host, peer), url(host, client));
-        until(TIMEOUT, "the screen shows its addresses", async || {
-            let member = self.member(host).await.expect("a member");
+        until(TIMEOUT, "the view shows the new URLs", async || {
+            let member = self.member(host).await.expect("member");
             member["peer_urls"] == json!([peer_url]) && member["client_urls"] == json!([client_url])
         })
         .await;
@@ -53,17 +54,10 @@ impl LabCluster {
     }
 
     async fn assert_no_drift(&self) {
-        let report = self.env.app.get(&format!("/clusters/{}/configurations", self.id)).await;
-        for member in report.as_array().expect("members") {
+        let report = self.get("/configurations").await;
+        for member in report.items() {
             assert_eq!((&member["drift"], &member["problem"]), (&json!([]), &json!("")), "{}", member["name"]);
         }
-    }
-
-    /// Rolls back a paused operation.
-    async fn roll_back(&self, operation: &str) {
-        self.env.app.post(&format!("/operations/{operation}/undo"), json!({})).await;
-        let undone = self.env.app.wait_idle(operation, TIMEOUT).await;
-        assert_eq!(undone["summary"]["state"], "unwound", "{}", undone["summary"]);
     }
 }
 
@@ -80,8 +74,8 @@ async fn changes_both_urls_of_a_follower_and_the_peer_url_of_the_leader() {
 
     // Planning the same change again fails, because the URLs already match.
     let plan = cluster.plan("update_member_urls", params).await;
-    let failed_check = plan["checks"].as_array().expect("checks").iter().find(|c| c["verdict"] == "fail").cloned();
-    assert_eq!(text(&failed_check.expect("a refusal")["advice"]), "Enter a different peer or client URL");
+    let failed_check = plan["checks"].find_by("verdict", "fail");
+    assert_eq!(text(&failed_check["advice"]), "Enter a different peer or client URL");
 
     let leader = &hosts[cluster.leader_index().await];
     let client = if leader.name == follower.name { 2389 } else { 2379 };
@@ -91,7 +85,7 @@ async fn changes_both_urls_of_a_follower_and_the_peer_url_of_the_leader() {
     cluster.assert_no_drift().await;
 
     // The members restart on their new URLs, and later plans find them there.
-    cluster.run("rolling_restart", json!({"cluster": cluster.id})).await;
+    cluster.run("rolling_restart", cluster.params()).await;
     cluster.wait_healthy(3).await;
 }
 
@@ -107,18 +101,15 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
     let run_until_paused = async |locked: &LabHost| -> String {
         lab.exec(locked, LOCK).await;
         let params = cluster.url_params(moved, 2390, Some(2389)).await;
-        let operation = cluster.env.app.start_operation("update_member_urls", params).await;
-        let detail = cluster.env.app.wait_idle(&operation, TIMEOUT).await;
-        assert_eq!(detail["summary"]["state"], "stuck", "{}", detail["summary"]);
+        let operation = cluster.env.app.run_until("stuck", "update_member_urls", params).await;
         lab.exec(locked, UNLOCK).await;
         operation
     };
 
     // The member's own file is read-only after etcd has the new URL. The member was not restarted, and the rollback
-    // does not
-    // restart it.
+    // does not restart it.
     let operation = run_until_paused(moved).await;
-    cluster.roll_back(&operation).await;
+    cluster.env.app.roll_back(&operation).await;
     cluster.assert_member_ports(moved, 2380, 2379).await;
     assert_eq!(lab.exec(moved, PID).await, pid, "a restart was not needed");
     cluster.wait_healthy(3).await;
@@ -127,7 +118,7 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
     let operation = run_until_paused(other).await;
     assert_ne!(lab.exec(moved, PID).await, pid);
     cluster.wait_healthy(3).await;
-    cluster.roll_back(&operation).await;
+    cluster.env.app.roll_back(&operation).await;
     cluster.assert_member_ports(moved, 2380, 2379).await;
     cluster.wait_healthy(3).await;
     assert_eq!((lab.exec(moved, CONF).await, lab.exec(other, CONF).await), before);
@@ -137,7 +128,7 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_changes_the_url_of_a_single_member() {
     let cluster = LabCluster::with_hosts(1, 1).await;
-    let host = &cluster.env.lab.hosts()[0];
+    let host = cluster.host(0);
     cluster.run("update_member_urls", cluster.url_params(host, 2390, Some(2389)).await).await;
     cluster.assert_member_ports(host, 2390, 2389).await;
     cluster.run("update_member_urls", cluster.url_params(host, 2380, Some(2379)).await).await;

@@ -5,6 +5,7 @@ use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::monitoring::findings::Severity;
 use quorate_testkit::app::{App, text};
 use quorate_testkit::etcd::{EtcdCluster, SETTLE_TIMEOUT};
+use quorate_testkit::json::ReplyExt;
 use quorate_testkit::pki::Pki;
 use quorate_testkit::until::{until, until_some};
 use reqwest::{Method, StatusCode};
@@ -51,14 +52,13 @@ async fn get(url: &str) -> Value {
 async fn console(dir: &Path, etcd: &EtcdCluster) -> App {
     let app = App::start(BINARY, &dir.join("data"), &[]).await;
     let params = json!({"name": "orders", "endpoint": etcd.member(0).client_url()});
-    app.wait_done(&app.start_operation("adopt_cluster", params).await, SETTLE_TIMEOUT).await;
+    app.run("adopt_cluster", params).await;
     let id = until_some(SETTLE_TIMEOUT, "the cluster has a leader", async || {
         let cluster = &app.get("/clusters").await[0];
         cluster["leader"].is_string().then(|| text(&cluster["id"]))
     })
     .await;
-    let (status, _) = app.request(Method::PUT, &format!("/clusters/{id}/labels"), Some(json!(["env=prod"]))).await;
-    assert_eq!(status, StatusCode::OK);
+    app.try_put(&format!("/clusters/{id}/labels"), json!(["env=prod"])).await.assert_status(StatusCode::OK);
     app
 }
 
@@ -90,8 +90,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
             let (status, problem) = app.request(Method::POST, &format!("{path}/test"), None).await;
             assert!(status == StatusCode::BAD_GATEWAY && text(&problem["title"]).contains(error), "{mode}: {problem}");
             request.as_object_mut().unwrap().extend(fix.as_object().unwrap().clone());
-            let (status, body) = app.request(Method::PUT, &path, Some(request.clone())).await;
-            assert_eq!(status, StatusCode::OK, "{body}");
+            app.try_put(&path, request.clone()).await.assert_status(StatusCode::OK);
         }
 
         let mut alert = alert(1, Severity::Critical, "env=prod");
@@ -104,7 +103,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
         let subject = text(&mail["headers"]["Subject"]).split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(subject, "[CRITICAL] orders: No quorum: dü1 Bcc: c@example.net");
         assert!(text(&mail["body"]).replace('\r', "").contains("respond.\n.\nÜber <b>"), "{mail}");
-        assert_eq!(app.request(Method::DELETE, &path, None).await.0, StatusCode::NO_CONTENT);
+        assert_eq!(app.try_delete(&path).await.0, StatusCode::NO_CONTENT);
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) fn now() -> f64 {
 }
 
 fn client(host: &LabHost) -> MemberClient {
-    MemberClient::connect(&MemberEndpoint::direct(format!("http://{}:2379", host.address))).expect("a client URL")
+    MemberClient::connect(&MemberEndpoint::direct(format!("http://{}:2379", host.address))).expect("client URL")
 }
 
 /// A client that keeps writing new keys and remembers those that etcd acknowledged.
@@ -78,12 +78,8 @@ impl Writer {
                 client.members(Consistency::Serializable, REQUEST_TIMEOUT).await.expect("the member list").members;
             let list: BTreeSet<_> = list.into_iter().map(|member| (member.name, member.is_learner)).collect();
             assert_eq!(list, expected, "the member list of {}", host.name);
-            assert_eq!(
-                client.status(REQUEST_TIMEOUT).await.expect("a status").status.version,
-                version,
-                "on {}",
-                host.name
-            );
+            let status = client.status(REQUEST_TIMEOUT).await.expect("status").status;
+            assert_eq!(status.version, version, "on {}", host.name);
         }
         acknowledged.len()
     }

@@ -3,12 +3,13 @@
 use crate::lab::TIMEOUT;
 use crate::lab::cluster::LabCluster;
 use crate::lab::crash::sigkill_in_every_step;
+use crate::support::read_files;
 use quorate_core::clock::{Clock, SystemClock};
 use quorate_domain::Timestamp;
 use quorate_pki::Authority;
 use quorate_testkit::app::text;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use quorate_testkit::until::{until, until_some};
-use reqwest::Method;
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 
@@ -19,11 +20,11 @@ const TLS_DIR: &str = "/etc/etcd/tls";
 async fn run_all_tls_operations(layout: &str, members: usize) {
     let cluster = LabCluster::adopted(layout, members, members).await;
     if cluster.env.client_file("ca.pem").await.is_none() {
-        cluster.continue_to_end(&cluster.start_until_waiting("enable_tls").await).await;
+        cluster.env.app.finish_with(&cluster.start_until_waiting("enable_tls").await, "proceed").await;
     }
     // The console has no key for the CA of an adopted TLS cluster.
-    cluster.continue_to_end(&cluster.start_until_waiting("rotate_ca").await).await;
-    cluster.run("renew_certificates", cluster.cluster_params()).await;
+    cluster.env.app.finish_with(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
+    cluster.run("renew_certificates", cluster.params()).await;
     for host in cluster.env.lab.hosts() {
         cluster.env.lab.kill(host).await;
         cluster.env.lab.start(host).await;
@@ -58,13 +59,12 @@ async fn a_rollback_restores_the_files_and_the_consoles_access() {
         let cluster = LabCluster::adopted(layout, members, members).await;
         let state = "find /etc/etcd /etc/systemd/system -type f -exec sha256sum {} + -exec stat -c '%n %U %a' {} + | sort; \
                      /root/client/etcdctl member list";
-        let before = cluster.exec_on_first(state).await;
+        let before = cluster.exec(0, state).await;
         let operation = cluster.start_until_waiting(kind).await;
-        cluster.apply_action(&operation, "undo").await;
-        cluster.assert_stops_in(&operation, "unwound").await;
-        assert_eq!(cluster.exec_on_first(state).await, before, "{layout}");
+        cluster.env.app.roll_back(&operation).await;
+        assert_eq!(cluster.exec(0, state).await, before, "{layout}");
         cluster.wait_healthy(members).await;
-        cluster.run("move_leader", cluster.cluster_params()).await;
+        cluster.run("move_leader", cluster.params()).await;
     }
 }
 
@@ -73,17 +73,17 @@ async fn tls_operations_survive_sigkill_in_every_step_and_leak_no_key() {
     let mut cluster = LabCluster::adopted("rpm", 3, 3).await;
     let mut outputs = Vec::new();
     for kind in KINDS {
-        outputs.push(cluster.plan(kind, cluster.cluster_params()).await.to_string());
-        let operation = cluster.env.app.start_operation(kind, cluster.cluster_params()).await;
+        outputs.push(cluster.plan(kind, cluster.params()).await.to_string());
+        let operation = cluster.env.app.start_operation(kind, cluster.params()).await;
         sigkill_in_every_step(&mut cluster.env, &operation).await;
         outputs.push(cluster.env.app.get(&format!("/operations/{operation}")).await.to_string());
         cluster.assert_tls_only().await;
     }
     outputs.push(cluster.env.app.get("/audit").await.to_string());
-    outputs.push(cluster.exec_on_first("journalctl --no-pager").await);
+    outputs.push(cluster.exec(0, "journalctl --no-pager").await);
     let mut files = vec![(String::new(), std::fs::read_to_string(cluster.env.app.log_path()).expect("the log"))];
-    crate::lab::secrets::collect_files(cluster.env.app.data_dir(), &mut files);
-    let key = cluster.exec_on_first(&format!("sed -n 3p {TLS_DIR}/member.key")).await;
+    files.extend(read_files(cluster.env.app.data_dir()));
+    let key = cluster.exec(0, &format!("sed -n 3p {TLS_DIR}/member.key")).await;
     for content in outputs.iter().chain(files.iter().map(|(_, content)| content)) {
         let leaked = ["BEGIN PRIVATE KEY", key.trim()].into_iter().find(|secret| content.contains(secret));
         assert_eq!(leaked, None, "in: {}", content.chars().take(200).collect::<String>());
@@ -95,12 +95,12 @@ async fn tls_operations_survive_a_host_power_loss() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
     for (kind, step_prefix) in KINDS.into_iter().zip(["peers_node", "members", "trust_both_node"]) {
-        let plan = cluster.plan(kind, cluster.cluster_params()).await;
+        let plan = cluster.plan(kind, cluster.params()).await;
         let steps = plan["steps"].as_array().expect("steps");
-        let step = steps.iter().position(|step| text(&step["key"]).starts_with(step_prefix)).expect("the stage");
+        let step = steps.iter().position(|step| text(&step["key"]).starts_with(step_prefix)).expect("step");
         let host_of_step = |key: String| lab.hosts().iter().find(|host| key.ends_with(&host.number.to_string()));
         let victim = host_of_step(text(&steps[step]["key"])).unwrap_or(&lab.hosts()[1]);
-        let operation = app.start_operation(kind, cluster.cluster_params()).await;
+        let operation = app.start_operation(kind, cluster.params()).await;
         app.wait_for_step(&operation, step, TIMEOUT).await;
         lab.kill(victim).await;
         let state = app.wait_idle(&operation, TIMEOUT).await["summary"]["state"].clone();
@@ -108,13 +108,13 @@ async fn tls_operations_survive_a_host_power_loss() {
         // A renewal is short enough to finish first.
         if kind != "renew_certificates" || state != "done" {
             assert_eq!(state, "stuck", "{kind}");
-            cluster.apply_action(&operation, "retry").await;
+            cluster.env.app.apply_action(&operation, "retry").await;
         }
         if kind != "renew_certificates" {
-            cluster.assert_stops_in(&operation, "waiting").await;
-            cluster.apply_action(&operation, "proceed").await;
+            cluster.env.app.wait_state(&operation, "waiting").await;
+            cluster.env.app.apply_action(&operation, "proceed").await;
         }
-        cluster.assert_stops_in(&operation, "done").await;
+        cluster.env.app.wait_state(&operation, "done").await;
         cluster.assert_tls_only().await;
     }
 }
@@ -124,20 +124,16 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
     let (cluster, ca) = LabCluster::with_old_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
     cluster.restart_and_lose_contact().await;
-    cluster.run("renew_certificates", cluster.cluster_params()).await;
+    cluster.run("renew_certificates", cluster.params()).await;
     cluster.assert_tls_only().await;
 
-    let expired = Authority::generate("expired", days_ago(4000)).expect("a CA");
+    let expired = Authority::generate("expired", days_ago(4000)).expect("CA");
     cluster.install_certificates(&expired, days_ago(4000)).await;
     cluster.restart_and_lose_contact().await;
-    let failing_plan = cluster.plan("renew_certificates", cluster.cluster_params()).await;
+    let failing_plan = cluster.plan("renew_certificates", cluster.params()).await;
     let points_to_rotation = |check: &Value| check["verdict"] == "fail" && text(&check["advice"]).contains("rotate_ca");
-    assert!(
-        failing_plan["checks"].as_array().expect("checks").iter().any(points_to_rotation),
-        "{}",
-        failing_plan["checks"]
-    );
-    cluster.run("rotate_ca", cluster.cluster_params()).await;
+    assert!(failing_plan["checks"].items().any(points_to_rotation), "{}", failing_plan["checks"]);
+    cluster.run("rotate_ca", cluster.params()).await;
     cluster.assert_tls_only().await;
 }
 
@@ -151,9 +147,8 @@ async fn due_certificates_renew_automatically_unless_switched_off_or_just_renewe
     cluster.set_auto_renew(true).await;
     let renewals = cluster.renewals_after_a_check().await;
     assert_eq!(renewals.len(), 1);
-    cluster.assert_stops_in(&text(&renewals[0]["id"]), "done").await;
-    let renewed =
-        quorate_pki::inspect(&cluster.exec_on_first(&format!("cat {TLS_DIR}/own.pem")).await).expect("a certificate");
+    cluster.env.app.wait_state(&text(&renewals[0]["id"]), "done").await;
+    let renewed = quorate_pki::inspect(&cluster.exec(0, &format!("cat {TLS_DIR}/own.pem")).await).expect("certificate");
     assert!(renewed.not_before > days_ago(2), "{renewed:?}");
     assert!(cluster.env.app.get("/audit").await.to_string().contains("renew certificates"));
 
@@ -178,11 +173,11 @@ impl LabCluster {
     /// A cluster that was rotated to an imported CA, which can issue certificates with past dates.
     async fn with_old_ca() -> (Self, Authority) {
         let cluster = Self::adopted("env-tls+fast", 3, 3).await;
-        let ca = Authority::generate("old", days_ago(1000)).expect("a CA");
+        let ca = Authority::generate("old", days_ago(1000)).expect("CA");
         let body =
             json!({"certificate": ca.pair().certificate, "key": ca.pair().key.expose_secret(), "rotation": true});
-        cluster.put("ca", body).await;
-        cluster.continue_to_end(&cluster.start_until_waiting("rotate_ca").await).await;
+        cluster.put("/ca", body).await.assert_success();
+        cluster.env.app.finish_with(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
         (cluster, ca)
     }
 
@@ -202,20 +197,13 @@ impl LabCluster {
         until(TIMEOUT, "the console loses contact", async || self.view().await["leader"].is_null()).await;
     }
 
-    pub(super) async fn put(&self, path: &str, body: Value) {
-        let path = format!("/clusters/{}/{path}", self.id);
-        let (status, response) = self.env.app.request(Method::PUT, &path, Some(body)).await;
-        assert!(status.is_success(), "{path}: {status} {response}");
-    }
-
     async fn set_auto_renew(&self, enabled: bool) {
-        self.put("auto-renew", json!({"enabled": enabled})).await;
+        self.put("/auto-renew", json!({"enabled": enabled})).await.assert_success();
     }
 
     /// Restarts the console, waits for the renewal job's first run, and lists all renewals.
     async fn renewals_after_a_check(&mut self) -> Vec<Value> {
-        self.env.app.kill().await;
-        self.env.app.launch().await;
+        self.env.app.restart().await;
         let app = &self.env.app;
         let result = until_some(TIMEOUT, "the renewal job runs", async || {
             let response = reqwest::Client::new().get(app.url("/metrics")).bearer_auth(app.token()).send().await;
@@ -225,6 +213,6 @@ impl LabCluster {
         });
         assert_eq!(result.await, '1');
         let operations = app.get("/operations").await;
-        operations.as_array().expect("rows").iter().filter(|row| row["kind"] == "renew_certificates").cloned().collect()
+        operations.items().filter(|row| row["kind"] == "renew_certificates").cloned().collect()
     }
 }

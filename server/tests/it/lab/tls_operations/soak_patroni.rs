@@ -2,6 +2,7 @@
 
 use crate::lab::cluster::LabCluster;
 use crate::lab::patroni::{LOGIN, Patroni};
+use quorate_testkit::json::ReplyExt;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -11,23 +12,24 @@ async fn patroni_keeps_committing_through_all_tls_operations_and_with_authentica
         cluster.env.lab.hosts().iter().map(|host| format!("{scheme}://{}:2379", host.address)).collect()
     };
     let mut patroni = Patroni::start(Patroni::pypi_bin_dir(&cluster.env.lab), &endpoints("http"), None).await;
-    cluster.put("etcd-roles/patroni", json!({"permissions": [{"key": "/service/", "access": "readwrite"}]})).await;
-    cluster.put("etcd-users/patroni", json!({"password": LOGIN.1, "roles": ["patroni"]})).await;
+    let role = json!({"permissions": [{"key": "/service/", "access": "readwrite"}]});
+    cluster.put("/etcd-roles/patroni", role).await.assert_success();
+    cluster.put("/etcd-users/patroni", json!({"password": LOGIN.1, "roles": ["patroni"]})).await.assert_success();
 
     let operation = cluster.start_until_waiting("enable_tls").await;
     patroni.assert_undisturbed().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
-    cluster.continue_to_end(&operation).await;
+    cluster.env.app.finish_with(&operation, "proceed").await;
     patroni.assert_undisturbed().await;
 
     cluster.run("set_authentication", json!({"cluster": cluster.id, "enabled": true})).await;
     patroni.assert_undisturbed().await;
-    cluster.run("renew_certificates", cluster.cluster_params()).await;
+    cluster.run("renew_certificates", cluster.params()).await;
     patroni.assert_undisturbed().await;
 
     let operation = cluster.start_until_waiting("rotate_ca").await;
     patroni.assert_undisturbed().await;
     patroni.switch_endpoints(&endpoints("https"), &cluster.client_certificate("patroni").await).await;
-    cluster.continue_to_end(&operation).await;
+    cluster.env.app.finish_with(&operation, "proceed").await;
     patroni.assert_undisturbed().await;
 }

@@ -1,28 +1,29 @@
 //! Long paths, every layout, packages, rollbacks and the runbook.
 
-use super::{FILES, TIMEOUT, UpgradeFixture};
+use super::{FILES, TIMEOUT};
 use crate::lab::cluster::LabCluster;
 use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6, ETCD_3_7};
+use quorate_testkit::json::ValueExt;
 use serde_json::json;
 use tokio::process::Command;
 
 const PACKAGES: &str = "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
 /// From 3.5.16 to 3.7 and back. `setting` is a script that enables the initial corruption check.
-async fn round_trip(layout: &str, setting: &str) -> UpgradeFixture {
-    let upgrade = UpgradeFixture::adopt(layout, 3).await;
-    upgrade.exec_on_all(&format!("{setting}; systemctl daemon-reload")).await;
-    let plan = upgrade.0.plan("upgrade_cluster", upgrade.params(ETCD_3_7)).await;
+async fn round_trip(layout: &str, setting: &str) -> LabCluster {
+    let cluster = LabCluster::with_kept_key(layout, 3).await;
+    cluster.exec_on_all(&format!("{setting}; systemctl daemon-reload")).await;
+    let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
     assert_eq!(plan["params"]["via"], json!([ETCD_3_5, ETCD_3_6]), "{}", plan["checks"]);
-    upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_7)).await;
-    upgrade.assert_version(ETCD_3_7).await;
-    let metrics = upgrade.get(0, "/metrics").await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
+    cluster.assert_version(ETCD_3_7).await;
+    let metrics = cluster.fetch_from(0, "/metrics").await;
     let gate = metrics.lines().find(|line| line.contains("InitialCorruptCheck"));
     assert!(gate.is_some_and(|line| line.ends_with(" 1")), "{gate:?}");
-    upgrade.0.run("downgrade_cluster", upgrade.params("3.5.16")).await;
-    upgrade.assert_version("3.5.16").await;
-    upgrade
+    cluster.run("downgrade_cluster", cluster.upgrade_params("3.5.16")).await;
+    cluster.assert_version("3.5.16").await;
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,32 +39,32 @@ async fn soak_flags_with_tls_and_authentication_go_to_3_7_and_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_debian_package_is_held_and_replaced_by_archives() {
-    let upgrade = round_trip("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
-    assert_eq!(upgrade.exec_on_all(PACKAGES).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
+    let cluster = round_trip("debian", "echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/default/etcd").await;
+    assert_eq!(cluster.exec_on_all(PACKAGES).await, ["3.5.16-4 hi \n3.5.16-4 hi \n"; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_other_layouts_are_upgraded() {
     for layout in ["rpm", "env-root", "yaml-tls", "host-names", "any-address"] {
         eprintln!("layout {layout}");
-        let upgrade = UpgradeFixture::adopt(&format!("{layout}+v{ETCD_3_5}"), 2).await;
+        let cluster = LabCluster::with_kept_key(&format!("{layout}+v{ETCD_3_5}"), 2).await;
         // The check for v2 data needs it.
-        upgrade.exec_on(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
-        upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_6)).await;
-        upgrade.assert_version(ETCD_3_6).await;
+        cluster.exec(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
+        cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
+        cluster.assert_version(ETCD_3_6).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_packages_go_from_3_4_to_3_5_and_archives_continue_to_3_7() {
-    let upgrade = UpgradeFixture::adopt("debian+login+v3.4.23", 3).await;
-    let plan = upgrade.0.plan("upgrade_cluster", upgrade.params("3.5.16")).await;
+    let cluster = LabCluster::with_kept_key("debian+login+v3.4.23", 3).await;
+    let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params("3.5.16")).await;
     assert_eq!(plan["params"]["source"], json!({"from": "package"}), "{}", plan["checks"]);
-    upgrade.0.run("upgrade_cluster", upgrade.params("3.5.16")).await;
-    upgrade.assert_version("3.5.16").await;
-    assert_eq!(upgrade.exec_on_all(PACKAGES).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
-    upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_7)).await;
-    upgrade.assert_version(ETCD_3_7).await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params("3.5.16")).await;
+    cluster.assert_version("3.5.16").await;
+    assert_eq!(cluster.exec_on_all(PACKAGES).await, ["3.5.16-4 ii \n3.5.16-4 ii \n"; 3]);
+    cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_7)).await;
+    cluster.assert_version(ETCD_3_7).await;
 }
 
 /// etcd 3.5.16 stores promoted members as learners, with which 3.6 does not start.
@@ -73,76 +74,74 @@ async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_cra
     let mut add = cluster.add_params(1);
     add["members"] = json!([{"host": cluster.env.host_ids[1]}, {"host": cluster.env.host_ids[2]}]);
     cluster.run("add_member", add).await;
-    let params = json!({"cluster": cluster.id, "version": ETCD_3_7, "download_url": cluster.env.lab.mirror()});
+    let params = cluster.upgrade_params(ETCD_3_7);
     let operation = cluster.env.app.start_operation("upgrade_cluster", params).await;
     for step in [3, 6, 13, 18] {
         cluster.env.app.wait_for_step(&operation, step, TIMEOUT).await;
-        cluster.env.app.kill().await;
-        cluster.env.app.launch().await;
+        cluster.env.app.restart().await;
     }
     cluster.env.app.wait_done(&operation, TIMEOUT).await;
     cluster.env.assert_installed().await;
     let view = cluster.view().await;
-    let members = view["members"].as_array().expect("members");
-    assert!(members.iter().all(|member| member["status"]["version"] == ETCD_3_7), "{view}");
+    assert!(view["members"].items().all(|member| member["status"]["version"] == ETCD_3_7), "{view}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_mixed_versions_are_rolled_back_in_both_directions() {
-    let upgrade = UpgradeFixture::adopt("yaml", 3).await;
-    upgrade.exec_on_all("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
-    let before = upgrade.exec_on_all(FILES).await;
-    upgrade.break_on(2, ETCD_3_6).await;
-    let operation = upgrade.run_until_failure("upgrade_cluster", ETCD_3_7).await;
-    upgrade.roll_back(&operation).await;
-    upgrade.assert_version("3.5.16").await;
-    assert_eq!(upgrade.exec_on_all(FILES).await, before);
+    let cluster = LabCluster::with_kept_key("yaml", 3).await;
+    cluster.exec_on_all("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
+    let before = cluster.exec_on_all(FILES).await;
+    cluster.break_on(2, ETCD_3_6).await;
+    let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
+    cluster.env.app.roll_back(&operation).await;
+    cluster.assert_version("3.5.16").await;
+    assert_eq!(cluster.exec_on_all(FILES).await, before);
 
-    upgrade.exec_on_all(": >/etc/refuse").await;
-    upgrade.0.run("upgrade_cluster", upgrade.params(ETCD_3_6)).await;
-    let before = upgrade.exec_on_all(FILES).await;
-    upgrade.break_on(upgrade.leader_index().await, ETCD_3_5).await;
-    let operation = upgrade.run_until_failure("downgrade_cluster", ETCD_3_5).await;
-    upgrade.roll_back(&operation).await;
-    upgrade.assert_version(ETCD_3_6).await;
-    assert_eq!(upgrade.exec_on_all(FILES).await, before);
+    cluster.exec_on_all(": >/etc/refuse").await;
+    cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
+    let before = cluster.exec_on_all(FILES).await;
+    cluster.break_on(cluster.leader_index().await, ETCD_3_5).await;
+    let operation = cluster.run_until_failure("downgrade_cluster", ETCD_3_5).await;
+    cluster.env.app.roll_back(&operation).await;
+    cluster.assert_version(ETCD_3_6).await;
+    assert_eq!(cluster.exec_on_all(FILES).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_only_member_is_restored_after_it_fails() {
-    let upgrade = UpgradeFixture::adopt(&format!("rpm+v{ETCD_3_6}"), 1).await;
-    upgrade.break_on(0, ETCD_3_7).await;
-    let operation = upgrade.run_until_failure("upgrade_cluster", ETCD_3_7).await;
-    upgrade.roll_back(&operation).await;
-    upgrade.assert_version(ETCD_3_6).await;
+    let cluster = LabCluster::with_kept_key(&format!("rpm+v{ETCD_3_6}"), 1).await;
+    cluster.break_on(0, ETCD_3_7).await;
+    let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;
+    cluster.env.app.roll_back(&operation).await;
+    cluster.assert_version(ETCD_3_6).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_the_runbook_restores_a_failed_member_then_upgrades_and_downgrades() {
-    let upgrade = UpgradeFixture::adopt(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
-    upgrade.exec_on_all("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
+    let cluster = LabCluster::with_kept_key(&format!("env-tls+fast+v{ETCD_3_5}"), 3).await;
+    cluster.exec_on_all("echo ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true >>/etc/etcd/etcd.conf").await;
     let run = async |kind: &str, version: &str| {
-        let script = tempfile::NamedTempFile::new().expect("a file");
-        let plan = upgrade.0.plan(kind, upgrade.params(version)).await;
+        let script = tempfile::NamedTempFile::new().expect("file");
+        let plan = cluster.plan(kind, cluster.upgrade_params(version)).await;
         std::fs::write(&script, text(&plan["runbook"])).expect("written");
         let mut bash = Command::new("bash");
-        bash.arg(script.path()).env("SSH_OPTIONS", format!("-F {}/ssh_config", upgrade.0.env.lab.dir().display()));
+        bash.arg(script.path()).env("SSH_OPTIONS", format!("-F {}/ssh_config", cluster.env.lab.dir().display()));
         for (variable, file) in [("CACERT", "ca.pem"), ("CERT", "client.pem"), ("KEY", "client.key")] {
             bash.env(format!("ETCDCTL_{variable}"), format!("/root/client/{file}"));
         }
         let output = bash.output().await.expect("bash runs");
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
-    let leader = upgrade.leader_index().await;
-    upgrade.break_on(leader, ETCD_3_6).await;
+    let leader = cluster.leader_index().await;
+    cluster.break_on(leader, ETCD_3_6).await;
     let (succeeded, stderr) = run("upgrade_cluster", ETCD_3_6).await;
     assert!(!succeeded && stderr.contains("Roll back the failed step"), "{stderr}");
-    assert_eq!(upgrade.running_versions(leader).await["etcdserver"], ETCD_3_5, "{stderr}");
+    assert_eq!(cluster.running_versions(leader).await["etcdserver"], ETCD_3_5, "{stderr}");
 
-    upgrade.exec_on_all(": >/etc/refuse; rm -r /usr/local/bin/.quorate-*").await;
+    cluster.exec_on_all(": >/etc/refuse; rm -r /usr/local/bin/.quorate-*").await;
     for (kind, version) in [("upgrade_cluster", ETCD_3_6), ("downgrade_cluster", ETCD_3_5)] {
         let (succeeded, stderr) = run(kind, version).await;
         assert!(succeeded, "{kind}: {stderr}");
-        upgrade.assert_version(version).await;
+        cluster.assert_version(version).await;
     }
 }
