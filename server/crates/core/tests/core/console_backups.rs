@@ -1,88 +1,48 @@
 //! Console database backups to real vaults: manual and scheduled runs, encryption, retention and failure reporting.
 
+use crate::support::snapshots::{IDENTITY, local_vault};
+use crate::support::{DAY, Fixture};
 use quorate_core::backups::storage::NewVaultSecrets;
-use quorate_core::clock::TestClock;
-use quorate_core::{Actor, Config, Console, Permit, act};
 use quorate_domain::backups::console_backup::{
-    ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, NewConsoleSchedule,
+    ConsoleBackup, ConsoleBackupManifest, ConsoleBackups, ConsoleSchedule, NewConsoleSchedule,
 };
-use quorate_domain::backups::snapshots::{NewVault, SnapshotState, Vault, VaultLocation};
-use quorate_domain::{Problem, ProblemKind, Scope, Timestamp, VaultId};
-use quorate_store::{KEY_FILE, MasterKey, StagedBackup, Store};
+use quorate_domain::backups::snapshots::{NewVault, SnapshotState};
+use quorate_domain::{Problem, ProblemKind, Timestamp, VaultId};
+use quorate_store::{KEY_FILE, MasterKey, StagedBackup};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
-use quorate_testkit::until::until_some;
+use quorate_testkit::until::{until, until_some};
 use secrecy::SecretString;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
-use std::sync::Arc;
-use tempfile::TempDir;
 
-const DAY: i64 = 24 * 3_600_000;
-/// An `age-keygen` identity that is used only in tests.
-pub const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
-
-/// A running console without clusters.
-pub struct ConsoleFixture {
-    pub console: Console,
-    pub store: Store,
-    pub clock: TestClock,
-    pub dir: TempDir,
-}
-
-impl ConsoleFixture {
-    pub async fn new() -> Self {
-        Self::with_data_dir(tempfile::Builder::new().prefix("q").tempdir().expect("a directory")).await
-    }
-
-    /// Starts a console on the data directory `dir`.
-    pub async fn with_data_dir(dir: TempDir) -> Self {
-        let key = MasterKey::load_or_create(dir.path(), None).expect("a key");
-        let store = Store::open(dir.path(), key).await.expect("a store");
-        let clock = TestClock::default();
-        let console = Console::new(store.clone(), Arc::new(clock.clone()), Config::new(dir.path().to_owned()));
-        console.start().await.expect("up");
-        Self { console, store, clock, dir }
-    }
-
-    pub async fn view_permit(&self) -> Permit<act::ViewSnapshots> {
-        self.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
-    }
-
-    async fn manage_permit(&self) -> Permit<act::ManageSnapshots> {
-        self.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
-    }
-
-    async fn vault(&self) -> Vault {
-        self.console.backups.vaults(&self.view_permit().await).await.expect("vaults").remove(0)
-    }
-
+impl Fixture<()> {
     async fn backups(&self) -> ConsoleBackups {
-        self.console.backups.console_backups(&self.view_permit().await).await.expect("copies")
+        self.console.backups.console_backups(&self.permit().await).await.unwrap()
     }
 
     async fn back_up(&self, vault: Option<&VaultId>) -> ConsoleBackup {
-        self.console.backups.back_up_console(&self.manage_permit().await, vault).await.expect("an end")
+        self.console.backups.back_up_console(&self.permit().await, vault).await.unwrap()
+    }
+
+    async fn set_schedule(&self, schedule: NewConsoleSchedule) -> Result<ConsoleSchedule, Problem> {
+        Ok(self.console.backups.set_console_schedule(&self.permit().await, schedule).await?)
     }
 
     async fn schedule_daily(&self, keep: u32) -> NewConsoleSchedule {
         let (vault, cron) = (self.vault().await.id, "0 3 * * *".into());
         let schedule = NewConsoleSchedule { vault, cron, time_zone: "UTC".into(), keep, enabled: true };
-        self.console
-            .backups
-            .set_console_schedule(&self.manage_permit().await, schedule.clone())
-            .await
-            .expect("a schedule");
+        self.set_schedule(schedule.clone()).await.unwrap();
         schedule
     }
 
     fn file(&self, backup: &ConsoleBackup) -> PathBuf {
-        self.dir.path().join("vault").join(&backup.name)
+        self.vault_dir().join(&backup.name)
     }
 
     /// Waits until there are `count` backups and none is in progress, and returns them.
     async fn wait_for_backups(&self, count: usize) -> Vec<ConsoleBackup> {
-        until_some(SETTLE_TIMEOUT, "the copies have ended", async || {
+        until_some(SETTLE_TIMEOUT, "the backups have finished", async || {
             let backups = self.backups().await.backups;
             (backups.len() == count && backups.iter().all(|backup| backup.state != SnapshotState::Taking))
                 .then_some(backups)
@@ -92,71 +52,59 @@ impl ConsoleFixture {
 }
 
 /// Returns whether `bytes` is a console backup that opens with the fixture's master key.
-async fn is_restorable(fixture: &ConsoleFixture, bytes: &[u8]) -> bool {
-    let restore_dir = tempfile::tempdir().expect("a directory");
+async fn is_restorable(fixture: &Fixture<()>, bytes: &[u8]) -> bool {
+    let restore_dir = tempfile::tempdir().unwrap();
     let Ok(staged) = StagedBackup::read(restore_dir.path(), bytes, false, false) else { return false };
-    let key = MasterKey::read(&fixture.dir.path().join(KEY_FILE)).expect("a key");
-    let store = staged.open(key, Timestamp(0)).await.expect("it opens");
-    let same_vault_count =
-        store.vaults().await.expect("vaults").len() == fixture.store.vaults().await.expect("vaults").len();
+    let key = MasterKey::read(&fixture.dir.path().join(KEY_FILE)).unwrap();
+    let store = staged.open(key, Timestamp(0)).await.unwrap();
+    let same_vault_count = store.vaults().await.unwrap().len() == fixture.store.vaults().await.unwrap().len();
     store.close().await;
     same_vault_count
 }
 
 #[tokio::test]
 async fn console_backup_is_verified_has_a_manifest_and_is_not_a_snapshot() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     let backup = fixture.back_up(None).await;
     assert_eq!((backup.state, backup.problem.as_str(), backup.actor.as_str()), (SnapshotState::Good, "", "cli"));
-    let bytes = fs::read(fixture.file(&backup)).expect("the file");
+    let bytes = fs::read(fixture.file(&backup)).unwrap();
     assert_eq!(bytes.len() as u64, backup.bytes.0);
     assert!(is_restorable(&fixture, &bytes).await);
-    let manifest =
-        fs::read(fixture.dir.path().join("vault").join(format!("{}.manifest.json", backup.name))).expect("beside it");
-    let manifest: ConsoleBackupManifest = serde_json::from_slice(&manifest).expect("a manifest");
+    let manifest = fs::read(fixture.vault_dir().join(format!("{}.manifest.json", backup.name))).unwrap();
+    let manifest: ConsoleBackupManifest = serde_json::from_slice(&manifest).unwrap();
     assert_eq!((&manifest.backup, manifest.schema >= 7), (&backup, true));
     let overview = fixture.backups().await;
     assert_eq!((overview.health.last_good, overview.health.scheduled), (Some(backup.at), false));
     assert_eq!(fixture.vault().await.snapshots, 0);
-    let audit = fixture.store.audit_page(None, 5).await.expect("rows");
-    let row = audit.iter().find(|row| row.action == "console.backup").expect("a row");
+    let audit = fixture.store.audit_page(None, 5).await.unwrap();
+    let row = audit.iter().find(|row| row.action == "console.backup").unwrap();
     assert!(row.detail.contains(&backup.name) && row.actor == "cli", "{row:?}");
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn console_backup_to_an_encrypting_vault_is_encrypted() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     let identity = SecretString::from(IDENTITY);
-    let recipient = quorate_backup_storage::recipient_of(&identity).expect("an identity");
-    let directory = fixture.dir.path().join("sealed").display().to_string();
-    let new_vault = NewVault {
-        name: "sealed".into(),
-        location: VaultLocation::Local { directory },
-        budget: None,
-        recipient: Some(recipient),
-    };
+    let recipient = quorate_backup_storage::recipient_of(&identity).unwrap();
+    let new_vault =
+        NewVault { recipient: Some(recipient), ..local_vault("sealed", &fixture.dir.path().join("sealed")) };
     let secrets = NewVaultSecrets { identity: Some(identity), ..NewVaultSecrets::default() };
-    let vault = fixture
-        .console
-        .backups
-        .create_vault(&fixture.manage_permit().await, new_vault, secrets)
-        .await
-        .expect("a vault");
+    let vault = fixture.create_vault(new_vault, secrets).await.unwrap();
     let backup = fixture.back_up(Some(&vault.id)).await;
     assert_eq!((backup.state, backup.encrypted, backup.problem.as_str()), (SnapshotState::Good, true, ""));
-    let bytes = fs::read(fixture.dir.path().join("sealed").join(&backup.name)).expect("the file");
+    let bytes = fs::read(fixture.dir.path().join("sealed").join(&backup.name)).unwrap();
     assert!(bytes.starts_with(b"age-encryption.org/v1") && backup.name.ends_with(".db.age"), "{}", backup.name);
-    let error = StagedBackup::read(fixture.dir.path(), bytes.as_slice(), false, true).expect_err("encrypted");
+    let error = StagedBackup::read(fixture.dir.path(), bytes.as_slice(), false, true).unwrap_err();
     assert!(error.to_string().contains("age --decrypt"), "{error}");
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn scheduled_console_backups_run_and_respect_retention() {
-    let fixture = ConsoleFixture::new().await;
-    let snapshot = fixture.dir.path().join("vault").join("20261101-000000-demo-etcd-backup.db");
-    fs::write(&snapshot, "a snapshot of some cluster").expect("write");
+    let fixture = Fixture::without_cluster().await;
+    let snapshot = fixture.vault_dir().join("20261101-000000-demo-etcd-backup.db");
+    fs::write(&snapshot, "a snapshot of some cluster").unwrap();
     fixture.schedule_daily(2).await;
     for count in 1..=2 {
         fixture.clock.advance(DAY);
@@ -164,21 +112,20 @@ async fn scheduled_console_backups_run_and_respect_retention() {
     }
     // A week of missed runs results in a single run.
     fixture.clock.advance(7 * DAY);
-    let first = fixture.backups().await.backups.pop().expect("the oldest");
-    let remaining = until_some(SETTLE_TIMEOUT, "the oldest one is gone", async || {
+    let first = fixture.backups().await.backups.pop().unwrap();
+    let remaining = until_some(SETTLE_TIMEOUT, "the oldest backup is deleted", async || {
         let backups = fixture.backups().await.backups;
         let settled = backups.iter().all(|backup| backup.state == SnapshotState::Good && backup.id != first.id);
         (settled && backups.len() == 2).then_some(backups)
     })
     .await;
     assert!(!fixture.file(&first).exists() && remaining.iter().all(|backup| fixture.file(backup).exists()));
-    let entries = fs::read_dir(fixture.dir.path().join("vault")).expect("the vault");
+    let entries = fs::read_dir(fixture.vault_dir()).unwrap();
     // Ignore the vault's marker, which is a hidden file.
-    let visible =
-        entries.filter(|entry| !entry.as_ref().expect("an entry").file_name().to_string_lossy().starts_with('.'));
-    assert_eq!(visible.count(), 5, "two copies with their manifests, and the snapshot");
+    let visible = entries.filter(|entry| !entry.as_ref().unwrap().file_name().to_string_lossy().starts_with('.'));
+    assert_eq!(visible.count(), 5, "two backups, their manifests and the snapshot");
     assert!(snapshot.exists());
-    let schedule = fixture.backups().await.schedule.expect("a schedule");
+    let schedule = fixture.backups().await.schedule.unwrap();
     assert_eq!(schedule.last_at, Some(remaining[0].at));
     assert!(schedule.next_at > Some(remaining[0].at));
     assert!(remaining.iter().all(|backup| backup.actor == "console"));
@@ -187,10 +134,10 @@ async fn scheduled_console_backups_run_and_respect_retention() {
 
 #[tokio::test]
 async fn failed_console_backup_reports_the_reason_and_becomes_overdue() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     fixture.schedule_daily(2).await;
-    let vault = fixture.dir.path().join("vault");
-    fs::remove_dir_all(&vault).expect("its disk is gone");
+    let vault = fixture.vault_dir();
+    fs::remove_dir_all(&vault).unwrap();
     fixture.clock.advance(DAY);
     let failed = fixture.wait_for_backups(1).await.remove(0);
     assert_eq!(failed.state, SnapshotState::Failed);
@@ -205,61 +152,47 @@ async fn failed_console_backup_reports_the_reason_and_becomes_overdue() {
 
 #[tokio::test]
 async fn unmounted_vault_fails_the_backup_and_keeps_older_backups() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     fixture.schedule_daily(1).await;
     let good = fixture.back_up(None).await;
-    let (vault, disk) = (fixture.dir.path().join("vault"), fixture.dir.path().join("disk"));
-    fs::rename(&vault, &disk).expect("unmounted");
-    fs::DirBuilder::new().mode(0o700).create(&vault).expect("a mount point");
+    let (vault, disk) = (fixture.vault_dir(), fixture.dir.path().join("disk"));
+    fs::rename(&vault, &disk).unwrap();
+    fs::DirBuilder::new().mode(0o700).create(&vault).unwrap();
     let failed = fixture.back_up(None).await;
     assert_eq!(failed.state, SnapshotState::Failed);
     assert!(failed.problem.contains("Check that the disk is mounted."), "{}", failed.problem);
-    assert_eq!(fs::read_dir(&vault).expect("the mount point").count(), 0);
+    assert_eq!(fs::read_dir(&vault).unwrap().count(), 0);
     assert!(fixture.vault().await.problem.contains("Check that the disk is mounted."));
     assert!(fixture.backups().await.backups.iter().any(|backup| backup.id == good.id));
-    fs::remove_dir(&vault).expect("it is empty");
-    fs::rename(&disk, &vault).expect("mounted");
+    fs::remove_dir(&vault).unwrap();
+    fs::rename(&disk, &vault).unwrap();
     let retried = fixture.back_up(None).await;
     assert_eq!((retried.state, fixture.vault().await.problem), (SnapshotState::Good, String::new()));
-    assert!(fixture.file(&retried).exists() && !fixture.file(&good).exists(), "one is kept");
+    assert!(fixture.file(&retried).exists() && !fixture.file(&good).exists(), "retention keeps one backup");
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn vault_used_by_console_backups_cannot_be_deleted_or_moved() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     let schedule = fixture.schedule_daily(2).await;
-    let result = fixture
-        .console
-        .backups
-        .delete_vault(&fixture.manage_permit().await, &schedule.vault)
-        .await
-        .map_err(Problem::from);
-    assert_eq!(result.expect_err("it is needed").kind, ProblemKind::Conflict);
+    let result =
+        fixture.console.backups.delete_vault(&fixture.permit().await, &schedule.vault).await.map_err(Problem::from);
+    assert_eq!(result.unwrap_err().kind, ProblemKind::Conflict);
     fixture.back_up(None).await;
-    let location = VaultLocation::Local { directory: fixture.dir.path().join("other").display().to_string() };
-    let new_vault = NewVault { name: "local".into(), location, budget: None, recipient: None };
-    let moved = fixture
-        .console
-        .backups
-        .edit_vault(&fixture.manage_permit().await, &schedule.vault, new_vault, NewVaultSecrets::default())
-        .await;
-    assert_eq!(moved.map_err(Problem::from).expect_err("it holds copies").kind, ProblemKind::Conflict);
+    let new_vault = local_vault("local", &fixture.dir.path().join("other"));
+    let moved = fixture.edit_vault(&schedule.vault, new_vault, NewVaultSecrets::default()).await;
+    assert_eq!(moved.unwrap_err().kind, ProblemKind::Conflict);
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn invalid_schedule_is_reported_per_field() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     let vault = fixture.vault().await.id;
     let bad = NewConsoleSchedule { vault, cron: "often".into(), time_zone: "Atlantis".into(), keep: 0, enabled: true };
-    let result = fixture
-        .console
-        .backups
-        .set_console_schedule(&fixture.manage_permit().await, bad.clone())
-        .await
-        .map_err(Problem::from);
-    let fields: Vec<String> = result.expect_err("refused").fields.into_iter().map(|error| error.field).collect();
+    let result = fixture.set_schedule(bad.clone()).await;
+    let fields: Vec<String> = result.unwrap_err().fields.into_iter().map(|error| error.field).collect();
     assert_eq!(fields, ["time_zone", "cron", "keep"]);
     let unknown_vault = NewConsoleSchedule {
         vault: VaultId::from_random([9; 10]),
@@ -268,20 +201,15 @@ async fn invalid_schedule_is_reported_per_field() {
         keep: 1,
         ..bad
     };
-    let result = fixture
-        .console
-        .backups
-        .set_console_schedule(&fixture.manage_permit().await, unknown_vault)
-        .await
-        .map_err(Problem::from);
-    assert!(result.expect_err("refused").message_for("vault").is_some());
+    let result = fixture.set_schedule(unknown_vault).await;
+    assert!(result.unwrap_err().message_for("vault").is_some());
     assert_eq!(fixture.backups().await.schedule, None);
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn interrupted_console_backup_fails_and_its_file_is_removed() {
-    let fixture = ConsoleFixture::new().await;
+    let fixture = Fixture::without_cluster().await;
     let good = fixture.back_up(None).await;
     let interrupted = ConsoleBackup {
         id: quorate_domain::ConsoleBackupId::from_random([8; 10]),
@@ -291,21 +219,17 @@ async fn interrupted_console_backup_fails_and_its_file_is_removed() {
         actor: "console".into(),
         ..good.clone()
     };
-    fs::write(fixture.file(&interrupted), "half").expect("write");
-    let mut tx = fixture.store.begin().await.expect("begins");
-    tx.insert_console_backup(&interrupted).await.expect("kept");
-    tx.commit().await.expect("commits");
+    fs::write(fixture.file(&interrupted), "half").unwrap();
+    fixture.commit(async |tx| tx.insert_console_backup(&interrupted).await).await;
     fixture.console.stop().await;
     fixture.store.close().await;
-    let ConsoleFixture { dir, .. } = fixture;
-    let fixture = ConsoleFixture::with_data_dir(dir).await;
+    let fixture = Fixture::with_data_dir(fixture.dir).await;
     let rows = fixture.backups().await.backups;
     assert_eq!(
         rows.iter().map(|backup| backup.state).collect::<Vec<_>>(),
         [SnapshotState::Failed, SnapshotState::Good]
     );
-    until_some(SETTLE_TIMEOUT, "what was left is gone", async || (!fixture.file(&interrupted).exists()).then_some(()))
-        .await;
+    until(SETTLE_TIMEOUT, "the partial file is removed", async || !fixture.file(&interrupted).exists()).await;
     assert!(fixture.file(&good).exists());
     fixture.console.stop().await;
 }

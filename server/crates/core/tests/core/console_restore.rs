@@ -1,23 +1,21 @@
 //! A console that starts from a restored database must not act automatically on its stale contents.
 
-use crate::console_backups::ConsoleFixture;
+use crate::support::snapshots::{operation_row, with_nightly_drills};
+use crate::support::{DAY, Fixture, data_dir, open_store};
 use quorate_core::clock::TestClock;
 use quorate_core::{Config, Console};
-use quorate_domain::backups::snapshots::{NewSchedule, Retention, Schedule, Snapshot, SnapshotState};
+use quorate_domain::backups::snapshots::{Schedule, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
-use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::operations::{LogKind, OperationState};
 use quorate_domain::{ClusterId, OperationId, ScheduleId, SessionId, SnapshotId, Timestamp, VaultId};
 use quorate_store::{ApprovalRow, BackupStamp, KEY_FILE, MasterKey, NewOperation, SessionRow, StagedBackup, Store};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until_some;
 use std::sync::Arc;
-
-const DAY: i64 = 24 * 3_600_000;
 
 fn operation(n: u8) -> OperationId {
     OperationId::from_random([n; 10])
@@ -44,27 +42,19 @@ async fn insert_operations(store: &Store) {
     ];
     for (n, log) in (1_u8..).zip(logs) {
         let new_operation = NewOperation {
-            id: operation(n),
-            kind: "install_cluster".into(),
-            kind_version: 1,
-            class: OperationClass::Dangerous,
             title: format!("Install number {n}"),
-            cluster: Some(cluster(n)),
             cluster_name: format!("c{n}"),
-            actor: "anna".into(),
-            approved_by: String::new(),
-            plan_json: "{}".into(),
             view_json: r#"{"steps":[{"title":"first"},{"title":"second"}]}"#.into(),
             step_count: 2,
-            hosts: vec![],
             started_at: Timestamp(1),
+            ..operation_row(n, "install_cluster", cluster(n))
         };
-        let mut tx = store.begin().await.expect("begins");
-        tx.insert_operation(&new_operation).await.expect("accepted");
+        let mut tx = store.begin().await.unwrap();
+        tx.insert_operation(&new_operation).await.unwrap();
         for (step, kind) in log {
-            tx.append_log(&new_operation.id, *step, *kind, "as it was", Timestamp(2)).await.expect("legal");
+            tx.append_log(&new_operation.id, *step, *kind, "as it was", Timestamp(2)).await.unwrap();
         }
-        tx.commit().await.expect("commits");
+        tx.commit().await.unwrap();
     }
 }
 
@@ -91,20 +81,11 @@ async fn insert_pending_work(store: &Store, vault: &VaultId) {
         adopted: true,
         ..quorate_domain::fixtures::cluster_record()
     };
-    let spec = NewSchedule {
-        vault: vault.clone(),
-        cron: "0 * * * *".into(),
-        time_zone: "UTC".into(),
-        jitter_seconds: 0,
-        retention: Retention::default(),
-        drill_cron: "0 4 * * *".into(),
-        drill_host: None,
-        enabled: true,
-    };
+
     let schedule = Schedule {
         id: ScheduleId::from_random([1; 10]),
         cluster: cluster(9),
-        settings: spec,
+        settings: with_nightly_drills(vault.clone()),
         at: Timestamp(0),
         next_at: Some(Timestamp(10)),
         last_at: None,
@@ -142,73 +123,70 @@ async fn insert_pending_work(store: &Store, vault: &VaultId) {
         source: String::new(),
         browser: String::new(),
     };
-    let mut tx = store.begin().await.expect("begins");
-    tx.insert_cluster(&record).await.expect("a cluster");
-    tx.insert_schedule(&schedule).await.expect("a schedule");
-    tx.insert_snapshot(&snapshot).await.expect("a snapshot");
-    tx.insert_host(&host()).await.expect("a host");
-    tx.insert_host_task(&task).await.expect("a task");
-    tx.insert_session(&session).await.expect("a session");
-    tx.insert_approval(&open_request()).await.expect("a request");
-    tx.commit().await.expect("commits");
+    let mut tx = store.begin().await.unwrap();
+    tx.insert_cluster(&record).await.unwrap();
+    tx.insert_schedule(&schedule).await.unwrap();
+    tx.insert_snapshot(&snapshot).await.unwrap();
+    tx.insert_host(&host()).await.unwrap();
+    tx.insert_host_task(&task).await.unwrap();
+    tx.insert_session(&session).await.unwrap();
+    tx.insert_approval(&open_request()).await.unwrap();
+    tx.commit().await.unwrap();
 }
 
 #[tokio::test]
 async fn restored_database_triggers_no_automatic_actions() {
-    let old = ConsoleFixture::new().await;
-    let vault = old.store.vaults().await.expect("vaults")[0].vault.id.clone();
+    let old = Fixture::without_cluster().await;
+    let vault = old.store.vaults().await.unwrap()[0].vault.id.clone();
     old.console.stop().await;
     insert_operations(&old.store).await;
     insert_pending_work(&old.store, &vault).await;
-    let backup =
-        old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: "0.0.9".into() }).await.expect("a copy");
+    let backup = old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: "0.0.9".into() }).await.unwrap();
     // The snapshot finished after the console backup was taken.
     let finished = old.dir.path().join("vault/20261101-000000-orders-etcd-backup.db");
-    std::fs::write(&finished, "a whole snapshot").expect("write");
+    std::fs::write(&finished, "a whole snapshot").unwrap();
 
-    let restore_dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-    let key = || MasterKey::read(&old.dir.path().join(KEY_FILE)).expect("a key");
-    let file = std::fs::File::open(backup.path()).expect("the copy");
-    let staged = StagedBackup::read(restore_dir.path(), file, false, false).expect("proven");
-    let store = staged.open(key(), Timestamp(2000)).await.expect("opens");
+    let restore_dir = data_dir();
+    let key = || MasterKey::read(&old.dir.path().join(KEY_FILE)).unwrap();
+    let file = std::fs::File::open(backup.path()).unwrap();
+    let staged = StagedBackup::read(restore_dir.path(), file, false, false).unwrap();
+    let store = staged.open(key(), Timestamp(2000)).await.unwrap();
     let clock = TestClock::new(Timestamp(30 * DAY));
     let console = Console::new(store.clone(), Arc::new(clock.clone()), Config::new(restore_dir.path().to_owned()));
-    let summary = console.prepare_restored_database().await.expect("settled").expect("it is a copy");
+    let summary = console.prepare_restored_database().await.unwrap().unwrap();
     assert_eq!((summary.backup_time, summary.release.as_str(), summary.host_tasks), (Timestamp(1000), "0.0.9", 1));
-    let request = store.approval(&open_request().request.id).await.expect("read").expect("kept").request;
-    assert_eq!(request.state, ApprovalState::Void, "it may have been decided since");
+    let request = store.approval(&open_request().request.id).await.unwrap().unwrap().request;
+    assert_eq!(request.state, ApprovalState::Void, "the request may have been decided after the backup");
     let paused: Vec<OperationId> = summary.operations.into_iter().map(|(id, _)| id).collect();
     assert_eq!(paused, (1..=5).map(operation).collect::<Vec<_>>());
-    assert_eq!(console.prepare_restored_database().await.expect("settled"), None, "once is enough");
+    assert_eq!(console.prepare_restored_database().await.unwrap(), None, "the restore is prepared only once");
     store.close().await;
-    staged.install(Some(&key()), false, Timestamp(2000)).expect("placed");
+    staged.install(Some(&key()), false, Timestamp(2000)).unwrap();
 
-    let store = Store::open(restore_dir.path(), MasterKey::load_or_create(restore_dir.path(), None).expect("a key"))
-        .await
-        .expect("opens");
+    let store = open_store(restore_dir.path()).await;
     let console = Console::new(store.clone(), Arc::new(clock), Config::new(restore_dir.path().to_owned()));
-    console.start().await.expect("up");
+    console.start().await.unwrap();
     for n in 1..=5 {
-        let row = store.operation(&operation(n)).await.expect("read").expect("there");
+        let row = store.operation(&operation(n)).await.unwrap().unwrap();
         assert_eq!(row.state, OperationState::Stuck, "{n}");
         assert!(row.reason.contains("taken at 1970-01-01 00:00:01 UTC"), "{}", row.reason);
-        let log = store.log(&operation(n)).await.expect("a log");
-        assert_eq!(log.last().map(|entry| entry.kind), Some(LogKind::Restored), "nobody went on");
+        let log = store.log(&operation(n)).await.unwrap();
+        assert_eq!(log.last().map(|entry| entry.kind), Some(LogKind::Restored), "the operation must not continue");
     }
-    let handed_over = store.operation(&operation(6)).await.expect("read").expect("there");
+    let handed_over = store.operation(&operation(6)).await.unwrap().unwrap();
     assert_eq!(handed_over.state, OperationState::FinishedManually);
-    let schedule = store.schedules().await.expect("read").remove(0);
+    let schedule = store.schedules().await.unwrap().remove(0);
     assert!(schedule.next_at > Some(Timestamp(30 * DAY)) && schedule.next_drill_at > Some(Timestamp(30 * DAY)));
-    let snapshot = store.snapshots(&Default::default(), 9).await.expect("read").remove(0);
+    let snapshot = store.snapshots(&Default::default(), 9).await.unwrap().remove(0);
     assert_eq!(snapshot.state, SnapshotState::Failed);
     assert!(snapshot.problem.contains("Check the backup storage") && finished.exists(), "{}", snapshot.problem);
-    assert!(store.session("cookie").await.expect("read").is_none());
-    let waiting_task = until_some(SETTLE_TIMEOUT, "the task says that it waits", async || {
-        store.host_tasks().await.expect("read").pop().filter(|task| !task.problem.is_empty())
+    assert!(store.session("cookie").await.unwrap().is_none());
+    let waiting_task = until_some(SETTLE_TIMEOUT, "the task reports that it is paused", async || {
+        store.host_tasks().await.unwrap().pop().filter(|task| !task.problem.is_empty())
     })
     .await;
     assert!(waiting_task.problem.contains("restored from a backup"), "{}", waiting_task.problem);
-    let audit = store.audit_page(None, 50).await.expect("rows");
+    let audit = store.audit_page(None, 50).await.unwrap();
     let restores = audit.iter().filter(|row| row.action == "console.restore").count();
     assert_eq!((restores, audit.iter().filter(|row| row.action == "operation.stuck").count()), (1, 5));
     console.stop().await;
@@ -216,19 +194,18 @@ async fn restored_database_triggers_no_automatic_actions() {
 
 #[tokio::test]
 async fn manually_restored_backup_is_detected_at_startup() {
-    let old = ConsoleFixture::new().await;
+    let old = Fixture::without_cluster().await;
     old.console.stop().await;
     insert_operations(&old.store).await;
-    let backup =
-        old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: String::new() }).await.expect("a copy");
-    let restore_dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
-    std::fs::copy(backup.path(), restore_dir.path().join("quorate.db")).expect("copied");
-    std::fs::copy(old.dir.path().join(KEY_FILE), restore_dir.path().join(KEY_FILE)).expect("copied");
-    let fixture = ConsoleFixture::with_data_dir(restore_dir).await;
-    let row = fixture.store.operation(&operation(1)).await.expect("read").expect("there");
+    let backup = old.store.create_backup(&BackupStamp { at: Timestamp(1000), release: String::new() }).await.unwrap();
+    let restore_dir = data_dir();
+    std::fs::copy(backup.path(), restore_dir.path().join("quorate.db")).unwrap();
+    std::fs::copy(old.dir.path().join(KEY_FILE), restore_dir.path().join(KEY_FILE)).unwrap();
+    let fixture = Fixture::with_data_dir(restore_dir).await;
+    let row = fixture.store.operation(&operation(1)).await.unwrap().unwrap();
     assert_eq!(row.state, OperationState::Stuck);
     assert!(row.reason.contains("restored from a console backup"), "{}", row.reason);
-    let overview = fixture.console.backups.console_backups(&fixture.view_permit().await).await.expect("copies");
+    let overview = fixture.console.backups.console_backups(&fixture.permit().await).await.unwrap();
     assert_eq!(overview.restored.map(|restored| restored.backup_of), Some(Timestamp(1000)));
     fixture.console.stop().await;
 }

@@ -1,54 +1,47 @@
 //! Alerts of a real cluster, with a clock that the test moves.
 
-use crate::snapshots::SnapshotFixture;
-use quorate_core::{Actor, act};
+use crate::support::{Fixture, expect_problem};
+use quorate_core::act;
+use quorate_domain::SnapshotId;
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotState};
 use quorate_domain::clusters::fleet::NewMaintenance;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingCode};
-use quorate_domain::{Problem, Scope, SnapshotId};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::{until, until_some};
 
 /// Advances the console's clock by `seconds`, evaluates the findings and returns all alerts.
-async fn alerts_after(fixture: &SnapshotFixture, seconds: i64) -> Vec<Alert> {
+async fn alerts_after(fixture: &Fixture, seconds: i64) -> Vec<Alert> {
     let console = &fixture.console;
     fixture.clock.advance(seconds * 1000);
-    let configure =
-        console.auth.permit::<act::ConfigureClusters>(&Actor::cli(), fixture.cluster_scope()).await.expect("permit");
-    console.monitoring.change_settings(&configure, |_| {}).await.expect("an evaluation");
-    let view = console.auth.permit::<act::ViewClusters>(&Actor::cli(), Scope::Global).await.expect("permit");
-    console.monitoring.alerts(&view, AlertState::All, None, None, 100).await.expect("alerts")
+    let configure = fixture.permit::<act::ConfigureClusters>().await;
+    console.monitoring.change_settings(&configure, |_| {}).await.unwrap();
+    let view = fixture.global_permit::<act::ViewClusters>().await;
+    console.monitoring.alerts(&view, AlertState::All, None, None, 100).await.unwrap()
 }
 
-async fn has_finding(fixture: &SnapshotFixture, code: FindingCode) -> bool {
-    let view =
-        fixture.console.auth.permit::<act::ViewClusters>(&Actor::cli(), fixture.cluster_scope()).await.expect("permit");
-    let findings = fixture.console.monitoring.cluster_findings(&view).expect("findings");
+async fn has_finding(fixture: &Fixture, code: FindingCode) -> bool {
+    let view = fixture.permit::<act::ViewClusters>().await;
+    let findings = fixture.console.monitoring.cluster_findings(&view).unwrap();
     findings.iter().any(|status| status.finding.code == code)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quorum_loss_gives_one_alert_after_the_maintenance_window_and_across_a_restart() {
-    let mut fixture = SnapshotFixture::new(3, 0).await;
-    let configure = fixture
-        .console
-        .auth
-        .permit::<act::ConfigureClusters>(&Actor::cli(), fixture.cluster_scope())
-        .await
-        .expect("permit");
+    let mut fixture = Fixture::with_data(3, 0).await;
+    let configure = fixture.permit::<act::ConfigureClusters>().await;
     let window =
         NewMaintenance { from: None, until: fixture.console.now().plus_millis(3_600_000), reason: "disks".into() };
-    fixture.console.clusters.set_maintenance(&configure, window).await.expect("a window");
+    fixture.console.clusters.set_maintenance(&configure, window).await.unwrap();
     fixture.etcd.member_mut(1).kill();
     fixture.etcd.member_mut(2).kill();
     until(SETTLE_TIMEOUT, "the quorum loss is found", async || has_finding(&fixture, FindingCode::NoQuorum).await)
         .await;
     assert_eq!(alerts_after(&fixture, 600).await, []);
 
-    fixture.console.clusters.end_maintenance(&configure).await.expect("the end");
+    fixture.console.clusters.end_maintenance(&configure).await.unwrap();
     let alert = until_some(SETTLE_TIMEOUT, "an alert fires", async || alerts_after(&fixture, 1).await.pop()).await;
     assert_eq!((alert.cluster_name.as_str(), alert.finding.code), ("orders", FindingCode::NoQuorum));
-    let metrics = fixture.console.render_metrics(None).expect("metrics");
+    let metrics = fixture.console.render_metrics(None).unwrap();
     for name in ["quorate_finding", "quorate_alert_firing"] {
         let line = format!("{name}{{cluster=\"orders\",code=\"no_quorum\",severity=\"critical\",subject=\"\"}} 1");
         assert!(metrics.contains(&line), "{metrics}");
@@ -72,22 +65,18 @@ async fn quorum_loss_gives_one_alert_after_the_maintenance_window_and_across_a_r
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_a_new_attempt_does_not_resolve_a_failed_snapshot() {
-    let fixture = SnapshotFixture::new(1, 0).await;
+    let fixture = Fixture::with_data(1, 0).await;
     let good = fixture.take_snapshot().await;
     for attempt in 1..=2 {
         fixture.clock.advance(1000);
         let (id, name) = (SnapshotId::from_random([attempt; 10]), format!("attempt-{attempt}.db"));
         let row = Snapshot { id, name, state: SnapshotState::Taking, at: fixture.console.now(), ..good.clone() };
-        let mut tx = fixture.store.begin().await.expect("a transaction");
-        tx.insert_snapshot(&row).await.expect("a snapshot");
-        tx.commit().await.expect("commit");
+        fixture.commit(async |tx| tx.insert_snapshot(&row).await).await;
         until(SETTLE_TIMEOUT, "the attempt is seen", async || !has_finding(&fixture, FindingCode::BackupFailed).await)
             .await;
         alerts_after(&fixture, 10).await;
 
-        let mut tx = fixture.store.begin().await.expect("a transaction");
-        tx.fail_snapshot(&row.id, "timed out").await.expect("a failure");
-        tx.commit().await.expect("commit");
+        fixture.commit(async |tx| tx.fail_snapshot(&row.id, "timed out").await).await;
         until(SETTLE_TIMEOUT, "the failure is seen", async || has_finding(&fixture, FindingCode::BackupFailed).await)
             .await;
         let alerts = alerts_after(&fixture, 10).await;
@@ -98,28 +87,22 @@ async fn soak_a_new_attempt_does_not_resolve_a_failed_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_are_validated_and_survive_a_restart() {
-    let fixture = SnapshotFixture::new(1, 0).await;
-    let configure = fixture
-        .console
-        .auth
-        .permit::<act::ConfigureClusters>(&Actor::cli(), fixture.cluster_scope())
-        .await
-        .expect("permit");
+    let fixture = Fixture::with_data(1, 0).await;
+    let configure = fixture.permit::<act::ConfigureClusters>().await;
     let monitoring = &fixture.console.monitoring;
     let saved =
         monitoring.change_settings(&configure, |settings| settings.dismissed = vec![FindingCode::NoBackup; 2]).await;
-    let saved = saved.expect("saved");
+    let saved = saved.unwrap();
     assert_eq!(saved.dismissed, [FindingCode::NoBackup]);
     let result =
         monitoring.change_settings(&configure, |settings| settings.thresholds.quota_warning_percent = 90).await;
-    assert!(Problem::from(result.expect_err("invalid")).message_for("thresholds.quota_critical_percent").is_some());
+    assert!(expect_problem(result).message_for("thresholds.quota_critical_percent").is_some());
 
     let fixture = fixture.restart().await;
-    let view =
-        fixture.console.auth.permit::<act::ViewClusters>(&Actor::cli(), fixture.cluster_scope()).await.expect("permit");
-    assert_eq!(fixture.console.monitoring.settings(&view).await.expect("settings"), saved);
+    let view = fixture.permit::<act::ViewClusters>().await;
+    assert_eq!(fixture.console.monitoring.settings(&view).await.unwrap(), saved);
     until(SETTLE_TIMEOUT, "the advice is listed", async || has_finding(&fixture, FindingCode::NoBackup).await).await;
-    let findings = fixture.console.monitoring.cluster_findings(&view).expect("findings");
+    let findings = fixture.console.monitoring.cluster_findings(&view).unwrap();
     assert!(
         findings.iter().all(|status| status.dismissed == (status.finding.code == FindingCode::NoBackup)),
         "{findings:?}"

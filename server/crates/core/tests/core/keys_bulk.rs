@@ -1,6 +1,7 @@
 //! Key export, import and comparison against real etcd processes.
 
-use crate::bulk_fixture::{BulkFixture, records};
+use crate::support::keys::export_query;
+use crate::support::{Fixture, actor, expect_problem};
 use futures::StreamExt;
 use quorate_core::keys::{ExportQuery, FileFormat};
 use quorate_core::{Actor, act};
@@ -9,20 +10,32 @@ use quorate_domain::keys::{
     CompareQuery, CompareValueQuery, DifferenceKind, ImportAction, ImportMode, Key, KeyFile, KeyRule, PreviewQuery,
     ValueDiff,
 };
-use quorate_domain::{Problem, ProblemKind, Role, Scope};
+use quorate_domain::{ProblemKind, Role, Scope};
+use quorate_keys::files::KeyRecord;
 use quorate_testkit::etcd::CALL_TIMEOUT;
 
-async fn export_file(fixture: &BulkFixture, prefix: &str, format: FileFormat, reveal: bool) -> (Vec<u8>, u64, u64) {
-    let permit = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope(prefix)).await;
-    let query = ExportQuery { prefix: Key::raw(prefix), exact: false, revision: None, format, reveal };
-    let export = fixture.console.keys.export_keys(&permit, &query).await.expect("an export");
-    let parts: Vec<Vec<u8>> = export.parts.map(|part| part.expect("whole")).collect().await;
+async fn export_file(fixture: &Fixture, prefix: &str, format: FileFormat, reveal: bool) -> (Vec<u8>, u64, u64) {
+    let permit = fixture.key_permit::<act::ReadValues>(prefix).await;
+    let query = ExportQuery { reveal, ..export_query(prefix, format) };
+    let export = fixture.console.keys.export_keys(&permit, &query).await.unwrap();
+    let parts: Vec<Vec<u8>> = export.parts.map(|part| part.unwrap()).collect().await;
     (parts.concat(), export.keys.0, export.omitted.0)
 }
 
 /// Builds a preview query that starts at the beginning of the file.
 fn preview_query(mode: ImportMode) -> PreviewQuery {
     PreviewQuery { mode, ..PreviewQuery::default() }
+}
+
+/// Parses an exported key file.
+fn records(file: &[u8]) -> Vec<KeyRecord> {
+    let mut records = Vec::new();
+    let collect = |record| {
+        records.push(record);
+        Ok(())
+    };
+    quorate_keys::files::read(file, "", Default::default(), collect).unwrap();
+    records
 }
 
 /// Returns the lines of a diff, without the "no newline" markers.
@@ -32,11 +45,11 @@ fn lines_of(diff: &ValueDiff) -> Vec<&str> {
 
 #[tokio::test]
 async fn export_is_byte_exact_and_omits_masked_values() {
-    let fixture = BulkFixture::new().await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
     let unusual_pairs: &[(&[u8], &[u8])] =
         &[(b"/a\0\xff\n", b"\0\xff"), (b"/a/<script>", b""), (b"/registry/secrets/x", b"s")];
     for (key, value) in unusual_pairs {
-        fixture.etcd.client(0).canary_put(key, value, CALL_TIMEOUT).await.expect("put");
+        fixture.etcd.client(0).canary_put(key, value, CALL_TIMEOUT).await.unwrap();
     }
     for n in 0..300 {
         fixture.put(&format!("/many/{n:03}"), "x").await;
@@ -62,74 +75,60 @@ async fn export_is_byte_exact_and_omits_masked_values() {
 
 #[tokio::test]
 async fn upload_is_stored_and_previewed_and_a_malformed_file_is_rejected() {
-    let fixture = BulkFixture::new().await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/there", "old").await;
     fixture.put("/same", "same").await;
-    let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
+    let write_permit = fixture.permit::<act::WriteKeys>().await;
     let upload = async |text: &str| {
         let body = futures::stream::iter(text.as_bytes().chunks(7).map(Ok::<_, std::io::Error>));
         fixture.console.keys.store_key_file(&write_permit, "keys.ndjson", Default::default(), body).await
     };
-    let line = |read_permit: &str, value: &str| format!("{{\"key\":\"{read_permit}\",\"value\":\"{value}\"}}\n");
+    let line = |key: &str, value: &str| format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n");
     let good = [line("/new", "1"), line("/same", "same"), line("/there", "2"), line("", "x")].concat();
-    let file = upload(&good).await.expect("kept");
+    let file = upload(&good).await.unwrap();
     assert_eq!((file.keys, file.origin.as_str()), (JsonU64(4), "uploaded"));
-    let preview = async |mode| {
-        fixture.console.keys.preview_import(&write_permit, &file.id, &preview_query(mode)).await.expect("a preview")
-    };
+    let preview =
+        async |mode| fixture.console.keys.preview_import(&write_permit, &file.id, &preview_query(mode)).await.unwrap();
     let overwritten = preview(ImportMode::Overwrite).await;
     assert_eq!((overwritten.adds.0, overwritten.changes.0, overwritten.same.0, overwritten.skipped.0), (1, 1, 1, 0));
     assert!(overwritten.problems.len() == 1 && overwritten.problems[0].0 == JsonU64(4), "{:?}", overwritten.problems);
     let skipped = preview(ImportMode::Skip).await;
     assert_eq!((skipped.changes.0, skipped.skipped.0, skipped.sample[1].action), (0, 1, ImportAction::Skip));
-    let read_permit = async |read_permit: &str| {
-        fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope(read_permit)).await
+    let import_diff = async |key: &str| {
+        fixture.console.keys.import_diff(&fixture.key_permit(key).await, &file.id, &Key::raw(key)).await
     };
-    let diff = fixture
-        .console
-        .keys
-        .import_diff(&read_permit("/there").await, &file.id, &Key::raw("/there"))
-        .await
-        .expect("a diff");
+    let diff = import_diff("/there").await.unwrap();
     assert_eq!(lines_of(&diff), ["old", "2"]);
-    let missing =
-        fixture.console.keys.import_diff(&read_permit("/nowhere").await, &file.id, &Key::raw("/nowhere")).await;
-    assert_eq!(missing.err().map(|error| Problem::from(error).kind), Some(ProblemKind::NotFound));
+    assert_eq!(expect_problem(import_diff("/nowhere").await).kind, ProblemKind::NotFound);
 
     let lines: String = (1..=20).map(|n| line(&format!("/{n}"), "secret")).collect();
     let broken = lines.replace("{\"key\":\"/17\"", "{\"key\"");
-    let problem = Problem::from(upload(&broken).await.expect_err("refused"));
+    let problem = expect_problem(upload(&broken).await);
     let message = problem.message_for("file").unwrap_or_default();
     assert!(message.starts_with("Line 17: ") && !message.contains("secret"), "{message}");
-    let duplicate = Problem::from(upload(&[line("/a", "1"), line("/a", "2")].concat()).await.expect_err("refused"));
+    let duplicate = expect_problem(upload(&[line("/a", "1"), line("/a", "2")].concat()).await);
     assert!(
         duplicate
             .message_for("file")
             .is_some_and(|message| message.starts_with("Line 2: duplicate of the key on line 1"))
     );
     assert!(upload("").await.is_err());
-    assert_eq!(
-        fixture.console.keys.key_files(&write_permit).await.expect("files"),
-        [file],
-        "nothing of a refused file stays"
-    );
+    assert_eq!(fixture.key_files().await, [file], "rejected files are not stored");
 }
 
 #[tokio::test]
 async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
     const KEYS: u64 = 230;
-    let fixture = BulkFixture::new().await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/000", "there").await;
-    let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
+    let write_permit = fixture.permit::<act::WriteKeys>().await;
     // A single JSON document that is larger than one preview response covers.
     let value = "x".repeat(20 << 10);
     let record = |n: u64| format!("{}{{\"key\":\"/{n:03}\",\"value\":\"{value}\"}}", if n == 0 { "[" } else { "," });
     let body = futures::stream::iter((0..KEYS).map(record).chain(["]".to_owned()]).map(Ok::<_, std::io::Error>));
-    let file =
-        fixture.console.keys.store_key_file(&write_permit, "f.json", Default::default(), body).await.expect("kept");
-    let fetch_preview = async |query: PreviewQuery| {
-        fixture.console.keys.preview_import(&write_permit, &file.id, &query).await.expect("a preview")
-    };
+    let file = fixture.console.keys.store_key_file(&write_permit, "f.json", Default::default(), body).await.unwrap();
+    let fetch_preview =
+        async |query: PreviewQuery| fixture.console.keys.preview_import(&write_permit, &file.id, &query).await.unwrap();
     let (mut query, mut pages, mut sums) = (preview_query(ImportMode::Skip), 0, (0, 0, 0));
     let (mut names, mut names_cursor) = (Vec::new(), None);
     loop {
@@ -146,7 +145,7 @@ async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
             break;
         }
     }
-    assert!(pages > 1 && sums == (KEYS, KEYS - 1, 1), "{pages} answers, {sums:?}");
+    assert!(pages > 1 && sums == (KEYS, KEYS - 1, 1), "{pages} pages, {sums:?}");
     while names_cursor.is_some() {
         let preview = fetch_preview(PreviewQuery { from: names_cursor, names: true, ..query }).await;
         names.extend(preview.sample);
@@ -158,19 +157,16 @@ async fn large_import_is_previewed_in_pages_and_lists_keys_on_demand() {
 
 #[tokio::test]
 async fn import_problems_report_the_line_of_the_uploaded_file() {
-    let fixture = BulkFixture::new().await;
-    let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
-    let upload = async |text: String| {
-        let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-        fixture.console.keys.store_key_file(&write_permit, "f", Default::default(), body).await.expect("kept")
-    };
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    let write_permit = fixture.permit::<act::WriteKeys>().await;
+    let upload = async |text: String| fixture.store_key_file("f", &text).await.unwrap();
     let problems = async |file: &KeyFile| {
         let preview = fixture
             .console
             .keys
             .preview_import(&write_permit, &file.id, &preview_query(ImportMode::Skip))
             .await
-            .expect("a preview");
+            .unwrap();
         preview.problems.into_iter().map(|(line, reason)| (line.0, reason)).collect::<Vec<_>>()
     };
     // With blank lines or multi-line records, the record number differs from the line number.
@@ -187,18 +183,16 @@ async fn import_problems_report_the_line_of_the_uploaded_file() {
 
 #[tokio::test]
 async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
-    let fixture = BulkFixture::new().await;
-    let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
+    let write_permit = fixture.permit::<act::WriteKeys>().await;
     let text = "[{\"key\":\"/registry/secrets/x\",\"value\":\"s\"},{\"key\":\"/app/a\",\"value\":\"y\"},\
                 {\"key\":\"/other/b\",\"value\":\"z\"}]";
-    let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file =
-        fixture.console.keys.store_key_file(&write_permit, "f.json", Default::default(), body).await.expect("kept");
+    let file = fixture.store_key_file("f.json", text).await.unwrap();
     let download_as = async |actor: &Actor, reveal| {
-        let permit = fixture.permit::<act::ReadValues>(actor, fixture.cluster_scope()).await;
-        let download = fixture.console.keys.download_key_file(&permit, &file.id, reveal).await.expect("a file");
+        let permit = fixture.permit_as::<act::ReadValues>(actor, fixture.cluster_scope()).await;
+        let download = fixture.console.keys.download_key_file(&permit, &file.id, reveal).await.unwrap();
         let (keys, left_out) = (download.keys.0, download.omitted.0);
-        let parts: Vec<Vec<u8>> = download.parts.map(|part| part.expect("whole")).collect().await;
+        let parts: Vec<Vec<u8>> = download.parts.map(|part| part.unwrap()).collect().await;
         assert!(!String::from_utf8_lossy(&parts.concat()).contains("\"line\""), "a download has no line numbers");
         let names: Vec<String> = records(&parts.concat()).into_iter().map(|record| record.key.to_string()).collect();
         (names, keys, left_out)
@@ -206,74 +200,68 @@ async fn key_file_downloads_without_masked_values_and_can_be_deleted() {
     assert_eq!(download_as(&Actor::cli(), false).await, (vec!["/app/a".into(), "/other/b".into()], 2, 1));
     assert_eq!(download_as(&Actor::cli(), true).await.0.len(), 3);
     let rule = KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write: true, delete: false };
-    let anna = BulkFixture::actor(Role::Operator, vec![rule]);
-    assert_eq!(download_as(&anna, true).await, (vec!["/app/a".into()], 1, 2), "rules count although it is revealed");
+    let anna = actor(Role::Operator, vec![rule]);
+    assert_eq!(
+        download_as(&anna, true).await,
+        (vec!["/app/a".into()], 1, 2),
+        "key rules also apply to revealed values"
+    );
     let audit_log = fixture.audit_details("key.download").await;
     assert_eq!(audit_log.iter().filter(|row| row.ends_with("with masked values")).count(), 1, "{audit_log:?}");
 
     let secret = Key::raw("/registry/secrets/x");
-    let permit = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope("/registry/secrets/x")).await;
-    let problem = fixture.console.keys.import_diff(&permit, &file.id, &secret).await.err().map(Problem::from);
-    assert_eq!(problem.map(|problem| problem.kind), Some(ProblemKind::Forbidden), "what is masked is not compared");
+    let permit = fixture.key_permit::<act::ReadValues>("/registry/secrets/x").await;
+    let problem = expect_problem(fixture.console.keys.import_diff(&permit, &file.id, &secret).await);
+    assert_eq!(problem.kind, ProblemKind::Forbidden, "masked values cannot be compared");
 
-    let anna_permit = fixture.permit::<act::WriteKeys>(&anna, fixture.cluster_scope()).await;
-    let problem =
-        fixture.console.keys.delete_key_file(&anna_permit, &file.id).await.err().map(|error| Problem::from(error).kind);
-    assert_eq!(problem, Some(ProblemKind::Forbidden), "it has keys that she may not write");
-    fixture.console.keys.delete_key_file(&write_permit, &file.id).await.expect("dropped");
-    assert!(fixture.console.keys.key_files(&write_permit).await.expect("files").is_empty());
+    let anna_permit = fixture.permit_as::<act::WriteKeys>(&anna, fixture.cluster_scope()).await;
+    let problem = expect_problem(fixture.console.keys.delete_key_file(&anna_permit, &file.id).await);
+    assert_eq!(problem.kind, ProblemKind::Forbidden, "the file has keys that anna may not write");
+    fixture.console.keys.delete_key_file(&write_permit, &file.id).await.unwrap();
+    assert!(fixture.key_files().await.is_empty());
     assert_eq!(fixture.audit_details("key.drop_file").await.len(), 1);
 }
 
 #[tokio::test]
 async fn uploads_evict_older_files_and_an_oversized_file_is_rejected() {
-    let fixture = BulkFixture::with_config(|config| config.key_files_bytes = 100).await;
-    let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
+    let fixture = Fixture::with_system_clock(1, |config| config.key_files_bytes = 100).await;
     let upload = async |length: usize| {
         let text = format!("{{\"key\":\"/a\",\"value\":\"{}\"}}", "x".repeat(length));
-        let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-        fixture.console.keys.store_key_file(&write_permit, "f", Default::default(), body).await
+        fixture.store_key_file("f", &text).await
     };
-    let first = upload(30).await.expect("kept");
-    assert_eq!(fixture.console.keys.key_files(&write_permit).await.expect("files"), [first]);
-    let second = upload(30).await.expect("kept");
-    assert_eq!(
-        fixture.console.keys.key_files(&write_permit).await.expect("files"),
-        std::slice::from_ref(&second),
-        "the first made room"
-    );
-    let problem = Problem::from(upload(100).await.expect_err("refused"));
+    let first = upload(30).await.unwrap();
+    assert_eq!(fixture.key_files().await, [first]);
+    let second = upload(30).await.unwrap();
+    assert_eq!(fixture.key_files().await, std::slice::from_ref(&second), "the first file is evicted");
+    let problem = expect_problem(upload(100).await);
     assert_eq!(problem.kind, ProblemKind::Conflict, "{problem:?}");
-    assert_eq!(fixture.console.keys.key_files(&write_permit).await.expect("files"), [second], "and none goes in vain");
+    assert_eq!(fixture.key_files().await, [second], "a rejected upload evicts nothing");
 }
 
 #[tokio::test]
 async fn import_preview_hides_keys_that_the_user_may_not_write() {
-    let fixture = BulkFixture::new().await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fixture.put("/other/secret-name", "x").await;
-    let write_permit = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
     let text = "{\"key\":\"/other/secret-name\",\"value\":\"y\"}\n{\"key\":\"/app/a\",\"value\":\"y\"}\n";
-    let body = futures::stream::iter([Ok::<_, std::io::Error>(text)]);
-    let file = fixture.console.keys.store_key_file(&write_permit, "f", Default::default(), body).await.expect("kept");
+    let file = fixture.store_key_file("f", text).await.unwrap();
     let rule = KeyRule { cluster: None, prefix: Key::raw("/app/"), read: true, write: true, delete: false };
-    let anna = BulkFixture::actor(Role::Operator, vec![rule]);
-    let anna_permit = fixture.permit::<act::WriteKeys>(&anna, fixture.cluster_scope()).await;
+    let anna = actor(Role::Operator, vec![rule]);
+    let anna_permit = fixture.permit_as::<act::WriteKeys>(&anna, fixture.cluster_scope()).await;
     let preview = fixture
         .console
         .keys
         .preview_import(&anna_permit, &file.id, &preview_query(ImportMode::Overwrite))
         .await
-        .expect("a preview");
+        .unwrap();
     assert_eq!((preview.adds.0, preview.changes.0, preview.problems.len()), (1, 0, 1));
     assert!(!format!("{preview:?}").contains("secret-name"), "{preview:?}");
-    let problem =
-        fixture.console.auth.permit::<act::ReadValues>(&anna, fixture.key_scope("")).await.err().map(Problem::from);
-    assert!(problem.is_some_and(|problem| problem.kind == ProblemKind::Forbidden), "an export of all takes all");
+    let full_export = fixture.console.auth.permit::<act::ReadValues>(&anna, fixture.key_scope("")).await;
+    assert_eq!(expect_problem(full_export).kind, ProblemKind::Forbidden);
 }
 
 #[tokio::test]
 async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
-    let fixture = BulkFixture::new().await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
     for n in 0..1200 {
         fixture.put(&format!("/one/{n:04}"), "x").await;
     }
@@ -282,11 +270,11 @@ async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
     fixture.put("/one/0000", "changed").await;
     fixture.put("/one/new", "z").await;
     let compare = async |query: &CompareQuery| {
-        let source_permit = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope("/one/")).await;
-        let (_, prefix) = query.other_side(fixture.id());
-        let scope = Scope::Keys(fixture.id().clone(), prefix.0.clone());
-        let other_permit = fixture.permit::<act::ReadValues>(&Actor::cli(), scope).await;
-        fixture.console.keys.compare_keys(&source_permit, &other_permit, query).await.expect("compared")
+        let source_permit = fixture.key_permit::<act::ReadValues>("/one/").await;
+        let (_, prefix) = query.other_side(&fixture.id);
+        let scope = Scope::Keys(fixture.id.clone(), prefix.0.clone());
+        let other_permit = fixture.permit_as::<act::ReadValues>(&Actor::cli(), scope).await;
+        fixture.console.keys.compare_keys(&source_permit, &other_permit, query).await.unwrap()
     };
     let prefix = Key::raw("/one/");
     let past =
@@ -302,14 +290,14 @@ async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
         other_revision: Some(JsonU64(old_revision)),
         ..CompareValueQuery::default()
     };
-    let permit = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope("/one/0000")).await;
-    let diff = fixture.console.keys.compare_values(&permit, &permit, &value).await.expect("a diff");
+    let permit = fixture.key_permit::<act::ReadValues>("/one/0000").await;
+    let diff = fixture.console.keys.compare_values(&permit, &permit, &value).await.unwrap();
     assert_eq!(lines_of(&diff), ["x", "changed"]);
 
     let masked = CompareValueQuery { key: Key::raw("/registry/secrets/x"), ..CompareValueQuery::default() };
-    let permit = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope("/registry/secrets/x")).await;
-    let problem = fixture.console.keys.compare_values(&permit, &permit, &masked).await.err().map(Problem::from);
-    assert_eq!(problem.map(|problem| problem.kind), Some(ProblemKind::Forbidden), "what is masked is not compared");
+    let permit = fixture.key_permit::<act::ReadValues>("/registry/secrets/x").await;
+    let problem = expect_problem(fixture.console.keys.compare_values(&permit, &permit, &masked).await);
+    assert_eq!(problem.kind, ProblemKind::Forbidden, "masked values cannot be compared");
 
     let mut query = CompareQuery { prefix, other_prefix: Some(Key::raw("/two/")), ..CompareQuery::default() };
     let mut kinds = Vec::new();
@@ -324,7 +312,7 @@ async fn two_revisions_and_two_prefixes_are_compared_key_by_key() {
             break;
         }
     }
-    assert!(pages > 1, "a slice at a time");
+    assert!(pages > 1);
     assert_eq!((kinds.len(), kinds[0]), (1201, DifferenceKind::Differs));
     assert!(kinds[1..].iter().all(|kind| *kind == DifferenceKind::OnlyHere));
 }

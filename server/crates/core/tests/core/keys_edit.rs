@@ -1,10 +1,11 @@
 //! Single-key edits: races, leases, renames and their audit records. No test here asserts a duration.
 //! Undo is tested in `keys_undo`.
 
-use crate::edit_fixture::{EditFixture, conflicting_value, problem, put};
+use crate::support::keys::{conflicting_value, export_query, put, value_query};
+use crate::support::{Fixture, assert_field_error, expect_problem};
 use futures::StreamExt;
 use quorate_core::Actor;
-use quorate_core::keys::{ExportQuery, FileFormat, MovePermit};
+use quorate_core::keys::{FileFormat, MovePermit};
 use quorate_core::permit::act;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{
@@ -14,36 +15,48 @@ use quorate_domain::keys::{
 use quorate_domain::{LeaseId, Problem, ProblemKind, Rights, Role, Scope};
 use quorate_testkit::etcd::EtcdCluster;
 
+async fn grant_lease(fixture: &Fixture) -> LeaseId {
+    fixture.console.keys.grant_lease(&fixture.permit().await, &GrantLease { ttl: 600 }).await.unwrap().id
+}
+
+fn put_with_lease(key: &str, value: &str, lease: LeaseId) -> PutKey {
+    PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put(key, 0, value) }
+}
+
+fn move_request(from: &str, mod_revision: u64, to: &str, keep: bool) -> MoveKey {
+    MoveKey { from: Key::raw(from), expected_revision: JsonU64(mod_revision), to: Key::raw(to), keep }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_editor_is_shown_the_winning_value() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let first = fixture.write("/a", "base").await;
     let (edit_a, edit_b) = (put("/a", first, "one"), put("/a", first, "two"));
-    let (edit_a, edit_b) = tokio::join!(fixture.put(&edit_a), fixture.put(&edit_b));
-    let (edit_a, edit_b) = (edit_a.expect("one"), edit_b.expect("two"));
+    let (edit_a, edit_b) = tokio::join!(fixture.put_key(&edit_a), fixture.put_key(&edit_b));
+    let (edit_a, edit_b) = (edit_a.unwrap(), edit_b.unwrap());
     let (winner, loser) = if edit_a.outcome == EditOutcome::Done { (&edit_a, &edit_b) } else { (&edit_b, &edit_a) };
     assert_eq!((winner.outcome, loser.outcome), (EditOutcome::Done, EditOutcome::Conflict));
-    let winning_value = fixture.value("/a").await.expect("a value");
+    let winning_value = fixture.bytes("/a").await.unwrap();
     assert_eq!(conflicting_value(loser), std::str::from_utf8(&winning_value).ok());
     assert!(winner.undo.is_some() && loser.undo.is_none());
     assert_eq!(
-        fixture.console.keys.key_undos(&fixture.cluster_permit().await).await.expect("undos").len(),
+        fixture.console.keys.key_undos(&fixture.permit().await).await.unwrap().len(),
         1,
-        "a lost change keeps nothing"
+        "the losing edit has no undo record"
     );
     // An editor that saw no key does not overwrite a key created since then, and nothing is sent to etcd.
     let audit_count = fixture.audit_log().await.len();
-    let late = fixture.put(&put("/a", 0, "mine")).await.expect("late");
+    let late = fixture.put_key(&put("/a", 0, "mine")).await.unwrap();
     assert_eq!((late.outcome, conflicting_value(&late)), (EditOutcome::Conflict, conflicting_value(loser)));
     assert_eq!(fixture.audit_log().await.len(), audit_count);
     fixture.delete("/a", winner.revision.0).await;
-    let after_delete = fixture.put(&put("/a", winner.revision.0, "mine")).await.expect("gone");
+    let after_delete = fixture.put_key(&put("/a", winner.revision.0, "mine")).await.unwrap();
     assert_eq!((after_delete.outcome, after_delete.current.is_none()), (EditOutcome::Conflict, true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_edit_is_audited_with_its_revision_but_not_its_value() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let first = fixture.write("/a", "hidden words").await;
     let second = fixture.write("/a", "more hidden words").await;
     fixture.delete("/a", second).await;
@@ -64,25 +77,19 @@ async fn key_edit_is_audited_with_its_revision_but_not_its_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_audit_records_use_one_object_format_and_honor_hashing() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let secret = "/registry/secrets/a";
     let viewer = Actor { rights: Rights::from_role(Role::Viewer), ..Actor::cli() };
     // Writes, reveals and exports the key, causes a denial, and returns the new audit records.
     let run_all_actions = async || {
         let before = fixture.audit_log().await.len();
         fixture.write(secret, "hidden").await;
-        let query = ValueQuery { key: Key::raw(secret), revision: None, form: None, all: false, reveal: true };
-        fixture.console.keys.value(&fixture.permit(secret).await, &query).await.expect("revealed");
-        let query = ExportQuery {
-            prefix: Key::raw(secret),
-            format: FileFormat::Ndjson,
-            revision: None,
-            reveal: false,
-            exact: false,
-        };
-        fixture.console.keys.export_keys(&fixture.permit(secret).await, &query).await.expect("exported");
-        let scope = Scope::Keys(fixture.cluster.clone(), secret.into());
-        fixture.console.auth.permit::<act::ReadValues>(&viewer, scope).await.expect_err("not a viewer's");
+        let query = value_query(secret, true);
+        fixture.console.keys.value(&fixture.key_permit(secret).await, &query).await.unwrap();
+        let query = export_query(secret, FileFormat::Ndjson);
+        fixture.console.keys.export_keys(&fixture.key_permit(secret).await, &query).await.unwrap();
+        let scope = Scope::Keys(fixture.id.clone(), secret.into());
+        fixture.console.auth.permit::<act::ReadValues>(&viewer, scope).await.unwrap_err();
         fixture.audit_log().await.split_off(before)
     };
     let objects = |rows: &[String]| -> Vec<(String, String)> {
@@ -96,7 +103,7 @@ async fn key_audit_records_use_one_object_format_and_honor_hashing() {
     assert_eq!(objects(&run_all_actions().await), expected("orders /registry/secrets/a"));
 
     let settings = KeySettings { hash_in_audit: true, ..KeySettings::default() };
-    fixture.console.keys.set_key_settings(&fixture.cluster_permit().await, &settings).await.expect("set");
+    fixture.console.keys.set_key_settings(&fixture.permit().await, &settings).await.unwrap();
     let rows = run_all_actions().await;
     let hash = "77e737874e8bd6177f0d7ca97107d5151729f7ad057e531a77c4956a0c44671c";
     assert_eq!(objects(&rows), expected(&format!("orders sha256:{hash}")));
@@ -105,192 +112,163 @@ async fn key_audit_records_use_one_object_format_and_honor_hashing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusual_keys_and_values_round_trip_and_oversized_ones_are_rejected() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let large = "x".repeat(1_400_000);
     fixture.write("/large", &large).await;
     let revision = fixture.write("/large", "small").await;
     assert!(revision > 0);
-    let undo = fixture.console.keys.key_undos(&fixture.cluster_permit().await).await.expect("undos").remove(0);
-    fixture.undo(&undo.id).await.expect("undone");
-    assert_eq!(fixture.value("/large").await.map(|v| v.len()), Some(large.len()), "all of it came back");
+    let undo = fixture.console.keys.key_undos(&fixture.permit().await).await.unwrap().remove(0);
+    fixture.undo(&undo.id).await.unwrap();
+    assert_eq!(fixture.bytes("/large").await.map(|v| v.len()), Some(large.len()));
     fixture.write("/empty", "").await;
-    assert_eq!(fixture.value("/empty").await, Some(Vec::new()));
-    let too_large = problem(fixture.put(&put("/a", 0, &"x".repeat(1_600_000))).await);
-    assert!(too_large.message_for("value").is_some_and(|m| m.contains("--max-request-bytes")), "{too_large:?}");
+    assert_eq!(fixture.bytes("/empty").await, Some(Vec::new()));
+    let too_large = expect_problem(fixture.put_key(&put("/a", 0, &"x".repeat(1_600_000))).await);
+    assert_field_error(&too_large, "value", "--max-request-bytes");
     let bytes = PutKey { encoding: Encoding::Base64, ..put("/b", 0, "AP8K") };
-    fixture.put(&bytes).await.expect("bytes");
-    assert_eq!(fixture.value("/b").await, Some(vec![0, 0xff, 10]));
+    fixture.put_key(&bytes).await.unwrap();
+    assert_eq!(fixture.bytes("/b").await, Some(vec![0, 0xff, 10]));
     let broken = PutKey { syntax: Syntax::Json, ..put("/c", 0, "{\"a\":") };
-    assert!(problem(fixture.put(&broken).await).message_for("value").is_some());
+    assert!(expect_problem(fixture.put_key(&broken).await).message_for("value").is_some());
     for unusual_key in ["/a\0b", "/a\nb", "<script>", "/gnp\u{202e}", "/🔑", "//", "/a/"] {
         fixture.write(unusual_key, "1").await;
-        assert_eq!(fixture.value(unusual_key).await, Some(b"1".to_vec()), "{unusual_key:?}");
+        assert_eq!(fixture.bytes(unusual_key).await, Some(b"1".to_vec()), "{unusual_key:?}");
     }
-    let long = problem(fixture.put(&put(&"k".repeat(4097), 0, "1")).await);
+    let long = expect_problem(fixture.put_key(&put(&"k".repeat(4097), 0, "1")).await);
     assert!(long.message_for("key").is_some());
     fixture.write(&"k".repeat(4096), "1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gzip_value_saved_unchanged_keeps_every_byte() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     // gzip of `{"mode": "fast"}`.
     let compressed = "H4sIAAAAAAACA6tWys1PSVWyUlBKSywuUaoFAE0kXtkQAAAA";
-    fixture.put(&PutKey { encoding: Encoding::Base64, ..put("/app/mode", 0, compressed) }).await.expect("made");
-    let stored = fixture.get("/app/mode").await.expect("there");
+    fixture.put_key(&PutKey { encoding: Encoding::Base64, ..put("/app/mode", 0, compressed) }).await.unwrap();
+    let stored = fixture.get("/app/mode").await.unwrap();
     let query = |form| ValueQuery { key: Key::raw("/app/mode"), revision: None, form, all: true, reveal: false };
     let read =
-        async |form| fixture.console.keys.value(&fixture.permit("/app/mode").await, &query(form)).await.expect("read");
+        async |form| fixture.console.keys.value(&fixture.key_permit("/app/mode").await, &query(form)).await.unwrap();
     let decoded = read(None).await;
     assert!(decoded.gzip && !decoded.is_text && decoded.text.contains("\"mode\": \"fast\""), "{decoded:?}");
     let edited = read(Some(ValueFormat::Base64)).await;
-    assert_eq!((edited.text.as_str(), edited.truncated), (compressed, false), "what is edited is what is stored");
+    assert_eq!((edited.text.as_str(), edited.truncated), (compressed, false), "the editor gets the stored bytes");
     let mod_revision = edited.meta.mod_revision.0;
     let unchanged = PutKey { encoding: Encoding::Base64, ..put("/app/mode", mod_revision, &edited.text) };
-    assert_eq!(fixture.put(&unchanged).await.expect("saved").outcome, EditOutcome::Done);
-    assert_eq!(fixture.value("/app/mode").await, Some(stored.value));
+    assert_eq!(fixture.put_key(&unchanged).await.unwrap().outcome, EditOutcome::Done);
+    assert_eq!(fixture.bytes("/app/mode").await, Some(stored.value));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_can_be_kept_set_or_detached_and_a_revoked_lease_is_reported() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let grant = |ttl| GrantLease { ttl };
-    let lease = fixture.console.keys.grant_lease(&fixture.cluster_permit().await, &grant(600)).await.expect("lease");
-    let set = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/a", 0, "1") };
-    let first = fixture.put(&set).await.expect("set").revision.0;
-    let second = fixture.put(&put("/a", first, "2")).await.expect("kept").revision.0;
+    let lease = fixture.console.keys.grant_lease(&fixture.permit().await, &grant(600)).await.unwrap();
+    let set = put_with_lease("/a", "1", lease.id);
+    let first = fixture.put_key(&set).await.unwrap().revision.0;
+    let second = fixture.put_key(&put("/a", first, "2")).await.unwrap().revision.0;
     assert_eq!(fixture.get("/a").await.map(|p| p.lease), Some(lease.id.0.cast_signed()));
     let detached = PutKey { lease: Some(LeaseChoice::Drop), ..put("/a", second, "3") };
-    let detached = fixture.put(&detached).await.expect("dropped");
+    let detached = fixture.put_key(&detached).await.unwrap();
     assert_eq!(fixture.get("/a").await.map(|p| p.lease), Some(0));
     // Undo reattaches the key to its lease, as long as the lease exists.
-    fixture.undo(&detached.undo.expect("undo")).await.expect("undone");
-    let restored = fixture.get("/a").await.expect("a key");
+    fixture.undo(&detached.undo.unwrap()).await.unwrap();
+    let restored = fixture.get("/a").await.unwrap();
     assert_eq!((restored.value.as_slice(), restored.lease), (&b"2"[..], lease.id.0.cast_signed()));
     let mod_revision = restored.mod_revision.cast_unsigned();
     let deleted = fixture.delete("/a", mod_revision).await;
-    let restored_revision = fixture.undo(&deleted.undo.expect("undo")).await.expect("undone").revision.0;
-    let detail = fixture.console.keys.lease(&fixture.cluster_permit().await, lease.id).await.expect("lease");
+    let restored_revision = fixture.undo(&deleted.undo.unwrap()).await.unwrap().revision.0;
+    let detail = fixture.console.keys.lease(&fixture.permit().await, lease.id).await.unwrap();
     assert_eq!((detail.keys, detail.key_count, detail.granted), (vec![Key::raw("/a")], Some(1), 600));
-    let listed = fixture.console.keys.leases(&fixture.cluster_permit().await, None, 0).await.expect("leases");
+    let listed = fixture.console.keys.leases(&fixture.permit().await, None, 0).await.unwrap();
     assert_eq!((listed.next, listed.total), (None, JsonU64(1)));
     assert_eq!(listed.leases.iter().map(|l| (l.id, l.key_count)).collect::<Vec<_>>(), [(lease.id, Some(1))]);
-    assert_eq!(
-        fixture.console.keys.keep_lease_alive(&fixture.cluster_permit().await, lease.id).await.expect("alive").id,
-        lease.id
-    );
+    assert_eq!(fixture.console.keys.keep_lease_alive(&fixture.permit().await, lease.id).await.unwrap().id, lease.id);
 
-    fixture.console.keys.revoke_lease(&fixture.cluster_permit().await, lease.id).await.expect("revoked");
-    let late = fixture.put(&put("/a", restored_revision, "4")).await.expect("late");
-    assert_eq!((late.outcome, late.current.is_none()), (EditOutcome::Conflict, true), "the key went with its lease");
-    let with_revoked_lease = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease.id), ..put("/b", 0, "1") };
-    assert!(problem(fixture.put(&with_revoked_lease).await).message_for("lease_id").is_some());
+    fixture.console.keys.revoke_lease(&fixture.permit().await, lease.id).await.unwrap();
+    let late = fixture.put_key(&put("/a", restored_revision, "4")).await.unwrap();
+    assert_eq!(
+        (late.outcome, late.current.is_none()),
+        (EditOutcome::Conflict, true),
+        "the key was deleted with its lease"
+    );
+    let with_revoked_lease = put_with_lease("/b", "1", lease.id);
+    assert!(expect_problem(fixture.put_key(&with_revoked_lease).await).message_for("lease_id").is_some());
     let rows = fixture.audit_log().await;
     assert!(rows.iter().any(|r| r.starts_with("lease.revoke|Ok|") && r.contains("1 key attached")), "{rows:?}");
-    let renewal =
-        fixture.console.keys.keep_lease_alive(&fixture.cluster_permit().await, lease.id).await.map_err(Problem::from);
-    assert_eq!(renewal.expect_err("ended").kind, ProblemKind::NotFound);
+    let renewal = fixture.console.keys.keep_lease_alive(&fixture.permit().await, lease.id).await.map_err(Problem::from);
+    assert_eq!(renewal.unwrap_err().kind, ProblemKind::NotFound);
     for ttl in [0, -5, 9_000_000_001] {
         let result =
-            fixture.console.keys.grant_lease(&fixture.cluster_permit().await, &grant(ttl)).await.map_err(Problem::from);
-        assert!(result.expect_err("no such ttl").message_for("ttl").is_some());
+            fixture.console.keys.grant_lease(&fixture.permit().await, &grant(ttl)).await.map_err(Problem::from);
+        assert!(result.unwrap_err().message_for("ttl").is_some());
     }
-    let unknown_lease =
-        fixture.console.keys.lease(&fixture.cluster_permit().await, LeaseId(5)).await.map_err(Problem::from);
-    assert_eq!(unknown_lease.expect_err("never was").kind, ProblemKind::NotFound);
+    let unknown_lease = fixture.console.keys.lease(&fixture.permit().await, LeaseId(5)).await.map_err(Problem::from);
+    assert_eq!(unknown_lease.unwrap_err().kind, ProblemKind::NotFound);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoking_a_lease_saves_its_keys_and_audits_their_names() {
-    let fixture = EditFixture::new(1).await;
-    let lease = fixture
-        .console
-        .keys
-        .grant_lease(&fixture.cluster_permit().await, &GrantLease { ttl: 600 })
-        .await
-        .expect("lease")
-        .id;
+    let fixture = Fixture::new(1).await;
+    let lease = grant_lease(&fixture).await;
     for (key, value) in [("/session/b", "of b"), ("/session/a", "of a")] {
-        let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put(key, 0, value) };
-        fixture.put(&attached).await.expect("attached");
+        let attached = put_with_lease(key, value, lease);
+        fixture.put_key(&attached).await.unwrap();
     }
-    fixture.console.keys.revoke_lease(&fixture.cluster_permit().await, lease).await.expect("revoked");
-    assert_eq!(fixture.value("/session/a").await, None);
-    let files = fixture.console.keys.key_files(&fixture.cluster_permit().await).await.expect("files");
+    fixture.console.keys.revoke_lease(&fixture.permit().await, lease).await.unwrap();
+    assert_eq!(fixture.bytes("/session/a").await, None);
+    let files = fixture.key_files().await;
     assert_eq!(files.iter().map(|file| file.keys).collect::<Vec<_>>(), [JsonU64(2)]);
     let id = &files[0].id;
     let expected_row =
         format!("lease.revoke|Ok|orders|lease {lease}, 2 keys attached, saved as {id}: /session/a, /session/b");
     let rows = fixture.audit_log().await;
     assert!(rows.contains(&expected_row), "{rows:?}");
-    let file =
-        fixture.console.keys.download_key_file(&fixture.cluster_permit().await, id, false).await.expect("a file");
-    let parts: Vec<Vec<u8>> = file.parts.map(|part| part.expect("whole")).collect().await;
-    let text = String::from_utf8(parts.concat()).expect("text");
+    let file = fixture.console.keys.download_key_file(&fixture.permit().await, id, false).await.unwrap();
+    let parts: Vec<Vec<u8>> = file.parts.map(|part| part.unwrap()).collect().await;
+    let text = String::from_utf8(parts.concat()).unwrap();
     assert!(text.contains("of a") && text.contains("of b"), "{text}");
 
     // A lease without keys needs no file. If there is no space to save the keys, the lease is not revoked.
-    let empty = fixture
-        .console
-        .keys
-        .grant_lease(&fixture.cluster_permit().await, &GrantLease { ttl: 600 })
-        .await
-        .expect("lease")
-        .id;
-    fixture.console.keys.revoke_lease(&fixture.cluster_permit().await, empty).await.expect("revoked");
-    assert_eq!(fixture.console.keys.key_files(&fixture.cluster_permit().await).await.expect("files").len(), 1);
-    let full = EditFixture::with_cluster(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
-    let lease =
-        full.console.keys.grant_lease(&full.cluster_permit().await, &GrantLease { ttl: 600 }).await.expect("lease").id;
-    let attached = PutKey { lease: Some(LeaseChoice::Set), lease_id: Some(lease), ..put("/session/a", 0, "of a") };
-    full.put(&attached).await.expect("attached");
-    let error = full.console.keys.revoke_lease(&full.cluster_permit().await, lease).await.expect_err("no room");
+    let empty = grant_lease(&fixture).await;
+    fixture.console.keys.revoke_lease(&fixture.permit().await, empty).await.unwrap();
+    assert_eq!(fixture.key_files().await.len(), 1);
+    let full = Fixture::with_config(EtcdCluster::start(1).await, |config| config.key_files_bytes = 10).await;
+    let lease = grant_lease(&full).await;
+    let attached = put_with_lease("/session/a", "of a", lease);
+    full.put_key(&attached).await.unwrap();
+    let error = full.console.keys.revoke_lease(&full.permit().await, lease).await.unwrap_err();
     assert_eq!(Problem::from(error).kind, ProblemKind::Conflict);
-    assert!(full.value("/session/a").await.is_some());
+    assert!(full.bytes("/session/a").await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_rename_and_copy_are_atomic_and_never_overwrite() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let first = fixture.write("/a", "1").await;
     fixture.write("/taken", "2").await;
-    let mv = |to: &str, mod_revision, keep| MoveKey {
-        from: Key::raw("/a"),
-        expected_revision: JsonU64(mod_revision),
-        to: Key::raw(to),
-        keep,
+    let move_to = async |from: &MovePermit, to: &str, keep| {
+        fixture.console.keys.move_key(from, &fixture.key_permit(to).await, &move_request("/a", first, to, keep)).await
     };
-    let rename = MovePermit::Rename(fixture.permit("/a").await);
-    let onto_existing =
-        fixture.console.keys.move_key(&rename, &fixture.permit("/taken").await, &mv("/taken", first, false)).await;
-    assert!(problem(onto_existing).message_for("to").is_some());
-    let copy = MovePermit::Copy(fixture.permit("/a").await);
-    let copied = fixture
-        .console
-        .keys
-        .move_key(&copy, &fixture.permit("/b").await, &mv("/b", first, true))
-        .await
-        .expect("copied");
+    let rename = MovePermit::Rename(fixture.key_permit("/a").await);
+    let onto_existing = move_to(&rename, "/taken", false).await;
+    assert!(expect_problem(onto_existing).message_for("to").is_some());
+    let copy = MovePermit::Copy(fixture.key_permit("/a").await);
+    let copied = move_to(&copy, "/b", true).await.unwrap();
     assert!(copied.outcome == EditOutcome::Done && copied.undo.is_none());
-    let renamed = fixture
-        .console
-        .keys
-        .move_key(&rename, &fixture.permit("/c").await, &mv("/c", first, false))
-        .await
-        .expect("renamed");
-    assert_eq!((fixture.value("/a").await, fixture.value("/c").await), (None, Some(b"1".to_vec())));
+    let renamed = move_to(&rename, "/c", false).await.unwrap();
+    assert_eq!((fixture.bytes("/a").await, fixture.bytes("/c").await), (None, Some(b"1".to_vec())));
     assert!(renamed.note.contains("does not delete the new key"), "{}", renamed.note);
-    fixture.undo(&renamed.undo.expect("undo")).await.expect("undone");
-    assert_eq!((fixture.value("/a").await, fixture.value("/c").await), (Some(b"1".to_vec()), Some(b"1".to_vec())));
-    let wrong_permit = fixture.console.keys.move_key(&copy, &fixture.permit("/d").await, &mv("/d", first, false)).await;
-    assert_eq!(problem(wrong_permit).kind, ProblemKind::Internal, "a permit to copy renames nothing");
+    fixture.undo(&renamed.undo.unwrap()).await.unwrap();
+    assert_eq!((fixture.bytes("/a").await, fixture.bytes("/c").await), (Some(b"1".to_vec()), Some(b"1".to_vec())));
+    let wrong_permit = move_to(&copy, "/d", false).await;
+    assert_eq!(expect_problem(wrong_permit).kind, ProblemKind::Internal, "a copy permit does not allow a rename");
     let expected_row = format!("key.move|Ok|orders /a|revision {}; renamed to /c", renamed.revision.0);
     assert!(fixture.audit_log().await.contains(&expected_row));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moving_a_key_requires_read_access_and_cannot_unmask_it() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     let unreadable_revision = fixture.write("/blind/a", "hidden").await;
     let secret_revision = fixture.write("/registry/secrets/a", "hidden").await;
     let rule =
@@ -298,39 +276,32 @@ async fn moving_a_key_requires_read_access_and_cannot_unmask_it() {
     let rules = vec![rule("/blind/", false), rule("/open/", true)];
     let rights = Rights { key_rules: rules, ..Rights::from_role(Role::Operator) };
     let anna = Actor { rights, ..Actor::cli() };
-    let scope = |key: &str| Scope::Keys(fixture.cluster.clone(), key.as_bytes().to_vec());
-    let from =
-        MovePermit::Rename(fixture.console.auth.permit(&anna, scope("/blind/a")).await.expect("she may delete it"));
-    let to = fixture.console.auth.permit(&anna, scope("/open/a")).await.expect("she may write it");
-    let mv = |from: &str, mod_revision, to: &str, keep| MoveKey {
-        from: Key::raw(from),
-        expected_revision: JsonU64(mod_revision),
-        to: Key::raw(to),
-        keep,
-    };
-    let denied =
-        fixture.console.keys.move_key(&from, &to, &mv("/blind/a", unreadable_revision, "/open/a", false)).await;
-    assert_eq!(problem(denied).kind, ProblemKind::Forbidden);
-    assert_eq!(fixture.value("/open/a").await, None);
+    let scope = |key: &str| Scope::Keys(fixture.id.clone(), key.as_bytes().to_vec());
+    let from = MovePermit::Rename(fixture.permit_as(&anna, scope("/blind/a")).await);
+    let to = fixture.permit_as(&anna, scope("/open/a")).await;
+    let denied = fixture
+        .console
+        .keys
+        .move_key(&from, &to, &move_request("/blind/a", unreadable_revision, "/open/a", false))
+        .await;
+    assert_eq!(expect_problem(denied).kind, ProblemKind::Forbidden);
+    assert_eq!(fixture.bytes("/open/a").await, None);
     assert!(fixture.audit_log().await.iter().any(|row| row.starts_with("key.move|Denied|")));
 
     let masked = "/registry/secrets/a";
     for keep in [true, false] {
         let from = match keep {
-            true => MovePermit::Copy(fixture.permit(masked).await),
-            false => MovePermit::Rename(fixture.permit(masked).await),
+            true => MovePermit::Copy(fixture.key_permit(masked).await),
+            false => MovePermit::Rename(fixture.key_permit(masked).await),
         };
-        let to = fixture.permit("/open/b").await;
-        let unmasking = fixture.console.keys.move_key(&from, &to, &mv(masked, secret_revision, "/open/b", keep)).await;
-        assert!(problem(unmasking).message_for("to").is_some_and(|message| message.contains("masked")));
+        let to = fixture.key_permit("/open/b").await;
+        let unmasking =
+            fixture.console.keys.move_key(&from, &to, &move_request(masked, secret_revision, "/open/b", keep)).await;
+        assert!(expect_problem(unmasking).message_for("to").is_some_and(|message| message.contains("masked")));
     }
-    let (from, other) = (MovePermit::Rename(fixture.permit(masked).await), "/registry/secrets/b");
-    let to = fixture.permit(other).await;
-    let moved = fixture
-        .console
-        .keys
-        .move_key(&from, &to, &mv(masked, secret_revision, other, false))
-        .await
-        .expect("still masked");
+    let (from, other) = (MovePermit::Rename(fixture.key_permit(masked).await), "/registry/secrets/b");
+    let to = fixture.key_permit(other).await;
+    let moved =
+        fixture.console.keys.move_key(&from, &to, &move_request(masked, secret_revision, other, false)).await.unwrap();
     assert_eq!(moved.outcome, EditOutcome::Done);
 }

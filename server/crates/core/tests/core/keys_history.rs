@@ -1,12 +1,14 @@
 //! Key history and live key updates. No test here asserts a duration.
 
-use crate::edit_fixture::{EditFixture, history_query, problem, put};
-use quorate_core::Actor;
+use crate::support::keys::{history_query, put};
+use crate::support::{Fixture, expect_problem};
 use quorate_core::live::LiveSubscription;
 use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{DiffQuery, EditOutcome, HistoryPage, HistoryQuery, Key, KeyWatchEvents, RestoreKey};
-use quorate_domain::{Problem, ProblemKind, Scope};
+use quorate_domain::keys::{
+    DiffQuery, EditOutcome, HistoryPage, HistoryQuery, Key, KeyWatchEvents, PutKey, RestoreKey,
+};
+use quorate_domain::{Problem, ProblemKind};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT};
 use quorate_testkit::until::until_some;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_history_spans_deletions_back_to_the_compaction() {
-    let fixture = EditFixture::new(1).await;
+    let fixture = Fixture::new(1).await;
     fixture.write("/other", "1").await;
     let mut revisions = vec![fixture.write("/a", "1").await];
     revisions.push(fixture.write("/a", "2").await);
@@ -50,11 +52,11 @@ async fn key_history_spans_deletions_back_to_the_compaction() {
     let page = fixture.history("/a", None, 3).await;
     assert_eq!(page.changes.iter().map(|c| c.revision.0).collect::<Vec<_>>(), [deleted_at, revisions[4], revisions[3]]);
     let restore = RestoreKey { key: Key::raw("/a"), revision: JsonU64(revisions[1]), expected_revision: JsonU64(0) };
-    let restored = fixture.console.keys.restore_key(&fixture.permit("/a").await, &restore).await.expect("restored");
-    assert_eq!((restored.outcome, fixture.value("/a").await), (EditOutcome::Done, Some(b"2".to_vec())));
+    let restored = fixture.console.keys.restore_key(&fixture.key_permit("/a").await, &restore).await.unwrap();
+    assert_eq!((restored.outcome, fixture.bytes("/a").await), (EditOutcome::Done, Some(b"2".to_vec())));
     let absent = RestoreKey { revision: JsonU64(deleted_at), expected_revision: restored.revision, ..restore.clone() };
-    let absent = fixture.console.keys.restore_key(&fixture.permit("/a").await, &absent).await;
-    assert!(problem(absent).message_for("revision").is_some());
+    let absent = fixture.console.keys.restore_key(&fixture.key_permit("/a").await, &absent).await;
+    assert!(expect_problem(absent).message_for("revision").is_some());
 
     fixture.compact(revisions[4]).await;
     let after_compaction = fixture.history("/a", None, 200).await;
@@ -67,7 +69,7 @@ async fn key_history_spans_deletions_back_to_the_compaction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn history_timeout_is_reported_and_a_longer_wait_returns_the_rest() {
     let fixture =
-        EditFixture::with_cluster(EtcdCluster::start(1).await, |config| config.key_history_wait = Duration::ZERO).await;
+        Fixture::with_config(EtcdCluster::start(1).await, |config| config.key_history_wait = Duration::ZERO).await;
     let first = fixture.write("/a", "1").await;
     let deleted_at = fixture.delete("/a", first).await.revision.0;
     let recreated_at = fixture.write("/a", "2").await;
@@ -88,7 +90,7 @@ async fn history_timeout_is_reported_and_a_longer_wait_returns_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn history_is_complete_when_etcd_reports_progress_too_early() {
-    let fixture = EditFixture::with_cluster(EtcdCluster::start_version("3.4.23", 1).await, |_| {}).await;
+    let fixture = Fixture::with_config(EtcdCluster::start_version("3.4.23", 1).await, |_| {}).await;
     let first = fixture.write("/a", "1").await;
     let deleted_at = fixture.delete("/a", first).await.revision.0;
     let page = fixture.history_of("/a", HistoryQuery { long_timeout: true, ..history_query("/a") }).await;
@@ -98,21 +100,21 @@ async fn history_is_complete_when_etcd_reports_progress_too_early() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn masked_key_history_hides_values_until_an_audited_reveal() {
-    let (fixture, key) = (EditFixture::new(1).await, "/registry/secrets/a");
+    let (fixture, key) = (Fixture::new(1).await, "/registry/secrets/a");
     let first = fixture.write(key, "hidden").await;
     fixture.write(key, "words").await;
     let page = fixture.history(key, None, 10).await;
     assert_eq!(page.changes.len(), 2);
     assert!(page.changes.iter().all(|c| c.text.is_empty() && c.before.as_deref().is_none_or(str::is_empty)));
-    let permit = fixture.permit(key).await;
+    let permit = fixture.key_permit(key).await;
     let diff = |reveal| DiffQuery { key: Key::raw(key), from: JsonU64(first), to: None, reveal };
-    let error = fixture.console.keys.value_diff(&permit, &diff(false)).await.expect_err("masked");
+    let error = fixture.console.keys.value_diff(&permit, &diff(false)).await.unwrap_err();
     assert_eq!(Problem::from(error).kind, ProblemKind::Forbidden);
     let reveal_count =
         async || fixture.audit_log().await.iter().filter(|row| row.starts_with("key.reveal|Ok|")).count();
     assert_eq!(reveal_count().await, 0);
 
-    let difference = fixture.console.keys.value_diff(&permit, &diff(true)).await.expect("revealed");
+    let difference = fixture.console.keys.value_diff(&permit, &diff(true)).await.unwrap();
     assert_eq!(difference.lines.iter().filter(|line| ["hidden", "words"].contains(&line.text.as_str())).count(), 2);
     assert_eq!(reveal_count().await, 1);
     let page = fixture.history_of(key, HistoryQuery { reveal: true, ..history_query(key) }).await;
@@ -120,29 +122,48 @@ async fn masked_key_history_hides_values_until_an_audited_reveal() {
     assert_eq!(reveal_count().await, 2);
 }
 
-async fn subscribe(fixture: &EditFixture) -> LiveSubscription {
-    let clusters = fixture.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
-    fixture.console.clusters.subscribe(&clusters, CancellationToken::new()).expect("a tab")
+async fn subscribe(fixture: &Fixture) -> LiveSubscription {
+    let clusters = fixture.global_permit().await;
+    fixture.console.clusters.subscribe(&clusters, CancellationToken::new()).unwrap()
+}
+
+/// Skips key updates until one satisfies `wanted`.
+async fn next_update_where(subscription: &mut LiveSubscription, wanted: fn(&KeyWatchEvents) -> bool) -> KeyWatchEvents {
+    loop {
+        let update = next_key_update(subscription).await;
+        if wanted(&update) {
+            return update;
+        }
+    }
+}
+
+/// Retries a write until the restarted member accepts it, and returns the new revision.
+async fn write_with_retries(fixture: &Fixture, change: &PutKey) -> u64 {
+    until_some(SETTLE_TIMEOUT, "a write succeeds", async || {
+        let response = fixture.put_key(change).await.ok()?;
+        Some(response.revision.0).filter(|_| response.outcome == EditOutcome::Done)
+    })
+    .await
 }
 
 /// Returns the next key update of the subscription.
 async fn next_key_update(subscription: &mut LiveSubscription) -> KeyWatchEvents {
     let update = async {
         loop {
-            match subscription.next().await.expect("the stream goes on") {
+            match subscription.next().await.unwrap() {
                 LiveMessage::Keys { news: update, .. } => return update,
                 _ => continue,
             }
         }
     };
-    timeout(SETTLE_TIMEOUT, update).await.expect("news")
+    timeout(SETTLE_TIMEOUT, update).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriber_receives_changes_under_its_prefix_across_an_outage() {
-    let mut fixture = EditFixture::new(1).await;
+    let mut fixture = Fixture::new(1).await;
     let mut subscription = subscribe(&fixture).await;
-    fixture.console.keys.follow_keys(&fixture.permit("/a/").await, &mut subscription).await.expect("follows");
+    fixture.console.keys.follow_keys(&fixture.key_permit("/a/").await, &mut subscription).await.unwrap();
     let initial = next_key_update(&mut subscription).await;
     assert_eq!((initial.prefix, initial.changes.len(), initial.problem.as_str()), (Key::raw("/a/"), 0, ""));
     fixture.write("/b/", "not for it").await;
@@ -158,24 +179,17 @@ async fn subscriber_receives_changes_under_its_prefix_across_an_outage() {
     let outage = next_key_update(&mut subscription).await;
     assert!(!outage.problem.is_empty());
     fixture.etcd.member_mut(0).run();
-    until_some(SETTLE_TIMEOUT, "etcd is back", async || fixture.etcd.status(0).await.ok()).await;
-    let third = until_some(SETTLE_TIMEOUT, "a write", async || {
-        let response = fixture.put(&put("/a/x", second, "3")).await.ok()?;
-        Some(response.revision.0).filter(|_| response.outcome == EditOutcome::Done)
-    })
-    .await;
-    let mut resumed = next_key_update(&mut subscription).await;
-    while resumed.changes.is_empty() {
-        resumed = next_key_update(&mut subscription).await;
-    }
+    until_some(SETTLE_TIMEOUT, "etcd has restarted", async || fixture.etcd.status(0).await.ok()).await;
+    let third = write_with_retries(&fixture, &put("/a/x", second, "3")).await;
+    let resumed = next_update_where(&mut subscription, |update| !update.changes.is_empty()).await;
     assert_eq!((resumed.changes[0].revision.0, resumed.problem.as_str(), resumed.missed.as_str()), (third, "", ""));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriber_is_told_which_changes_were_lost_to_compaction() {
-    let mut fixture = EditFixture::new(1).await;
+    let mut fixture = Fixture::new(1).await;
     let mut subscription = subscribe(&fixture).await;
-    fixture.console.keys.follow_keys(&fixture.permit("").await, &mut subscription).await.expect("follows");
+    fixture.console.keys.follow_keys(&fixture.key_permit("").await, &mut subscription).await.unwrap();
     next_key_update(&mut subscription).await;
     let delivered_revision = fixture.write("/a", "1").await;
     assert_eq!(next_key_update(&mut subscription).await.changes[0].revision.0, delivered_revision);
@@ -189,31 +203,21 @@ async fn subscriber_is_told_which_changes_were_lost_to_compaction() {
     let client = fixture.etcd.client(0);
     for value in ["2", "3", "4"] {
         let put = async || client.canary_put(b"/a", value.as_bytes(), CALL_TIMEOUT).await.ok();
-        until_some(SETTLE_TIMEOUT, "it takes a write", put).await;
+        until_some(SETTLE_TIMEOUT, "etcd accepts a write", put).await;
     }
-    let last = fixture.get("/a").await.expect("a key").mod_revision.cast_unsigned();
+    let last = fixture.get("/a").await.unwrap().mod_revision.cast_unsigned();
     fixture.compact(last).await;
     fixture.etcd.member_mut(0).kill();
     fixture.etcd.member_mut(0).listen_at(&original_url);
     fixture.etcd.member_mut(0).run();
 
-    let mut missed = next_key_update(&mut subscription).await;
-    while missed.missed.is_empty() {
-        missed = next_key_update(&mut subscription).await;
-    }
+    let missed = next_update_where(&mut subscription, |update| !update.missed.is_empty()).await;
     let expected_message = format!(
         "etcd was compacted: changes after revision {delivered_revision} up to {last} are no longer available."
     );
     assert_eq!((missed.missed, missed.changes.len()), (expected_message, 0));
     // Later changes are delivered without a gap.
-    let next_revision = until_some(SETTLE_TIMEOUT, "a write", async || {
-        let response = fixture.put(&put("/a", last, "5")).await.ok()?;
-        Some(response.revision.0).filter(|_| response.outcome == EditOutcome::Done)
-    })
-    .await;
-    let mut update = next_key_update(&mut subscription).await;
-    while update.changes.is_empty() {
-        update = next_key_update(&mut subscription).await;
-    }
+    let next_revision = write_with_retries(&fixture, &put("/a", last, "5")).await;
+    let update = next_update_where(&mut subscription, |update| !update.changes.is_empty()).await;
     assert_eq!((update.changes[0].revision.0, update.problem.as_str()), (next_revision, ""));
 }

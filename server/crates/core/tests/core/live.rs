@@ -1,7 +1,7 @@
 //! Live status against real etcd processes. No test here asserts a duration, only that views and events eventually
 //! become correct and that intermediate views are complete.
 
-use crate::orders;
+use crate::support::cluster_record;
 use async_trait::async_trait;
 use quorate_core::clock::SystemClock;
 use quorate_core::live::{
@@ -39,7 +39,7 @@ impl EventSink for MemorySink {
         if self.pending_failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok() {
             return Err("busy".into());
         }
-        let mut stored = self.events.lock().expect("lock");
+        let mut stored = self.events.lock().unwrap();
         let first = stored.len();
         for (seq, event) in (1..).skip(first).zip(events) {
             stored.push(ClusterEvent { seq, cluster: cluster.clone(), at, kind: event.kind, text: event.text.clone() });
@@ -58,19 +58,21 @@ struct LiveFixture {
 
 impl LiveFixture {
     async fn new(size: usize) -> Self {
-        let etcd = EtcdCluster::start(size).await;
-        let sink = Arc::new(MemorySink::default());
-        let live = Live::new("1.2.3", Arc::new(SystemClock), Arc::new(DirectEndpoints), sink.clone());
-        let record = record(&etcd);
-        let id = record.id.clone();
-        live.add(record);
-        let fixture = Self { etcd, live, sink, id };
-        fixture.wait_for_view("everybody is seen", |v| v.cluster_id_hex.is_some() && is_healthy(v, size)).await;
+        let fixture = Self::with_endpoints(EtcdCluster::start(size).await, Arc::new(DirectEndpoints));
+        fixture.wait_for_view("all members are healthy", |v| v.cluster_id_hex.is_some() && is_healthy(v, size)).await;
         fixture
     }
 
+    /// Starts polling `etcd` without waiting for the first view.
+    fn with_endpoints(etcd: EtcdCluster, endpoints: Arc<dyn EndpointResolver>) -> Self {
+        let (sink, record) = (Arc::new(MemorySink::default()), record(&etcd));
+        let (live, id) = (new_live(endpoints, sink.clone()), record.id.clone());
+        live.add(record);
+        Self { etcd, live, sink, id }
+    }
+
     fn current_view(&self) -> Arc<ClusterView> {
-        self.live.view(&self.id).expect("a view")
+        self.live.view(&self.id).unwrap()
     }
 
     async fn wait_for_view(&self, description: &str, predicate: impl Fn(&ClusterView) -> bool) -> Arc<ClusterView> {
@@ -78,7 +80,7 @@ impl LiveFixture {
     }
 
     fn events(&self, kind: Kind) -> Vec<ClusterEvent> {
-        self.sink.events.lock().expect("lock").iter().filter(|e| e.kind == kind).cloned().collect()
+        self.sink.events.lock().unwrap().iter().filter(|e| e.kind == kind).cloned().collect()
     }
 
     async fn wait_for_event(&self, kind: Kind) -> ClusterEvent {
@@ -92,13 +94,17 @@ impl LiveFixture {
 
 /// Returns the cluster record as an installation stores it, with a host for each member.
 fn record(etcd: &EtcdCluster) -> ClusterRecord {
-    let mut record = ClusterRecord { adopted: false, ..orders::record(etcd) };
+    let mut record = ClusterRecord { adopted: false, ..cluster_record(etcd) };
     record.members.iter_mut().enumerate().for_each(|(i, member)| member.host = Some(host(i)));
     record
 }
 
+fn new_live(endpoints: Arc<dyn EndpointResolver>, sink: Arc<MemorySink>) -> Live {
+    Live::new("1.2.3", Arc::new(SystemClock), endpoints, sink)
+}
+
 fn host(i: usize) -> HostId {
-    HostId::from_random([u8::try_from(i).expect("small"); 10])
+    HostId::from_random([u8::try_from(i).unwrap(); 10])
 }
 
 fn is_healthy(view: &ClusterView, voters: usize) -> bool {
@@ -106,7 +112,7 @@ fn is_healthy(view: &ClusterView, voters: usize) -> bool {
 }
 
 fn find_member<'a>(view: &'a ClusterView, name: &str) -> &'a MemberView {
-    view.members.iter().find(|m| m.name == name).expect("a member of that name")
+    view.members.iter().find(|m| m.name == name).unwrap()
 }
 
 fn is_reachable(view: &ClusterView, name: &str) -> bool {
@@ -115,7 +121,7 @@ fn is_reachable(view: &ClusterView, name: &str) -> bool {
 
 async fn next_view(subscription: &mut LiveSubscription) -> ClusterView {
     loop {
-        match subscription.next().await.expect("the stream goes on") {
+        match subscription.next().await.unwrap() {
             LiveMessage::Cluster { view } => return *view,
             _ => continue,
         }
@@ -132,10 +138,10 @@ async fn healthy_cluster_has_a_complete_view_and_no_events() {
         assert_eq!((member.id, member.host.clone()), (fixture.etcd.id(i).await, Some(host(i))));
         assert!(member.status.as_ref().is_some_and(|s| s.version == VERSION && s.revision.0 > 0));
     }
-    assert_eq!(view.leader, fixture.etcd.status(0).await.expect("status").status.leader);
+    assert_eq!(view.leader, fixture.etcd.status(0).await.unwrap().status.leader);
     // A single late response shortens the poll interval of its view, so wait for the idle interval.
-    fixture.wait_for_view("nobody looks", |v| v.tick_millis == 5000).await;
-    assert_eq!(*fixture.sink.events.lock().expect("lock"), []);
+    fixture.wait_for_view("polling uses the idle interval", |v| v.tick_millis == 5000).await;
+    assert_eq!(*fixture.sink.events.lock().unwrap(), []);
     fixture.live.close().await;
 }
 
@@ -149,7 +155,7 @@ async fn killed_leader_is_replaced_in_the_view_and_reported_once() {
     fixture.etcd.member_mut(old_leader).kill();
     fixture.live.refresh(&fixture.id);
 
-    let view = fixture.wait_for_view("another leads", |v| v.leader.is_some_and(|id| id != old_id)).await;
+    let view = fixture.wait_for_view("a new leader is elected", |v| v.leader.is_some_and(|id| id != old_id)).await;
     assert!(view.seq > first.seq && view.taken_at >= first.taken_at);
     assert_eq!(view.health().text, "At risk: 2 of 3 voters, one more failure stops writes");
     let lost = find_member(&view, &name);
@@ -158,13 +164,13 @@ async fn killed_leader_is_replaced_in_the_view_and_reported_once() {
         "{:?}",
         lost.reachability
     );
-    assert!(lost.status.is_some() && lost.last_seen.is_some(), "what it said last is kept");
+    assert!(lost.status.is_some() && lost.last_seen.is_some(), "the last status is kept");
     assert_eq!(view.tick_millis, 250);
 
     fixture.etcd.member_mut(old_leader).run();
-    fixture.wait_for_view("it is back", |v| is_healthy(v, 3)).await;
+    fixture.wait_for_view("the old leader has rejoined", |v| is_healthy(v, 3)).await;
     fixture.wait_for_event(Kind::MemberBack).await;
-    let new_leader = view.leader_member().expect("a leader").name.clone();
+    let new_leader = view.leader_member().unwrap().name.clone();
     let changed = fixture.events(Kind::LeaderChanged);
     assert_eq!(changed.len(), 1, "{changed:?}");
     assert!(changed[0].text.starts_with(&format!("{new_leader} was elected leader")), "{changed:?}");
@@ -181,7 +187,7 @@ async fn isolated_leader_is_reachable_but_not_shown_as_leader() {
     fixture.live.refresh(&fixture.id);
     let subscription = fixture.live.subscribe(CancellationToken::new());
     let view = fixture
-        .wait_for_view("the others chose another, and the old leader knows that it leads nobody", |v| {
+        .wait_for_view("a new leader is elected and the isolated member has no leader", |v| {
             v.leader.is_some_and(|id| id != old_id)
                 && is_reachable(v, &name)
                 && find_member(v, &name).status.as_ref().is_some_and(|s| s.leader.is_none())
@@ -189,7 +195,7 @@ async fn isolated_leader_is_reachable_but_not_shown_as_leader() {
         .await;
     assert_eq!((view.tolerance.healthy, view.tolerance.has_quorum()), (2, true));
     fixture.etcd.heal(old_leader);
-    fixture.wait_for_view("all follow one leader again", |v| v.tolerance.healthy == 3).await;
+    fixture.wait_for_view("all members are healthy", |v| v.tolerance.healthy == 3).await;
     drop(subscription);
 }
 
@@ -216,13 +222,13 @@ async fn frozen_member_does_not_delay_the_other_members() {
     };
     assert_eq!(reason, "timed out after 1 s");
     assert!(*since <= view.taken_at);
-    let later = fixture.wait_for_view("views go on", |v| v.seq.0 > last_seq + 3).await;
+    let later = fixture.wait_for_view("polling continues", |v| v.seq.0 > last_seq + 3).await;
     assert!(
         matches!(&find_member(&later, &name).reachability, Reachability::Unreachable { since: s, .. } if s == since),
-        "silent since the first missed tick"
+        "the start of the outage does not change"
     );
     fixture.etcd.member(frozen).resume();
-    fixture.wait_for_view("it answers again", |v| is_healthy(v, 3)).await;
+    fixture.wait_for_view("the member responds again", |v| is_healthy(v, 3)).await;
     fixture.wait_for_event(Kind::MemberBack).await;
 }
 
@@ -234,7 +240,7 @@ async fn quorum_loss_and_recovery_are_reported() {
     fixture.live.refresh(&fixture.id);
     let view = fixture.wait_for_view("no quorum", |v| v.health().level == HealthLevel::NoQuorum).await;
     assert!(view.no_quorum_since.is_some());
-    fixture.wait_for_view("the one left follows nobody", |v| v.leader.is_none() && is_reachable(v, "m2")).await;
+    fixture.wait_for_view("the remaining member has no leader", |v| v.leader.is_none() && is_reachable(v, "m2")).await;
     fixture.wait_for_event(Kind::QuorumLost).await;
     fixture.wait_for_event(Kind::LeaderLost).await;
     fixture.etcd.member_mut(0).run();
@@ -255,9 +261,9 @@ async fn view_follows_membership_changes() {
     assert_eq!(fixture.events(Kind::MemberAdded).len(), 1);
 
     let remove = async |etcd: quorate_etcd::etcd_client::Client| Ok(etcd.cluster_client().member_remove(id.0).await?);
-    fixture.etcd.client(0).call(CALL_TIMEOUT, remove).await.expect("remove");
+    fixture.etcd.client(0).call(CALL_TIMEOUT, remove).await.unwrap();
     fixture.live.refresh(&fixture.id);
-    fixture.wait_for_view("it is gone", |v| v.members.len() == 3).await;
+    fixture.wait_for_view("the learner is removed", |v| v.members.len() == 3).await;
     let removed = fixture.wait_for_event(Kind::MemberRemoved).await;
     assert_eq!(removed.text, format!("{name} was removed"));
 }
@@ -266,22 +272,22 @@ async fn view_follows_membership_changes() {
 async fn wrong_cluster_record_is_corrected_from_the_members() {
     let etcd = EtcdCluster::start(3).await;
     let sink = Arc::new(MemorySink::default());
-    let live = Live::new("1.2.3", Arc::new(SystemClock), Arc::new(DirectEndpoints), sink.clone());
+    let live = new_live(Arc::new(DirectEndpoints), sink.clone());
     // As in an adopted cluster, the token is unknown, so the member IDs cannot be derived.
     let mut wrong = record(&etcd);
     wrong.token = "another".into();
     let id = wrong.id.clone();
     live.add(wrong);
-    let first = live.view(&id).expect("a view at once");
+    let first = live.view(&id).unwrap();
     assert_eq!((first.members.len(), first.health().text.as_str()), (3, "Not polled yet"));
-    until(SETTLE_TIMEOUT, "the members tell who they are", async || live.view(&id).is_some_and(|v| is_healthy(&v, 3)))
+    until(SETTLE_TIMEOUT, "the member IDs are corrected", async || live.view(&id).is_some_and(|v| is_healthy(&v, 3)))
         .await;
     let mut expected: Vec<MemberId> = Vec::new();
     for i in 0..3 {
         expected.push(etcd.id(i).await);
     }
-    assert_eq!(live.view(&id).expect("view").members.iter().map(|m| m.id).collect::<Vec<_>>(), expected);
-    assert_eq!(*sink.events.lock().expect("lock"), [], "correcting a record is no event");
+    assert_eq!(live.view(&id).unwrap().members.iter().map(|m| m.id).collect::<Vec<_>>(), expected);
+    assert_eq!(*sink.events.lock().unwrap(), [], "correcting a record is no event");
 }
 
 #[tokio::test]
@@ -291,7 +297,7 @@ async fn subscription_gets_the_full_state_first_and_again_after_lagging() {
     let mut subscription = fixture.live.subscribe(shutdown.clone());
     assert!(matches!(subscription.next().await, Some(LiveMessage::Hello { version }) if version == "1.2.3"));
     let first = next_view(&mut subscription).await;
-    fixture.wait_for_view("somebody looks", |v| v.tick_millis == 1000).await;
+    fixture.wait_for_view("polling uses the subscriber interval", |v| v.tick_millis == 1000).await;
     for _ in 0..1000 {
         fixture.live.publish(LiveMessage::HostChanged { host: host(9) });
     }
@@ -324,7 +330,7 @@ async fn restarting_the_poller_keeps_the_last_view_and_sequence_number() {
     fixture.live.add(record(&fixture.etcd));
     assert!(fixture.current_view().seq > before.seq);
     assert!(fixture.current_view().members[0].status.is_some());
-    fixture.wait_for_view("it goes on", |v| v.seq.0 > before.seq.0 + 1 && is_healthy(v, 1)).await;
+    fixture.wait_for_view("polling continues", |v| v.seq.0 > before.seq.0 + 1 && is_healthy(v, 1)).await;
 }
 
 /// Endpoints that block until the test releases them, like a tunnel to a slow host.
@@ -346,20 +352,13 @@ impl EndpointResolver for SlowEndpoints {
 async fn slow_connection_is_awaited_and_not_restarted() {
     let etcd = EtcdCluster::start(1).await;
     let endpoints = Arc::new(SlowEndpoints { gate: tokio::sync::Semaphore::new(0), calls: AtomicU32::new(0) });
-    let live = Live::new("1.2.3", Arc::new(SystemClock), endpoints.clone(), Arc::new(MemorySink::default()));
-    let record = record(&etcd);
-    let id = record.id.clone();
-    live.add(record);
-    until(SETTLE_TIMEOUT, "the reason is told", async || {
-        let view = live.view(&id).expect("a view");
-        matches!(&view.members[0].reachability,
-            Reachability::Unreachable { reason, .. } if reason == "still connecting")
-    })
-    .await;
+    let fixture = LiveFixture::with_endpoints(etcd, endpoints.clone());
+    let is_connecting = |view: &ClusterView| matches!(&view.members[0].reachability, Reachability::Unreachable { reason, .. } if reason == "still connecting");
+    fixture.wait_for_view("the member is shown as connecting", is_connecting).await;
     assert_eq!(endpoints.calls.load(Ordering::SeqCst), 1);
     endpoints.gate.add_permits(1);
-    until(SETTLE_TIMEOUT, "it answers", async || live.view(&id).is_some_and(|v| is_healthy(&v, 1))).await;
-    assert_eq!(endpoints.calls.load(Ordering::SeqCst), 1, "the first opening was enough");
+    fixture.wait_for_view("the member is healthy", |v| is_healthy(v, 1)).await;
+    assert_eq!(endpoints.calls.load(Ordering::SeqCst), 1, "the connection is not restarted");
 }
 
 /// Endpoints that present credentials to each member.
@@ -381,18 +380,17 @@ async fn an_expired_certificate_is_noticed_although_the_open_connection_works() 
     record.members[0].client_url.clone_from(&url);
     record.members[0].peer_url = etcd.process_mut().peer_url().to_owned();
     let (id, sink) = (record.id.clone(), Arc::new(MemorySink::default()));
-    let live =
-        Live::new("1.2.3", Arc::new(SystemClock), Arc::new(AuthenticatedEndpoints(etcd.credentials())), sink.clone());
+    let live = new_live(Arc::new(AuthenticatedEndpoints(etcd.credentials())), sink.clone());
     live.add(record);
     let _subscription = live.subscribe(CancellationToken::new());
-    let health = || live.view(&id).expect("a view").health();
+    let health = || live.view(&id).unwrap().health();
     until(SETTLE_TIMEOUT, "the cluster is healthy", async || health().reason == HealthReason::Healthy).await;
 
-    let (address, _) = quorate_domain::names::split_url(&url).expect("a URL");
+    let (address, _) = quorate_domain::names::split_url(&url).unwrap();
     etcd.serve(&etcd.pki().expired_member(&[&address]));
     until(SETTLE_TIMEOUT, "the health names the expired certificate", async || health().text.contains("expired")).await;
     assert!(health().text.starts_with(&format!("Unreachable: {url}: ")), "{:?}", health());
-    assert!(sink.events.lock().expect("lock").iter().all(|event| event.kind != Kind::QuorumLost));
+    assert!(sink.events.lock().unwrap().iter().all(|event| event.kind != Kind::QuorumLost));
     live.close().await;
 }
 
@@ -410,15 +408,10 @@ async fn learner_is_visible_when_etcd_authentication_is_enabled() {
     let mut etcd = EtcdCluster::start_version("3.5.30", 1).await;
     let learner = etcd.add_learner(0).await;
     let login = Arc::new(AuthenticatedEndpoints(etcd.enable_auth(0).await));
-    let live = Live::new("1.2.3", Arc::new(SystemClock), login, Arc::new(MemorySink::default()));
-    let record = record(&etcd);
-    let id = record.id.clone();
-    live.add(record);
-    let name = etcd.member(learner).name();
-    until(SETTLE_TIMEOUT, "it answers as a learner", async || {
-        let view = live.view(&id).expect("a view");
-        find_member(&view, name).role == MemberRole::Learner && is_reachable(&view, name)
-    })
-    .await;
-    live.close().await;
+    let fixture = LiveFixture::with_endpoints(etcd, login);
+    let name = fixture.name(learner);
+    let is_learner =
+        |view: &ClusterView| find_member(view, name).role == MemberRole::Learner && is_reachable(view, name);
+    fixture.wait_for_view("the learner is reachable", is_learner).await;
+    fixture.live.close().await;
 }

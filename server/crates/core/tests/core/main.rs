@@ -1,11 +1,12 @@
 //! Integration tests of `core`: a single binary with one module per topic.
 
+// Applies `allow-unwrap-in-tests` (clippy.toml) to helper functions too.
+#![cfg(test)]
+
 mod approvals;
 mod areas;
-mod bulk_fixture;
 mod console_backups;
 mod console_restore;
-mod edit_fixture;
 mod findings;
 mod host_trust;
 mod keys;
@@ -17,7 +18,6 @@ mod keys_recent;
 mod keys_undo;
 mod live;
 mod opened_snapshots;
-mod orders;
 mod snapshot_failures;
 mod snapshots;
 mod snapshots_by_schedule;
@@ -27,5 +27,6 @@ mod snapshots_in_s3;
 mod snapshots_interrupted;
 mod snapshots_verification;
 mod soak_keys;
+mod support;
 mod two_person_rule;
 mod vaults;

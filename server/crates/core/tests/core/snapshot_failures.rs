@@ -1,15 +1,10 @@
 //! Snapshots under failures: no reachable member, a locked console database, and a disk that fills up.
 
-use crate::snapshots::{LARGE_DB_MIB, SnapshotFixture, files};
-use bytes::Bytes;
-use futures::stream;
+use crate::support::snapshots::{LARGE_DB_MIB, files, hourly, local_vault};
+use crate::support::{Fixture, HOUR, MINUTE};
+use quorate_core::act;
 use quorate_core::backups::snapshots::NewUpload;
-use quorate_core::{Actor, act};
-use quorate_domain::backups::snapshots::{
-    NewSchedule, NewVault, Retention, Snapshot, SnapshotOrigin, SnapshotState, VaultLocation,
-};
-use quorate_domain::{Problem, Scope};
-use quorate_store::SnapshotFilter;
+use quorate_domain::backups::snapshots::{SnapshotOrigin, SnapshotState};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::{until, until_some};
 use sqlx::sqlite::SqliteConnectOptions;
@@ -17,67 +12,41 @@ use sqlx::{Connection, Executor, SqliteConnection};
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-
-const HOUR: i64 = 3_600_000;
-const MINUTE: i64 = 60_000;
-
-async fn schedule_hourly(fixture: &SnapshotFixture) {
-    let spec = NewSchedule {
-        vault: fixture.vault().await.id,
-        cron: "0 * * * *".into(),
-        time_zone: "UTC".into(),
-        jitter_seconds: 0,
-        retention: Retention { last: 9, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None },
-        drill_cron: String::new(),
-        drill_host: None,
-        enabled: true,
-    };
-    fixture.console.backups.create_schedule(&fixture.manage_permit().await, spec).await.expect("a schedule");
-}
-
-async fn rows(fixture: &SnapshotFixture) -> Vec<Snapshot> {
-    fixture.store.snapshots(&SnapshotFilter::default(), 50).await.expect("rows")
-}
 
 #[tokio::test]
 async fn run_due_at_startup_waits_for_a_reachable_member() {
-    let fixture = SnapshotFixture::new(1, 1).await;
-    schedule_hourly(&fixture).await;
+    let fixture = Fixture::with_data(1, 1).await;
+    fixture.create_schedule(hourly(fixture.vault().await.id, 9)).await.unwrap();
     fixture.console.stop().await;
     fixture.clock.advance(30 * HOUR);
     let fixture = fixture.restart().await;
     let taken = until_some(SETTLE_TIMEOUT, "the run has ended", async || {
-        rows(&fixture).await.into_iter().find(|row| row.state != SnapshotState::Taking)
+        fixture.rows().await.into_iter().find(|row| row.state != SnapshotState::Taking)
     })
     .await;
     assert!(taken.is_good() && matches!(taken.origin, SnapshotOrigin::Schedule { .. }), "{}", taken.problem);
-    assert_eq!(rows(&fixture).await.len(), 1);
+    assert_eq!(fixture.rows().await.len(), 1);
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn scheduled_run_fails_after_ten_minutes_without_a_member() {
-    let mut fixture = SnapshotFixture::new(1, 1).await;
-    schedule_hourly(&fixture).await;
+    let mut fixture = Fixture::with_data(1, 1).await;
+    fixture.create_schedule(hourly(fixture.vault().await.id, 9)).await.unwrap();
     fixture.etcd.member_mut(0).kill();
-    let view =
-        fixture.console.auth.permit::<act::ViewClusters>(&Actor::cli(), fixture.cluster_scope()).await.expect("permit");
-    until(SETTLE_TIMEOUT, "its loss is seen", async || {
-        fixture
-            .console
-            .clusters
-            .cluster(&view)
-            .await
-            .is_ok_and(|view| view.members.iter().all(|member| !member.is_healthy()))
+    let view = fixture.permit::<act::ViewClusters>().await;
+    until(SETTLE_TIMEOUT, "the member is unhealthy", async || {
+        let view = fixture.console.clusters.cluster(&view).await;
+        view.is_ok_and(|view| view.members.iter().all(|member| !member.is_healthy()))
     })
     .await;
     fixture.clock.advance(HOUR);
-    let due = fixture.clock_now();
+    let due = fixture.console.now();
     let failed = until_some(SETTLE_TIMEOUT, "the run has failed", async || {
         fixture.clock.advance(MINUTE / 4);
-        rows(&fixture).await.pop()
+        fixture.rows().await.pop()
     })
     .await;
     assert_eq!(failed.state, SnapshotState::Failed);
@@ -88,19 +57,19 @@ async fn scheduled_run_fails_after_ten_minutes_without_a_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_snapshot_result_is_stored_once_the_database_is_unlocked() {
-    let fixture = SnapshotFixture::new(1, LARGE_DB_MIB).await;
+    let fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
     let row = fixture.start_transfer().await;
     let options = SqliteConnectOptions::new().filename(fixture.store.path());
-    let mut lock_holder = SqliteConnection::connect_with(&options).await.expect("the database");
-    lock_holder.execute("BEGIN IMMEDIATE").await.expect("nobody else writes");
+    let mut lock_holder = SqliteConnection::connect_with(&options).await.unwrap();
+    lock_holder.execute("BEGIN IMMEDIATE").await.unwrap();
     let manifest = fixture.vault_dir().join(format!("{}.manifest.json", row.name));
-    until(SETTLE_TIMEOUT, "all of it is in the vault", async || manifest.exists()).await;
+    until(SETTLE_TIMEOUT, "the manifest is written", async || manifest.exists()).await;
     // Transactions wait in order. The snapshot's final write is queued before the second attempt, so it has failed too.
     for _ in 0..2 {
         let rejected = fixture.store.begin().await.map(drop);
-        assert!(rejected.is_err(), "the database is held");
+        assert!(rejected.is_err(), "the database is locked");
     }
-    lock_holder.execute("ROLLBACK").await.expect("given back");
+    lock_holder.execute("ROLLBACK").await.unwrap();
     let finished = fixture.wait_for_snapshot(&row.id).await;
     assert!(finished.is_good(), "{}", finished.problem);
     fixture.take_snapshot().await;
@@ -112,17 +81,17 @@ const SMALL_DISK_ENV: &str = "QUORATE_TEST_SMALL_DISK";
 /// Runs a test of this binary in its own mount namespace, with a tmpfs of `mebibytes` MiB whose path is passed in the
 /// environment.
 fn run_on_small_disk(mebibytes: u32, test: &str) {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().unwrap();
     let namespace = if nix::unistd::geteuid().is_root() { "-m" } else { "-rm" };
     let script = format!("mount -t tmpfs -o size={mebibytes}m,mode=0700 none \"$0\" && exec \"$@\"");
     let output = Command::new("unshare")
         .args([namespace, "sh", "-c", &script])
         .arg(dir.path())
-        .arg(std::env::current_exe().expect("this test"))
+        .arg(std::env::current_exe().unwrap())
         .args(["--exact", "--nocapture", test])
         .env(SMALL_DISK_ENV, dir.path())
         .output()
-        .expect("a child");
+        .unwrap();
     let output_text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && output_text.contains("1 passed") && output_text.contains("on the small disk"),
@@ -135,45 +104,32 @@ fn small_disk() -> Option<PathBuf> {
     let disk = PathBuf::from(std::env::var_os(SMALL_DISK_ENV)?);
     println!("on the small disk");
     let folder = disk.join("vault");
-    fs::create_dir(&folder).expect("a folder");
-    fs::set_permissions(&folder, fs::Permissions::from_mode(0o700)).expect("its mode");
+    fs::create_dir(&folder).unwrap();
+    fs::set_permissions(&folder, fs::Permissions::from_mode(0o700)).unwrap();
     Some(folder)
-}
-
-async fn vault_at(fixture: &SnapshotFixture, folder: &Path) -> quorate_domain::backups::snapshots::Vault {
-    let place = VaultLocation::Local { directory: folder.display().to_string() };
-    let new_vault = NewVault { name: "small".into(), location: place, budget: None, recipient: None };
-    let global = fixture.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
-    fixture.console.backups.create_vault(&global, new_vault, Default::default()).await.expect("a vault")
 }
 
 /// Runs only as a child process: a console with a vault on a 120 MiB disk that other programs also write to.
 #[tokio::test]
 async fn child_whose_disk_fills_up() {
     let Some(folder) = small_disk() else { return };
-    let fixture = SnapshotFixture::new(1, LARGE_DB_MIB).await;
-    let vault = vault_at(&fixture, &folder).await;
+    let fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
+    let (manage, small) = (fixture.global_permit().await, local_vault("small", &folder));
+    let vault = fixture.console.backups.create_vault(&manage, small, Default::default()).await.unwrap();
     // An upload of unknown length that does not fit must fail before it uses the last free space.
-    fs::write(folder.with_file_name("others"), vec![1; 60 << 20]).expect("others write");
+    fs::write(folder.with_file_name("others"), vec![1; 60 << 20]).unwrap();
     let mut snapshot = fixture.take_snapshot().await;
-    let contents = fs::read(fixture.vault_dir().join(&snapshot.name)).expect("the file");
+    let contents = fixture.contents(&snapshot);
     let upload_request = NewUpload { vault: Some(vault.id.clone()), ..NewUpload::default() };
-    let chunks: Vec<_> = contents.chunks(1 << 20).map(|p| Ok::<_, std::io::Error>(Bytes::copy_from_slice(p))).collect();
-    let full = fixture
-        .console
-        .backups
-        .upload_snapshot(&fixture.manage_permit().await, upload_request, stream::iter(chunks))
-        .await;
-    let full = full.map_err(Problem::from).expect_err("no room");
+    let full = fixture.upload_in_chunks(upload_request, &contents, 1 << 20).await.unwrap_err();
     assert!(full.title.contains("is full") && full.title.contains("free some space"), "{full:?}");
     assert_eq!(files(&folder), Vec::<String>::new());
     // A snapshot that fitted when it started.
-    fs::remove_file(folder.with_file_name("others")).expect("room");
-    let started =
-        fixture.console.backups.take_snapshot(&fixture.take_permit().await, Some(&vault.id)).await.expect("begun");
+    fs::remove_file(folder.with_file_name("others")).unwrap();
+    let started = fixture.console.backups.take_snapshot(&fixture.permit().await, Some(&vault.id)).await.unwrap();
     let part = folder.join(format!("{}.part", started.name));
-    until(SETTLE_TIMEOUT, "it is being written", async || part.exists()).await;
-    let mut filler = fs::File::create(folder.with_file_name("others")).expect("others write");
+    until(SETTLE_TIMEOUT, "the partial file exists", async || part.exists()).await;
+    let mut filler = fs::File::create(folder.with_file_name("others")).unwrap();
     let mebibyte = vec![1; 1 << 20];
     while filler.write_all(&mebibyte).is_ok() {}
     snapshot = fixture.wait_for_snapshot(&started.id).await;

@@ -1,36 +1,30 @@
 //! Snapshot files: partial downloads, uploads, and interrupted transfers.
 
-use crate::orders;
-use crate::snapshots::SnapshotFixture;
+use crate::support::Fixture;
+use crate::support::snapshots::truncate;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use quorate_core::Actor;
 use quorate_core::backups::snapshots::{DownloadRange, NewUpload};
-use quorate_core::{Actor, Permit, act};
 use quorate_domain::backups::snapshots::{Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::{Problem, ProblemKind, Scope};
-use quorate_store::SnapshotFilter;
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 use quorate_testkit::until::until_some;
 
-async fn read_permit(fixture: &SnapshotFixture) -> Permit<act::ReadSnapshots> {
-    fixture.console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit")
-}
-
-async fn download_bytes(fixture: &SnapshotFixture, row: &Snapshot, range: DownloadRange) -> Vec<u8> {
-    let download =
-        fixture.console.backups.download_snapshot(&read_permit(fixture).await, &row.id).await.expect("a download");
+async fn download_bytes(fixture: &Fixture, row: &Snapshot, range: DownloadRange) -> Vec<u8> {
+    let download = fixture.console.backups.download_snapshot(&fixture.global_permit().await, &row.id).await.unwrap();
     assert_eq!((download.bytes(), download.name()), (row.bytes.0, row.name.as_str()));
     assert_eq!(download.etag(), format!("\"{}\"", row.sha256));
-    let chunks: Vec<_> = download.read(range).await.expect("begun").collect().await;
-    chunks.into_iter().flat_map(|chunk| chunk.expect("bytes")).collect()
+    let chunks: Vec<_> = download.read(range).await.unwrap().collect().await;
+    chunks.into_iter().flat_map(|chunk| chunk.unwrap()).collect()
 }
 
 /// Starts an upload that sends `bytes` and then stalls.
-fn start_stalled_upload(fixture: &SnapshotFixture, bytes: &[u8]) -> tokio::task::JoinHandle<Result<Snapshot, Problem>> {
+fn start_stalled_upload(fixture: &Fixture, bytes: &[u8]) -> tokio::task::JoinHandle<Result<Snapshot, Problem>> {
     let (console, chunk) = (fixture.console.clone(), Bytes::copy_from_slice(bytes));
-    let cluster = Some(orders::record(&fixture.etcd).id);
+    let cluster = Some(fixture.id.clone());
     tokio::spawn(async move {
-        let permit = console.auth.permit(&Actor::cli(), Scope::Global).await.expect("permit");
+        let permit = console.auth.permit(&Actor::cli(), Scope::Global).await.unwrap();
         let upload_request = NewUpload { cluster, ..NewUpload::default() };
         let body = stream::iter([Ok::<_, std::io::Error>(chunk)]).chain(stream::pending());
         console.backups.upload_snapshot(&permit, upload_request, body).await.map_err(Problem::from)
@@ -39,29 +33,18 @@ fn start_stalled_upload(fixture: &SnapshotFixture, bytes: &[u8]) -> tokio::task:
 
 /// Uploads `bytes` in chunks. `declared_size` is the length that the sender claims.
 async fn upload_bytes(
-    fixture: &SnapshotFixture,
+    fixture: &Fixture,
     bytes: &[u8],
     declared_size: Option<u64>,
     name: &str,
 ) -> Result<Snapshot, Problem> {
-    let cluster = (name == "orders").then(|| orders::record(&fixture.etcd).id);
+    let cluster = (name == "orders").then(|| fixture.id.clone());
     let upload_request = NewUpload { cluster, vault: None, name: name.into(), bytes: declared_size };
-    let chunks: Vec<Result<Bytes, std::io::Error>> =
-        bytes.chunks(60_000).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
-    fixture
-        .console
-        .backups
-        .upload_snapshot(&fixture.manage_permit().await, upload_request, stream::iter(chunks))
-        .await
-        .map_err(Problem::from)
-}
-
-async fn snapshot_count(fixture: &SnapshotFixture) -> usize {
-    fixture.store.snapshots(&SnapshotFilter::default(), 50).await.expect("rows").len()
+    fixture.upload_in_chunks(upload_request, bytes, 60_000).await
 }
 
 /// The stored files, except the `.part` file through which a background content check replaces an existing manifest.
-fn stored_files(fixture: &SnapshotFixture) -> Vec<String> {
+fn stored_files(fixture: &Fixture) -> Vec<String> {
     let replaces_manifest = |name: &str| {
         name.strip_suffix(".part")
             .is_some_and(|target| target.ends_with(".manifest.json") && fixture.vault_dir().join(target).exists())
@@ -71,48 +54,45 @@ fn stored_files(fixture: &SnapshotFixture) -> Vec<String> {
 
 #[tokio::test]
 async fn ranged_download_matches_the_stored_file_and_is_audited_once() {
-    let fixture = SnapshotFixture::new(1, 2).await;
+    let fixture = Fixture::with_data(1, 2).await;
     let row = fixture.take_snapshot().await;
-    let contents = std::fs::read(fixture.vault_dir().join(&row.name)).expect("the file");
+    let contents = fixture.contents(&row);
     let half = row.bytes.0 / 2;
     let mut parts = download_bytes(&fixture, &row, DownloadRange::Part(0..half)).await;
     parts.extend(download_bytes(&fixture, &row, DownloadRange::Part(half..row.bytes.0)).await);
-    assert!(parts == contents, "two halves are the whole");
-    let audit = fixture.console.auth.permit::<act::ViewAudit>(&Actor::cli(), Scope::Global).await.expect("permit");
-    let page = fixture.console.audit.audit_page(&audit, None, 100).await.expect("a page");
-    let download_events =
-        page.events.iter().filter(|event| event.action == "snapshot.download" && event.object == row.name);
-    assert_eq!(download_events.count(), 1, "the second half belongs to the first");
+    assert!(parts == contents, "the two ranges equal the file");
+    let actions = fixture.audited_actions(&row.name).await;
+    assert_eq!(
+        actions.iter().filter(|action| *action == "snapshot.download").count(),
+        1,
+        "a continued download is not audited again"
+    );
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn missing_or_truncated_file_marks_the_snapshot_as_failed() {
-    let fixture = SnapshotFixture::new(1, 1).await;
+    let fixture = Fixture::with_data(1, 1).await;
     let (truncated, missing) = (fixture.take_snapshot().await, fixture.take_snapshot().await);
-    let file =
-        std::fs::OpenOptions::new().write(true).open(fixture.vault_dir().join(&truncated.name)).expect("the file");
-    file.set_len(truncated.bytes.0 - 1).expect("cut");
-    std::fs::remove_file(fixture.vault_dir().join(&missing.name)).expect("removed");
+    truncate(&fixture.vault_dir().join(&truncated.name), truncated.bytes.0 - 1);
+    std::fs::remove_file(fixture.vault_dir().join(&missing.name)).unwrap();
     for row in [truncated, missing] {
-        let rejected = fixture.console.backups.download_snapshot(&read_permit(&fixture).await, &row.id).await.map(drop);
+        let rejected = fixture.try_download(&row.id).await;
         assert!(rejected.is_err());
-        let current = fixture.store.snapshot(&row.id).await.expect("read").expect("a row");
+        let current = fixture.row(&row.id).await;
         assert_eq!(current.state, SnapshotState::Failed, "{}", current.problem);
-        let second_attempt =
-            fixture.console.backups.download_snapshot(&read_permit(&fixture).await, &row.id).await.map(drop);
-        assert_eq!(second_attempt.map_err(Problem::from).expect_err("not good").kind, ProblemKind::Conflict);
+        let second_attempt = fixture.try_download(&row.id).await;
+        assert_eq!(second_attempt.unwrap_err().kind, ProblemKind::Conflict);
     }
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn upload_is_accepted_with_or_without_the_etcd_checksum() {
-    let fixture = SnapshotFixture::new(1, 2).await;
+    let fixture = Fixture::with_data(1, 2).await;
     let original = fixture.take_snapshot().await;
-    let contents = std::fs::read(fixture.vault_dir().join(&original.name)).expect("the file");
-    let with_checksum =
-        upload_bytes(&fixture, &contents, Some(contents.len() as u64), "orders").await.expect("taken in");
+    let contents = fixture.contents(&original);
+    let with_checksum = upload_bytes(&fixture, &contents, Some(contents.len() as u64), "orders").await.unwrap();
     assert_eq!(
         (with_checksum.etcd_checksum_valid, &with_checksum.sha256, &with_checksum.origin),
         (Some(true), &original.sha256, &SnapshotOrigin::Upload)
@@ -120,10 +100,9 @@ async fn upload_is_accepted_with_or_without_the_etcd_checksum() {
     assert_eq!(
         (with_checksum.cluster.clone(), with_checksum.revision),
         (original.cluster.clone(), original.revision),
-        "its own pages tell"
+        "the revision is read from the database"
     );
-    let without_checksum =
-        upload_bytes(&fixture, &contents[..contents.len() - 32], None, "old rack").await.expect("taken in");
+    let without_checksum = upload_bytes(&fixture, &contents[..contents.len() - 32], None, "old rack").await.unwrap();
     assert_eq!(
         (without_checksum.is_good(), without_checksum.etcd_checksum_valid, without_checksum.cluster),
         (true, None, None)
@@ -136,36 +115,29 @@ async fn upload_is_accepted_with_or_without_the_etcd_checksum() {
 #[tokio::test]
 async fn etcd_version_is_read_from_an_uploaded_database() {
     const VERSION_RECORD: &[u8] = b"clusterVersion3.5.0";
-    let fixture = SnapshotFixture::new(1, 0).await;
+    let fixture = Fixture::with_data(1, 0).await;
     // The cluster version is written shortly after the members start.
-    let contents = until_some(SETTLE_TIMEOUT, "a database that names its etcd", async || {
-        let file = std::fs::read(fixture.vault_dir().join(fixture.take_snapshot().await.name)).expect("the file");
+    let contents = until_some(SETTLE_TIMEOUT, "the database contains the cluster version", async || {
+        let file = std::fs::read(fixture.vault_dir().join(fixture.take_snapshot().await.name)).unwrap();
         file.windows(VERSION_RECORD.len()).any(|window| window == VERSION_RECORD).then_some(file)
     })
     .await;
     let etcd_version = |row: Snapshot| row.version_label();
-    assert_eq!(
-        etcd_version(upload_bytes(&fixture, &contents, None, "own").await.expect("taken in")).as_deref(),
-        Some("3.5")
-    );
+    assert_eq!(etcd_version(upload_bytes(&fixture, &contents, None, "own").await.unwrap()).as_deref(), Some("3.5"));
     // Rewrite the version as etcd 3.6 stores it, and drop etcd's checksum, which would no longer match.
     let mut newer = contents[..contents.len() - 32].to_vec();
     while let Some(offset) = newer.windows(VERSION_RECORD.len()).position(|window| window == VERSION_RECORD) {
         newer[offset + VERSION_RECORD.len() - 5..][..5].copy_from_slice(b"3.6.0");
     }
-    assert_eq!(
-        etcd_version(upload_bytes(&fixture, &newer, None, "newer").await.expect("taken in")).as_deref(),
-        Some("3.6")
-    );
+    assert_eq!(etcd_version(upload_bytes(&fixture, &newer, None, "newer").await.unwrap()).as_deref(), Some("3.6"));
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn truncated_or_invalid_upload_leaves_no_files() {
-    let fixture = SnapshotFixture::new(1, 2).await;
+    let fixture = Fixture::with_data(1, 2).await;
     let original = fixture.take_snapshot().await;
-    let (files, contents) =
-        (stored_files(&fixture), std::fs::read(fixture.vault_dir().join(&original.name)).expect("the file"));
+    let (files, contents) = (stored_files(&fixture), fixture.contents(&original));
     let truncated = &contents[..contents.len() / 100 * 99];
     let mut flipped = contents.clone();
     flipped[contents.len() / 2] ^= 1;
@@ -173,66 +145,60 @@ async fn truncated_or_invalid_upload_leaves_no_files() {
     for (bytes, declared_size) in
         [(truncated, length), (truncated, None), (&flipped[..], length), (&b""[..], Some(0)), (&b"nonsense"[..], None)]
     {
-        let rejected = upload_bytes(&fixture, bytes, declared_size, "orders").await.expect_err("not whole");
+        let rejected = upload_bytes(&fixture, bytes, declared_size, "orders").await.unwrap_err();
         assert_eq!(rejected.kind, ProblemKind::Invalid, "{rejected:?}");
-        assert_eq!((snapshot_count(&fixture).await, stored_files(&fixture)), (1, files.clone()), "{rejected:?}");
+        assert_eq!((fixture.rows().await.len(), stored_files(&fixture)), (1, files.clone()), "{rejected:?}");
     }
     fixture.set_budget(original.bytes.0 + (1 << 20)).await;
-    let full = upload_bytes(&fixture, &contents, None, "orders").await.expect_err("no room");
-    assert_eq!((full.kind, snapshot_count(&fixture).await, stored_files(&fixture)), (ProblemKind::Conflict, 1, files));
+    let full = upload_bytes(&fixture, &contents, None, "orders").await.unwrap_err();
+    assert_eq!((full.kind, fixture.rows().await.len(), stored_files(&fixture)), (ProblemKind::Conflict, 1, files));
     fixture.console.stop().await;
 }
 
 #[tokio::test]
 async fn upload_can_be_cancelled_and_ends_when_the_console_stops() {
-    let fixture = SnapshotFixture::new(1, 2).await;
+    let fixture = Fixture::with_data(1, 2).await;
     let original = fixture.take_snapshot().await;
-    let (files, contents) =
-        (stored_files(&fixture), std::fs::read(fixture.vault_dir().join(&original.name)).expect("the file"));
+    let (files, contents) = (stored_files(&fixture), fixture.contents(&original));
     let upload_in_progress = async || {
-        let in_progress = fixture.store.snapshots_in_progress().await.expect("rows").pop();
+        let in_progress = fixture.store.snapshots_in_progress().await.unwrap().pop();
         in_progress.filter(|_| stored_files(&fixture).iter().any(|name| name.ends_with(".part")))
     };
     let upload = start_stalled_upload(&fixture, &contents[..contents.len() / 2]);
-    let row = until_some(SETTLE_TIMEOUT, "the upload is on its way", upload_in_progress).await;
-    let orders = orders::record(&fixture.etcd).id;
-    assert_eq!(
-        (&row.cluster, row.owning_cluster()),
-        (&None, Some(&orders)),
-        "it claims nothing, and is not everybody's"
-    );
-    fixture.console.backups.cancel_snapshot(&fixture.take_permit().await, &row.id).await.expect("cancelled");
-    let problem = upload.await.expect("answered").expect_err("cancelled");
+    let row = until_some(SETTLE_TIMEOUT, "the upload is in progress", upload_in_progress).await;
+    let orders = fixture.id.clone();
+    assert_eq!((&row.cluster, row.owning_cluster()), (&None, Some(&orders)), "an upload takes no claim");
+    fixture.console.backups.cancel_snapshot(&fixture.permit().await, &row.id).await.unwrap();
+    let problem = upload.await.unwrap().unwrap_err();
     assert!(problem.kind == ProblemKind::Conflict && problem.title.contains("was cancelled"), "{problem:?}");
-    assert_eq!((snapshot_count(&fixture).await, stored_files(&fixture)), (1, files.clone()));
+    assert_eq!((fixture.rows().await.len(), stored_files(&fixture)), (1, files.clone()));
     assert_eq!(fixture.audited_actions(&row.name).await, ["snapshot.cancel"]);
     let upload = start_stalled_upload(&fixture, &contents[..contents.len() / 2]);
-    until_some(SETTLE_TIMEOUT, "the upload is on its way", upload_in_progress).await;
+    until_some(SETTLE_TIMEOUT, "the upload is in progress", upload_in_progress).await;
     fixture.console.stop().await;
-    let problem = upload.await.expect("answered").expect_err("the console stops");
+    let problem = upload.await.unwrap().unwrap_err();
     assert!(problem.title.contains("shutting down"), "{problem:?}");
-    assert_eq!((snapshot_count(&fixture).await, stored_files(&fixture)), (1, files));
+    assert_eq!((fixture.rows().await.len(), stored_files(&fixture)), (1, files));
 }
 
 #[tokio::test]
 async fn a_compressed_snapshot_is_stored_uncompressed_within_the_budget() {
-    let fixture = SnapshotFixture::new(1, 2).await;
+    let fixture = Fixture::with_data(1, 2).await;
     let original = fixture.take_snapshot().await;
     let gzip = std::process::Command::new("gzip").arg("-1c").arg(fixture.vault_dir().join(&original.name)).output();
-    let gzip = gzip.expect("gzip runs").stdout;
-    let stored = upload_bytes(&fixture, &gzip, Some(gzip.len() as u64), "orders").await.expect("uploaded");
+    let gzip = gzip.unwrap().stdout;
+    let stored = upload_bytes(&fixture, &gzip, Some(gzip.len() as u64), "orders").await.unwrap();
     assert_eq!(
         (stored.bytes, &stored.sha256, stored.etcd_checksum_valid),
         (original.bytes, &original.sha256, Some(true))
     );
 
     let files = stored_files(&fixture);
-    let truncated = upload_bytes(&fixture, &gzip[..gzip.len() - 4], None, "orders").await.expect_err("truncated");
+    let truncated = upload_bytes(&fixture, &gzip[..gzip.len() - 4], None, "orders").await.unwrap_err();
     assert_eq!(truncated.fields[0].field, "file", "{truncated:?}");
     // The upload never ends, so only the size in the database's header can cause the refusal.
     fixture.set_budget(2 * original.bytes.0 + original.bytes.0 / 2).await;
-    let full =
-        start_stalled_upload(&fixture, &gzip[..gzip.len() / 4]).await.expect("answered").expect_err("over the budget");
-    assert_eq!((full.kind, snapshot_count(&fixture).await, stored_files(&fixture)), (ProblemKind::Conflict, 2, files));
+    let full = start_stalled_upload(&fixture, &gzip[..gzip.len() / 4]).await.unwrap().unwrap_err();
+    assert_eq!((full.kind, fixture.rows().await.len(), stored_files(&fixture)), (ProblemKind::Conflict, 2, files));
     fixture.console.stop().await;
 }

@@ -1,11 +1,12 @@
 //! Exports a million keys from a real etcd, uploads the file again and previews the whole import.
 
-use crate::bulk_fixture::BulkFixture;
+use crate::support::Fixture;
+use crate::support::keys::export_query;
 use futures::future::join_all;
-use quorate_core::keys::{ExportQuery, FileFormat};
-use quorate_core::{Actor, act};
+use quorate_core::act;
+use quorate_core::keys::FileFormat;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::keys::{ImportMode, Key, PreviewQuery};
+use quorate_domain::keys::{ImportMode, PreviewQuery};
 use quorate_etcd::{GuardedTxn, PutLease, Write};
 use quorate_testkit::etcd::SETTLE_TIMEOUT;
 
@@ -15,7 +16,7 @@ const BATCH: usize = 100;
 const WRITERS: usize = 16;
 
 /// Writes `KEYS` keys of 40 bytes, with values of 100 bytes.
-async fn fill(fixture: &BulkFixture) {
+async fn fill(fixture: &Fixture) {
     let writer = async |first: usize| {
         let client = fixture.etcd.client(0);
         for start in (first * BATCH..KEYS).step_by(BATCH * WRITERS) {
@@ -25,7 +26,7 @@ async fn fill(fixture: &BulkFixture) {
                 lease: PutLease::None,
             };
             let writes = (start..KEYS.min(start + BATCH)).map(put).collect();
-            client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, SETTLE_TIMEOUT).await.expect("written");
+            client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, SETTLE_TIMEOUT).await.unwrap();
         }
     };
     join_all((0..WRITERS).map(writer)).await;
@@ -33,22 +34,20 @@ async fn fill(fixture: &BulkFixture) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn million_keys_round_trip_through_the_largest_format() {
-    let fixture = BulkFixture::new().await;
+    let fixture = Fixture::with_system_clock(1, |_| {}).await;
     fill(&fixture).await;
-    let read = fixture.permit::<act::ReadValues>(&Actor::cli(), fixture.key_scope("")).await;
-    let write = fixture.permit::<act::WriteKeys>(&Actor::cli(), fixture.cluster_scope()).await;
+    let read = fixture.key_permit::<act::ReadValues>("").await;
+    let write = fixture.permit::<act::WriteKeys>().await;
     // This format produces a single line of 260 MiB.
-    let format = FileFormat::Etcdctl;
-    let query = ExportQuery { prefix: Key::default(), exact: false, revision: None, format, reveal: false };
-    let export = fixture.console.keys.export_keys(&read, &query).await.expect("an export");
+    let query = export_query("", FileFormat::Etcdctl);
+    let export = fixture.console.keys.export_keys(&read, &query).await.unwrap();
     assert_eq!(export.keys, JsonU64(KEYS as u64));
-    let file =
-        fixture.console.keys.store_key_file(&write, "all", Default::default(), export.parts).await.expect("kept");
+    let file = fixture.console.keys.store_key_file(&write, "all", Default::default(), export.parts).await.unwrap();
     assert_eq!(file.keys, JsonU64(KEYS as u64));
     let mut query = PreviewQuery { mode: ImportMode::Overwrite, ..PreviewQuery::default() };
     let (mut examined, mut same, mut pages) = (0, 0, 0);
     loop {
-        let preview = fixture.console.keys.preview_import(&write, &file.id, &query).await.expect("a preview");
+        let preview = fixture.console.keys.preview_import(&write, &file.id, &query).await.unwrap();
         (examined, same, pages) = (examined + preview.scanned.0, same + preview.same.0, pages + 1);
         query.from = preview.next;
         if query.from.is_none() {
@@ -56,5 +55,5 @@ async fn million_keys_round_trip_through_the_largest_format() {
         }
     }
     assert_eq!((examined, same), (KEYS as u64, KEYS as u64));
-    assert!(pages > 1, "no answer takes so long that it would be given up");
+    assert!(pages > 1, "a large preview is split into pages");
 }
