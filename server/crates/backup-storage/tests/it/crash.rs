@@ -30,7 +30,7 @@ async fn dying_child() {
     writer.write(noise(BYTES)).await.unwrap();
     let part = Path::new(&dir).join(format!("{NAME}.part"));
     let written = async || part.metadata().is_ok_and(|meta| meta.len() == BYTES as u64);
-    until(SETTLE_TIMEOUT, "all is written", written).await;
+    until(SETTLE_TIMEOUT, "all bytes are written", written).await;
     std::process::abort();
 }
 

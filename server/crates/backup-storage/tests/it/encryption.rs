@@ -35,7 +35,7 @@ async fn encrypted_file_is_readable_only_with_its_identity() {
     assert!(matches!(error, VaultError::NoIdentity { .. }) && error.field() == Some("identity"));
     assert!(
         vault.writer("plain.db", ContentKind::Other, None).await.is_err(),
-        "nothing plain gets into a vault that encrypts"
+        "an encrypting vault rejects plain files"
     );
 }
 

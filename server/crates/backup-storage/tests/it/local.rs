@@ -18,7 +18,7 @@ async fn writes_reads_lists_and_deletes_a_private_file() {
     let dir = private_dir();
     let path = dir.path().join("vaults/local");
     let vault = local_vault(&path);
-    assert_eq!(vault.clean_up().await.unwrap(), [""; 0], "a folder that was never made is clean");
+    assert_eq!(vault.clean_up().await.unwrap(), [""; 0], "a missing directory needs no cleanup");
     vault.probe().await.unwrap();
     assert_eq!(files(&path), [""; 0], "the probe is gone");
     let bytes = noise(3_000_001);
@@ -68,7 +68,7 @@ async fn rejects_unsafe_file_names() {
         assert!(put(&vault, bad, b"x").await.is_err() && vault.delete(bad).await.is_err(), "{bad}");
     }
     let error = put(&vault, "x.db.age", b"x").await.unwrap_err();
-    assert_eq!(error.field(), Some("name"), "a plain vault makes nothing that says it is encrypted");
+    assert_eq!(error.field(), Some("name"), "a plain vault rejects an encrypted file name");
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn marker_identifies_the_directory_and_is_not_listed() {
     let dir = private_dir();
     let path = dir.path().join("vault");
     let (vault, id, other) = (local_vault(&path), VaultId::from_random([1; 10]), VaultId::from_random([2; 10]));
-    assert!(vault.has_marker(&id).await.is_err(), "a folder that is not there is neither");
+    assert!(vault.has_marker(&id).await.is_err(), "a missing directory is an error");
     vault.probe().await.unwrap();
     assert!(!vault.has_marker(&id).await.unwrap());
     vault.write_marker(&id).await.unwrap();

@@ -30,7 +30,7 @@ async fn an_object_is_written_read_listed_and_deleted() {
     assert!(!vault.has_marker(&id).await.unwrap());
     vault.write_marker(&id).await.unwrap();
     assert!(vault.has_marker(&id).await.unwrap());
-    assert_eq!(listed_names(&vault).await, [""; 0], "the probe is gone, and the mark is no file of the vault");
+    assert_eq!(listed_names(&vault).await, [""; 0], "the probe is removed and the marker is not listed");
     assert_eq!(vault.disk_space().await.unwrap(), None);
     let bytes = noise(BYTES);
     let written = put(&vault, &bytes).await.unwrap();

@@ -15,7 +15,7 @@ pub(crate) use quorate_testkit::s3::{ACCESS_KEY_ID, BUCKET, CuttingProxy, SECRET
 
 pub(crate) fn private_dir() -> TempDir {
     let dir = tempfile::tempdir().expect("a folder");
-    std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o700)).expect("its mode");
+    std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o700)).expect("set permissions");
     dir
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation_id, user};
 use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
-use quorate_domain::{ApprovalId, ClusterVisibility, Timestamp};
+use quorate_domain::{ApprovalId, ClusterId, ClusterVisibility, Timestamp};
 use quorate_store::{ApprovalDecision, ApprovalRow};
 
 fn approval_row(n: u8, cluster_name: &str) -> ApprovalRow {
@@ -79,40 +79,32 @@ async fn open_requests_are_counted_listed_first_and_deleted_with_the_cluster() {
     let id = |n| ApprovalId::from_random([n; 10]);
     let mut tx = f.store.begin().await.unwrap();
     assert!(tx.decide_approval(&id(2), decision(ApprovalState::Rejected, 20)).await.unwrap());
-    assert!(
-        tx.insert_approval(&ApprovalRow {
-            request: ApprovalRequest { id: id(9), ..approval_row(1, "demo").request },
-            ..approval_row(1, "demo")
-        })
-        .await
-        .is_err(),
-        "the same twice"
-    );
+    let mut duplicate = approval_row(1, "demo");
+    duplicate.request.id = id(9);
+    assert!(tx.insert_approval(&duplicate).await.is_err());
     drop(tx);
     let mut tx = f.store.begin().await.unwrap();
     assert!(tx.decide_approval(&id(2), decision(ApprovalState::Rejected, 20)).await.unwrap());
     tx.commit().await.unwrap();
-    let ids = |requests: Vec<ApprovalRequest>| requests.into_iter().map(|request| request.id).collect::<Vec<_>>();
-    assert_eq!(ids(f.store.approvals(None, &ClusterVisibility::default(), 9).await.unwrap()), [id(3), id(1), id(2)]);
+    let ids = async |cluster: Option<&ClusterId>, visibility: ClusterVisibility| -> Vec<_> {
+        f.store.approvals(cluster, &visibility, 9).await.unwrap().into_iter().map(|request| request.id).collect()
+    };
+    assert_eq!(ids(None, ClusterVisibility::default()).await, [id(3), id(1), id(2)]);
     assert_eq!(
-        ids(f.store.approvals(None, &ClusterVisibility::AllExcept(vec![cluster_id("demo")]), 9).await.unwrap()),
+        ids(None, ClusterVisibility::AllExcept(vec![cluster_id("demo")])).await,
         [id(3)],
-        "not of hidden ones"
+        "hidden clusters are omitted"
     );
-    assert_eq!(
-        ids(f.store.approvals(Some(&cluster_id("demo")), &ClusterVisibility::default(), 9).await.unwrap()),
-        [id(1), id(2)]
-    );
+    assert_eq!(ids(Some(&cluster_id("demo")), ClusterVisibility::default()).await, [id(1), id(2)]);
     assert_eq!(f.store.notes_of(&cluster_id("demo")).await.unwrap().requests, 1);
     assert_eq!(f.store.clusters_with_two_person_rule().await.unwrap().len(), 2);
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
     tx.unregister_cluster(&cluster_id("other")).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(
-        ids(f.store.approvals(None, &ClusterVisibility::default(), 9).await.unwrap()),
-        [id(2)],
-        "what was decided stays"
+    assert_eq!(ids(None, ClusterVisibility::default()).await, [id(2)], "decided requests are kept");
+    assert!(
+        f.store.notes_of(&cluster_id("other")).await.unwrap().two_person_rule,
+        "the cluster may be registered again with this ID"
     );
-    assert!(f.store.notes_of(&cluster_id("other")).await.unwrap().two_person_rule, "it could come back under this id");
 }

@@ -1,7 +1,6 @@
 //! The audit log's hash chain, tested against direct modification of the database file.
 
-use crate::support::{Fixture, database_at_schema, open};
-use crate::users::audit;
+use crate::support::{Fixture, audit, database_at_schema, migrated, open};
 use quorate_domain::Timestamp;
 use quorate_domain::audit::{AuditFilter, AuditFinding, AuditOutcome};
 use quorate_store::{AuditCursor, AuditRedaction, NewAudit, Store};
@@ -46,7 +45,7 @@ async fn growing_audit_log_verifies_against_an_earlier_head() {
     assert!(verdict.is_intact() && verdict.rows == 4105, "{}", verdict.text);
     assert!(verdict.text.ends_with("the anchor is entry 5"), "{}", verdict.text);
     assert_eq!(verdict.head, f.store.audit_head().await.unwrap().unwrap().1);
-    assert_eq!(verify(&Fixture::new().await.store, None).await.0, AuditFinding::Intact, "an empty one");
+    assert_eq!(verify(&Fixture::new().await.store, None).await.0, AuditFinding::Intact, "an empty log is intact");
 }
 
 #[tokio::test]
@@ -107,7 +106,7 @@ async fn anchor_detects_truncation_that_left_no_other_trace() {
     for sql in ["DELETE FROM audit WHERE seq > 4", "UPDATE sqlite_sequence SET seq = 4 WHERE name = 'audit'"] {
         sqlx::query(sql).execute(&mut conn).await.unwrap();
     }
-    assert_eq!(verify(&f.store, None).await.0, AuditFinding::Intact, "without an anchor nobody can tell");
+    assert_eq!(verify(&f.store, None).await.0, AuditFinding::Intact, "truncation is undetectable without an anchor");
     assert_eq!(verify(&f.store, Some(&head)).await, (AuditFinding::CutOff, Some(5), Some(6)));
     let hash = head.rsplit(':').next().unwrap();
     assert_eq!(verify(&f.store, Some(hash)).await, (AuditFinding::CutOff, Some(5), None));
@@ -143,13 +142,8 @@ async fn hashes_of_old_entries_are_backfilled_once_and_logged() {
 
 #[tokio::test]
 async fn first_audit_write_after_an_upgrade_backfills_hashes() {
-    let (dir, key, mut conn) = database_at_schema(6).await;
-    sqlx::query("INSERT INTO audit VALUES (4, 1000, 'anna', '', 'user.add', 'otto', 'ok', '')")
-        .execute(&mut conn)
-        .await
-        .unwrap();
-    conn.close().await.unwrap();
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) =
+        migrated(6, "INSERT INTO audit VALUES (4, 1000, 'anna', '', 'user.add', 'otto', 'ok', '')").await;
     let mut tx = store.begin().await.unwrap();
     assert_eq!(tx.insert_audit(&audit("anna", "noun.verb")).await.unwrap(), 6);
     tx.commit().await.unwrap();
@@ -157,7 +151,7 @@ async fn first_audit_write_after_an_upgrade_backfills_hashes() {
     assert_eq!(
         (verdict.finding, verdict.first, verdict.last),
         (AuditFinding::Missing, Some(1), Some(3)),
-        "that was so before"
+        "the gap existed before the upgrade"
     );
 }
 
@@ -190,7 +184,7 @@ async fn audit_search_applies_all_filters_and_redaction() {
     let seqs = async |filter: &AuditFilter, redaction: Option<&AuditRedaction>| -> Vec<i64> {
         let descending = f.store.search_audit(filter, redaction, None, 10).await.unwrap();
         let ascending = f.store.audit_after(filter, redaction, (0, i64::MAX), 10).await.unwrap();
-        assert!(descending.iter().rev().eq(ascending.iter()), "both ways find the same");
+        assert!(descending.iter().rev().eq(ascending.iter()), "both orders return the same entries");
         ascending.iter().map(|row| row.seq).collect()
     };
     let actor = |actor: &str| AuditFilter { actor: actor.into(), ..no_filter.clone() };
@@ -204,7 +198,7 @@ async fn audit_search_applies_all_filters_and_redaction() {
     assert_eq!(seqs(&window, None).await, [2, 3]);
     assert_eq!(seqs(&text("otto put"), None).await, [3, 4]);
     assert_eq!(seqs(&text("50% LAB1"), None).await, [1, 2, 3, 4]);
-    assert_eq!(seqs(&text("_ \""), None).await, [0; 0], "no character is special");
+    assert_eq!(seqs(&text("_ \""), None).await, [0; 0], "there are no wildcards");
     let page = f.store.search_audit(&actor("otto"), None, Some(4), 10).await.unwrap();
     assert_eq!(page.iter().map(|row| row.seq).collect::<Vec<_>>(), [3]);
 
@@ -215,8 +209,8 @@ async fn audit_search_applies_all_filters_and_redaction() {
     assert_eq!(seqs(&text("50% otto"), Some(&redaction)).await, [4]);
     let entries = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
     assert_eq!((entries[1].object.as_str(), entries[1].detail.as_str()), ("", "hidden"));
-    assert_eq!(entries[0].object, "/b", "only actions that the pattern means");
-    assert!(entries.iter().all(|row| row.hash.is_empty()), "a hash would prove a guess");
+    assert_eq!(entries[0].object, "/b", "other actions are not redacted");
+    assert!(entries.iter().all(|row| row.hash.is_empty()), "a hash would confirm guessed content");
 }
 
 #[tokio::test]
@@ -224,9 +218,7 @@ async fn audit_cursor_never_moves_back() {
     let f = fixture_with_entries(2).await;
     assert_eq!(f.store.audit_cursor("a").await.unwrap(), AuditCursor::default());
     let set = async |cursor: AuditCursor| {
-        let mut tx = f.store.begin().await.unwrap();
-        tx.set_audit_cursor("a", &cursor).await.unwrap();
-        tx.commit().await.unwrap();
+        f.commit(async |tx| tx.set_audit_cursor("a", &cursor).await).await;
         f.store.audit_cursor("a").await.unwrap()
     };
     let delivered = AuditCursor { shipped: 2, shipped_at: Some(Timestamp(5)), ..AuditCursor::default() };

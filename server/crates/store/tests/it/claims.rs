@@ -1,6 +1,6 @@
 //! Claims allow one unfinished operation per cluster and per host, even under concurrency.
 
-use crate::support::{Fixture, cluster_id, operation, operation_id};
+use crate::support::{Fixture, assert_not_found, cluster_id, operation, operation_id};
 use quorate_domain::Timestamp;
 use quorate_domain::operations::{LogKind, OperationState};
 use quorate_store::{NewOperation, StoreError};
@@ -30,7 +30,7 @@ async fn two_installs_cannot_share_a_host_or_a_name() {
     assert_eq!(expect_claimed(tx.insert_operation(&by_id).await).0, holder);
     tx.commit().await.unwrap();
 
-    assert_eq!(f.store.unfinished_operations().await.unwrap().len(), 1, "refused ones left rows");
+    assert_eq!(f.store.unfinished_operations().await.unwrap().len(), 1, "rejected operations leave no rows");
     assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 2);
     assert_eq!(f.store.claims_of_clusters().await.unwrap(), [(cluster_id("demo"), operation_id("one"))]);
     assert_eq!(f.store.host(&a).await.unwrap().unwrap().operation, Some(operation_id("one")));
@@ -108,14 +108,12 @@ async fn every_final_state_releases_the_claims() {
     for (name, entries, final_state) in cases {
         f.insert_operation(&operation(name, "demo", std::slice::from_ref(&a))).await;
         for (i, (step, kind)) in entries.iter().enumerate() {
-            assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 1, "{name} holds before entry {i}");
-            let mut tx = f.store.begin().await.unwrap();
-            tx.append_log(&operation_id(name), *step, *kind, "", Timestamp(200)).await.unwrap();
-            tx.commit().await.unwrap();
+            assert_eq!(f.store.claims_of_hosts().await.unwrap().len(), 1, "{name} holds its claim before entry {i}");
+            f.commit(async |tx| tx.append_log(&operation_id(name), *step, *kind, "", Timestamp(200)).await).await;
         }
         assert_eq!(f.store.operation(&operation_id(name)).await.unwrap().unwrap().state, final_state);
-        assert!(f.store.claims_of_hosts().await.unwrap().is_empty(), "{name} holds its host");
-        assert!(f.store.claims_of_clusters().await.unwrap().is_empty(), "{name} holds its cluster");
+        assert!(f.store.claims_of_hosts().await.unwrap().is_empty(), "{name} must release its host");
+        assert!(f.store.claims_of_clusters().await.unwrap().is_empty(), "{name} must release its cluster");
     }
 }
 
@@ -125,8 +123,7 @@ async fn unknown_host_cannot_be_claimed_and_claimed_host_cannot_be_deleted() {
     let [a] = f.hosts(["lab1"]).await;
     let mut tx = f.store.begin().await.unwrap();
     let unknown = crate::support::host_id("nobody");
-    let error = tx.insert_operation(&operation("one", "demo", &[a.clone(), unknown])).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(tx.insert_operation(&operation("one", "demo", &[a.clone(), unknown])).await);
     tx.insert_operation(&operation("two", "demo", std::slice::from_ref(&a))).await.unwrap();
     assert_eq!(expect_claimed(tx.delete_host(&a).await).1, "host lab1");
     tx.commit().await.unwrap();

@@ -1,6 +1,6 @@
 //! Hosts, clusters and their events.
 
-use crate::support::{Fixture, cluster, cluster_id, host, operation, ssh_key};
+use crate::support::{Fixture, assert_conflict, cluster, cluster_id, host, operation, ssh_key};
 use quorate_domain::clusters::ClusterEventKind;
 use quorate_domain::hosts::{Contact, Elevation, HostKey, HostSummary, Trust};
 use quorate_domain::{SecretId, Timestamp};
@@ -92,7 +92,7 @@ async fn ssh_key_is_deleted_with_its_secret_only_when_unused() {
     assert_eq!(f.store.ssh_keys().await.unwrap(), [agent]);
     let secret_count: i64 =
         sqlx::query_scalar("SELECT count(*) FROM secrets").fetch_one(&mut f.raw().await).await.unwrap();
-    assert_eq!(secret_count, 0, "nothing of the private key is left");
+    assert_eq!(secret_count, 0, "the private key is deleted");
 }
 
 #[tokio::test]
@@ -102,12 +102,10 @@ async fn names_and_targets_of_hosts_are_unique() {
     let mut tx = f.store.begin().await.unwrap();
     let mut same_name = host("lab3");
     same_name.name = "LAB1".into();
-    let error = tx.insert_host(&same_name).await.unwrap_err();
-    assert!(matches!(error, StoreError::Conflict { field: "name", .. }), "{error:?}");
+    assert_conflict(tx.insert_host(&same_name).await, "name");
     let mut same_target = host("lab3");
     same_target.address = "lab1.example.net".into();
-    let error = tx.insert_host(&same_target).await.unwrap_err();
-    assert!(matches!(error, StoreError::Conflict { field: "target", .. }), "{error:?}");
+    assert_conflict(tx.insert_host(&same_target).await, "target");
     let settings = HostAddress {
         name: "lab1".into(),
         address: "x".into(),
@@ -117,8 +115,7 @@ async fn names_and_targets_of_hosts_are_unique() {
         key: None,
         elevation: Elevation::Root,
     };
-    let error = tx.edit_host(&b, &settings).await.unwrap_err();
-    assert!(matches!(error, StoreError::Conflict { field: "name", .. }), "{error:?}");
+    assert_conflict(tx.edit_host(&b, &settings).await, "name");
 }
 
 #[tokio::test]
@@ -135,10 +132,8 @@ async fn sudo_password_is_replaced_and_deleted_with_its_host() {
     }
     let mut raw = f.raw().await;
     let secret_count = || sqlx::query_scalar::<_, i64>("SELECT count(*) FROM secrets");
-    assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 1, "the first password was left behind");
-    let mut tx = f.store.begin().await.unwrap();
-    tx.delete_host(&id).await.unwrap();
-    tx.commit().await.unwrap();
+    assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 1, "the first password is deleted");
+    f.commit(async |tx| tx.delete_host(&id).await).await;
     assert_eq!(secret_count().fetch_one(&mut raw).await.unwrap(), 0);
     assert!(f.store.host_password(&id).await.unwrap().is_none());
 }
@@ -153,10 +148,8 @@ async fn cluster_is_registered_once_and_its_hosts_cannot_be_reused() {
     assert!(!tx.insert_cluster(&demo).await.unwrap());
     let mut same_name = cluster("x", &[]);
     same_name.name = "DEMO".into();
-    let error = tx.insert_cluster(&same_name).await.unwrap_err();
-    assert!(matches!(error, StoreError::Conflict { field: "name", .. }), "{error:?}");
-    let error = tx.insert_cluster(&cluster("other", std::slice::from_ref(&a))).await.unwrap_err();
-    assert!(matches!(error, StoreError::Conflict { field: "host", .. }), "{error:?}");
+    assert_conflict(tx.insert_cluster(&same_name).await, "name");
+    assert_conflict(tx.insert_cluster(&cluster("other", std::slice::from_ref(&a))).await, "host");
     let error = tx.delete_host(&a).await.unwrap_err();
     assert!(matches!(error, StoreError::Conflict { .. }), "{error:?}");
     tx.commit().await.unwrap();
@@ -192,9 +185,7 @@ async fn cluster_cannot_be_deleted_during_an_operation() {
 #[tokio::test]
 async fn events_are_numbered_and_skipped_for_removed_clusters() {
     let f = Fixture::new().await;
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.insert_cluster(&cluster("demo", &[])).await).await;
     let event = |name: &str, text: &str| NewClusterEvent {
         cluster: cluster_id(name),
         at: Timestamp(1),

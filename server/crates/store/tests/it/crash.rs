@@ -1,7 +1,6 @@
 //! After a crash, exactly the committed changes remain.
 
-use crate::support::{Fixture, open, operation, operation_id, user};
-use crate::users::audit;
+use crate::support::{Fixture, audit, open, operation, operation_id, user};
 use quorate_domain::Timestamp;
 use quorate_domain::operations::LogKind;
 use quorate_store::DataDirLock;
@@ -53,7 +52,7 @@ async fn dropped_transaction_rolls_back_and_frees_the_writer() {
     for _ in 0..3 {
         let mut tx = f.store.begin().await.unwrap();
         tx.insert_user(&user("lost")).await.unwrap();
-        assert!(f.store.users().await.unwrap().is_empty(), "readers see what is not committed");
+        assert!(f.store.users().await.unwrap().is_empty(), "uncommitted rows are invisible to readers");
         assert_eq!(tx.users().await.unwrap().len(), 1);
         drop(tx);
     }

@@ -1,13 +1,14 @@
 //! Database backups: creation during writes, verification, restore and rejection.
 
-use crate::support::{self, Fixture, raw, user};
+use crate::support;
+use crate::support::{Fixture, assert_not_found, audit, raw, user};
 use quorate_domain::backups::console_backup::{ConsoleBackup, ConsoleSchedule, NewConsoleSchedule};
 use quorate_domain::backups::snapshots::SnapshotState;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ConsoleBackupId, SecretId, Timestamp, VaultId};
 use quorate_store::{
-    BackupStamp, CodePurpose, CodeRow, DATABASE_FILE, KEY_FILE, MasterKey, SessionRow, StagedBackup, Store, StoreError,
-    VaultRow,
+    BackupStamp, CodePurpose, CodeRow, DATABASE_FILE, KEY_FILE, MasterKey, NewAudit, SessionRow, StagedBackup, Store,
+    StoreError, VaultRow,
 };
 use secrecy::{ExposeSecret, SecretString};
 use sqlx::Connection;
@@ -49,7 +50,7 @@ async fn fixture_with_backup() -> (Fixture, TempDir, PathBuf) {
     fs::copy(&path, &file).unwrap();
     assert_eq!(fs::metadata(&file).unwrap().len(), backup.bytes);
     drop(backup);
-    assert!(!path.exists(), "nothing is left beside the database");
+    assert!(!path.exists(), "the temporary file is removed");
     (f, backup_dir, file)
 }
 
@@ -73,10 +74,13 @@ async fn restored_backup_has_secrets_but_no_sessions_or_codes() {
     let (f, _backup_dir, file) = fixture_with_backup().await;
     let bytes = fs::read(&file).unwrap();
     let contains = |needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
-    assert!(contains(b"anna") && !contains(b"hunter2"), "secrets are sealed in it");
-    assert!(!contains(b"what a session holds"), "what is deleted is not in its free pages either");
+    assert!(contains(b"anna") && !contains(b"hunter2"), "secrets are encrypted");
+    assert!(!contains(b"what a session holds"), "deleted rows are not in free pages");
     let key = fs::read_to_string(f.dir.path().join(KEY_FILE)).unwrap();
-    assert!(!contains(key.trim().as_bytes()) && !contains(&hex::decode(key.trim()).unwrap()), "nor is the key");
+    assert!(
+        !contains(key.trim().as_bytes()) && !contains(&hex::decode(key.trim()).unwrap()),
+        "the backup does not contain the master key"
+    );
 
     let target_dir = tempfile::tempdir().unwrap();
     let store = restore(&f, target_dir.path(), &file, false).await.unwrap();
@@ -87,8 +91,8 @@ async fn restored_backup_has_secrets_but_no_sessions_or_codes() {
     let mut tx = store.begin().await.unwrap();
     assert_eq!(tx.redeem_code("code", CodePurpose::Invite, Timestamp(2)).await.unwrap(), None);
     tx.rollback().await.unwrap();
-    assert_eq!(store.backup_stamp().await.unwrap(), Some(stamp()), "until somebody works with it");
-    assert_eq!(f.store.backup_stamp().await.unwrap(), None, "the database itself is none");
+    assert_eq!(store.backup_stamp().await.unwrap(), Some(stamp()), "the stamp remains until a console starts");
+    assert_eq!(f.store.backup_stamp().await.unwrap(), None, "the original database has no stamp");
     for name in [DATABASE_FILE, KEY_FILE] {
         let mode = fs::metadata(target_dir.path().join(name)).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, 0o600, "{name}");
@@ -194,7 +198,7 @@ async fn restore_moves_an_existing_database_aside() {
     assert_eq!(store.users().await.unwrap().len(), 1);
     let aside = file_names(old.dir.path()).into_iter().find(|name| name.starts_with("replaced-")).expect("set aside");
     let aside = old.dir.path().join(aside);
-    assert_eq!(fs::read(aside.join(KEY_FILE)).unwrap(), key, "with its own key");
+    assert_eq!(fs::read(aside.join(KEY_FILE)).unwrap(), key, "the old master key is moved too");
     let previous_store = Store::open(&aside, MasterKey::load_or_create(&aside, None).unwrap()).await.unwrap();
     assert!(previous_store.users().await.unwrap().is_empty());
 }
@@ -202,18 +206,9 @@ async fn restore_moves_an_existing_database_aside() {
 #[tokio::test]
 async fn plain_database_needs_opt_in_and_is_dated_by_its_last_audit_entry() {
     let f = Fixture::new().await;
-    let mut tx = f.store.begin().await.unwrap();
-    let audit = quorate_store::NewAudit {
-        at: Timestamp(4711),
-        actor: "anna".into(),
-        source: String::new(),
-        action: "login.ok".into(),
-        object: "anna".into(),
-        outcome: quorate_domain::audit::AuditOutcome::Ok,
-        detail: String::new(),
-    };
-    tx.insert_audit(&audit).await.unwrap();
-    tx.commit().await.unwrap();
+    let login =
+        NewAudit { at: Timestamp(4711), source: String::new(), object: "anna".into(), ..audit("anna", "login.ok") };
+    f.commit(async |tx| tx.insert_audit(&login).await).await;
     f.store.close().await;
     let (target_dir, file) = (tempfile::tempdir().unwrap(), f.dir.path().join(DATABASE_FILE));
     let read = |allow_unverified| {
@@ -235,7 +230,7 @@ async fn next_backup_removes_the_file_of_a_crashed_backup() {
     let first = f.store.create_backup(&stamp()).await.unwrap();
     assert!(!stale.exists());
     let second = f.store.create_backup(&stamp()).await.unwrap();
-    assert!(first.path().exists() && second.path().exists(), "one that somebody needs stays");
+    assert!(first.path().exists() && second.path().exists(), "a backup in use is kept");
 }
 
 fn backup_record(n: u8, state: SnapshotState, vault: Option<VaultId>) -> ConsoleBackup {
@@ -278,7 +273,7 @@ async fn backup_records_round_trip_and_old_ones_are_pruned() {
     }
     tx.commit().await.unwrap();
     let rows = f.store.console_backups(200).await.unwrap();
-    assert_eq!(rows.len(), 41, "20 of each, and the one in the vault");
+    assert_eq!(rows.len(), 41, "20 good, 20 failed, and the backup in the vault");
     assert_eq!(rows.last(), Some(&in_vault));
     assert_eq!(
         f.store.newest_console_backup(SnapshotState::Failed).await.unwrap(),
@@ -287,10 +282,12 @@ async fn backup_records_round_trip_and_old_ones_are_pruned() {
     assert_eq!(f.store.console_backups_in(&vault.id).await.unwrap(), std::slice::from_ref(&in_vault));
 
     let mut tx = f.store.begin().await.unwrap();
-    assert!(matches!(tx.delete_vault(&vault.id).await, Err(StoreError::Conflict { .. })), "copies go there");
+    assert!(
+        matches!(tx.delete_vault(&vault.id).await, Err(StoreError::Conflict { .. })),
+        "console backups use the vault"
+    );
     tx.start_scheduled_console_backup(Timestamp(50), Timestamp(51), Some(Timestamp(90))).await.unwrap();
-    let again = tx.start_scheduled_console_backup(Timestamp(50), Timestamp(52), Some(Timestamp(91))).await;
-    assert!(matches!(again, Err(StoreError::NotFound { .. })), "one run is one");
+    assert_not_found(tx.start_scheduled_console_backup(Timestamp(50), Timestamp(52), Some(Timestamp(91))).await);
     tx.commit().await.unwrap();
     let started = ConsoleSchedule { next_at: Some(Timestamp(90)), last_at: Some(Timestamp(51)), ..schedule };
     assert_eq!(f.store.console_schedule().await.unwrap(), Some(started));

@@ -1,11 +1,10 @@
 //! Cluster notes, saved filters, and the batch queries of the fleet page.
 
-use crate::snapshots::{drill, fixture_with_vault, good_snapshot, snapshot_from_row};
-use crate::support::{Fixture, cluster, cluster_id, user};
+use crate::snapshots::{drill, fixture_with_vault, good_snapshot, new_snapshot};
+use crate::support::{Fixture, assert_not_found, cluster, cluster_id, user};
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::{Drill, Snapshot, SnapshotOrigin, SnapshotState};
 use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance, SavedFilter};
-use quorate_store::StoreError;
 
 fn maintenance() -> Maintenance {
     Maintenance {
@@ -32,10 +31,8 @@ async fn notes_are_kept_until_the_cluster_is_deleted() {
     tx.commit().await.unwrap();
     assert_eq!(f.store.notes_of(&id).await.unwrap(), notes);
 
-    let mut tx = f.store.begin().await.unwrap();
-    tx.unregister_cluster(&id).await.unwrap();
-    tx.commit().await.unwrap();
-    assert_eq!(f.store.notes_of(&id).await.unwrap(), notes, "it could come back under this id");
+    f.commit(async |tx| tx.unregister_cluster(&id).await).await;
+    assert_eq!(f.store.notes_of(&id).await.unwrap(), notes, "the cluster may be registered again with this ID");
 
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -64,8 +61,7 @@ async fn saved_filters_are_per_user_and_names_ignore_case() {
     }
     assert_eq!(tx.saved_filters(&anna.id).await.unwrap(), [filter("All", "x"), filter("Mine", "team=db")]);
     tx.delete_filter(&anna.id, "ALL").await.unwrap();
-    let again = tx.delete_filter(&anna.id, "all").await;
-    assert!(matches!(again, Err(StoreError::NotFound { .. })), "{again:?}");
+    assert_not_found(tx.delete_filter(&anna.id, "all").await);
     tx.delete_user(&anna.id).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.saved_filters(&anna.id).await.unwrap(), []);
@@ -82,7 +78,7 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("other", &[])).await.unwrap();
     tx.insert_cluster(&cluster("bare", &[])).await.unwrap();
-    let failed = Snapshot { state: SnapshotState::Failed, ..snapshot_from_row(3) };
+    let failed = Snapshot { state: SnapshotState::Failed, ..new_snapshot(3) };
     let upload = Snapshot { origin: SnapshotOrigin::Upload, ..good_snapshot(9) };
     let orphan = Snapshot { cluster: None, name: "gone.db".into(), ..good_snapshot(8) };
     for row in [
@@ -92,7 +88,7 @@ async fn batch_backup_status_matches_the_per_cluster_queries() {
         upload,
         orphan,
         in_other(4, good_snapshot(4)),
-        in_other(5, snapshot_from_row(5)),
+        in_other(5, new_snapshot(5)),
     ] {
         tx.insert_snapshot(&row).await.unwrap();
     }

@@ -1,12 +1,12 @@
 //! Host tasks: creation, problems, completion and automatic deletion.
 
-use crate::support::{Fixture, cluster, cluster_id, host_id, operation, operation_id};
+use crate::support::{Fixture, assert_not_found, cluster, cluster_id, host_id, operation, operation_id};
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::operations::LogKind;
 use quorate_domain::{HostTaskId, Timestamp};
-use quorate_store::{NewOperation, StoreError};
+use quorate_store::NewOperation;
 
-fn task_from_row(host: &str, token: &str) -> HostTask {
+fn new_task(host: &str, token: &str) -> HostTask {
     HostTask {
         id: HostTaskId::from_random([token.len() as u8; 10]),
         host: host_id(host),
@@ -21,20 +21,14 @@ fn task_from_row(host: &str, token: &str) -> HostTask {
     }
 }
 
-async fn insert_task(f: &Fixture, task: &HostTask) {
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_host_task(task).await.unwrap();
-    tx.commit().await.unwrap();
-}
-
 #[tokio::test]
 async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
     let f = Fixture::new().await;
     f.hosts(["lab1", "lab2"]).await;
-    let pending = task_from_row("lab1", "tok");
-    insert_task(&f, &pending).await;
+    let pending = new_task("lab1", "tok");
+    f.commit(async |tx| tx.insert_host_task(&pending).await).await;
     let again = HostTask { id: HostTaskId::from_random([77; 10]), created_at: Timestamp(20), ..pending.clone() };
-    insert_task(&f, &again).await;
+    f.commit(async |tx| tx.insert_host_task(&again).await).await;
     assert_eq!(f.store.host_tasks().await.unwrap(), std::slice::from_ref(&pending));
     assert_eq!(f.store.host_task(&pending.id).await.unwrap(), Some(pending.clone()));
     assert_eq!(f.store.host_tasks_of(&pending.host).await.unwrap(), std::slice::from_ref(&pending));
@@ -44,8 +38,8 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
 
     // A later removal for the same data directory replaces the task. The earlier data was either set aside or is still
     // there.
-    let later = task_from_row("lab1", "token2");
-    insert_task(&f, &later).await;
+    let later = new_task("lab1", "token2");
+    f.commit(async |tx| tx.insert_host_task(&later).await).await;
     assert_eq!(f.store.host_tasks().await.unwrap(), [later]);
 }
 
@@ -53,8 +47,8 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
 async fn only_its_own_removal_closes_a_task_and_problems_are_stored() {
     let f = Fixture::new().await;
     f.hosts(["lab1"]).await;
-    let pending = task_from_row("lab1", "tok");
-    insert_task(&f, &pending).await;
+    let pending = new_task("lab1", "tok");
+    f.commit(async |tx| tx.insert_host_task(&pending).await).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.set_host_task_problem(&pending.id, "it is another's").await.unwrap();
     tx.close_host_task(&pending.host, &pending.data_dir, "another").await.unwrap();
@@ -64,10 +58,8 @@ async fn only_its_own_removal_closes_a_task_and_problems_are_stored() {
         tx.close_host_task(&pending.host, &pending.data_dir, "tok").await.unwrap();
     }
     assert_eq!(tx.host_task(&pending.id).await.unwrap(), None);
-    let error = tx.delete_host_task(&pending.id).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
-    let error = tx.insert_host_task(&task_from_row("lab9", "tok")).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(tx.delete_host_task(&pending.id).await);
+    assert_not_found(tx.insert_host_task(&new_task("lab9", "tok")).await);
     tx.commit().await.unwrap();
 }
 
@@ -75,8 +67,8 @@ async fn only_its_own_removal_closes_a_task_and_problems_are_stored() {
 async fn task_left_by_a_rescue_is_marked_as_rescued() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["lab1"]).await;
-    let pending = task_from_row("lab1", "tok");
-    insert_task(&f, &pending).await;
+    let pending = new_task("lab1", "tok");
+    f.commit(async |tx| tx.insert_host_task(&pending).await).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_operation(&NewOperation { kind: "rescue_cluster".into(), ..operation("op", "Demo", &[]) }).await.unwrap();
     tx.commit().await.unwrap();
@@ -87,12 +79,16 @@ async fn task_left_by_a_rescue_is_marked_as_rescued() {
 async fn task_attempt_is_the_newest_finish_removal_operation() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["lab1"]).await;
-    let pending = task_from_row("lab1", "tok");
-    insert_task(&f, &pending).await;
+    let pending = new_task("lab1", "tok");
+    f.commit(async |tx| tx.insert_host_task(&pending).await).await;
     let mut other = operation("other", "demo", &[]);
     other.view_json = format!(r#"{{"params":{{"task":"{}"}},"steps":[]}}"#, pending.id);
     f.insert_operation(&other).await;
-    assert_eq!(f.store.host_task(&pending.id).await.unwrap().unwrap().attempt, None, "another kind");
+    assert_eq!(
+        f.store.host_task(&pending.id).await.unwrap().unwrap().attempt,
+        None,
+        "other operation kinds are ignored"
+    );
     let mut finish = operation("finish", "", &[host]);
     (finish.kind, finish.cluster, finish.view_json) = ("finish_removal".into(), None, other.view_json);
     f.insert_operation(&finish).await;
@@ -119,7 +115,7 @@ async fn earlier_cluster_tokens_come_from_operations_before_the_task() {
     add_operation("d", "demo", r#"{"install":{"token":"copied"}}"#).await;
     add_operation("op", "demo", r#"{"token":"own"}"#).await;
     add_operation("e", "demo", r#"{"token":"later"}"#).await;
-    assert_eq!(f.store.earlier_cluster_tokens(&task_from_row("lab1", "own")).await.unwrap(), ["installed", "copied"]);
+    assert_eq!(f.store.earlier_cluster_tokens(&new_task("lab1", "own")).await.unwrap(), ["installed", "copied"]);
 }
 
 #[tokio::test]
@@ -127,7 +123,7 @@ async fn task_is_deleted_with_its_host_or_when_the_host_gets_a_member() {
     let f = Fixture::new().await;
     let [a, b, c] = f.hosts(["lab1", "lab2", "lab3"]).await;
     for (host, token) in [("lab1", "t1"), ("lab2", "t22"), ("lab3", "t333")] {
-        insert_task(&f, &task_from_row(host, token)).await;
+        f.commit(async |tx| tx.insert_host_task(&new_task(host, token)).await).await;
     }
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_host(&a).await.unwrap();
@@ -138,8 +134,6 @@ async fn task_is_deleted_with_its_host_or_when_the_host_gets_a_member() {
         async || f.store.host_tasks().await.unwrap().into_iter().map(|t| t.host_name).collect::<Vec<_>>();
     assert_eq!(hosts_with_tasks().await, ["lab3"]);
     demo.members = cluster("demo", &[b, c]).members;
-    let mut tx = f.store.begin().await.unwrap();
-    tx.set_cluster_members(&demo.id, &demo.members).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.set_cluster_members(&demo.id, &demo.members).await).await;
     assert_eq!(hosts_with_tasks().await, Vec::<String>::new());
 }

@@ -1,6 +1,6 @@
 //! Host trust: host CAs and pasted known_hosts keys.
 
-use crate::support::{Fixture, host_id};
+use crate::support::{Fixture, assert_not_found, host_id};
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use quorate_domain::hosts::{HostKey, Trust};
 use quorate_domain::{HostCaId, Timestamp};
@@ -39,7 +39,7 @@ async fn host_ca_cannot_be_deleted_while_a_host_is_trusted_through_it() {
     let mut tx = fixture.store.begin().await.unwrap();
     tx.set_host_trust(&host, &Trust::Waiting { offered: vec![] }).await.unwrap();
     tx.delete_host_ca(&id).await.unwrap();
-    assert!(matches!(tx.delete_host_ca(&id).await, Err(StoreError::NotFound { .. })));
+    assert_not_found(tx.delete_host_ca(&id).await);
     tx.commit().await.unwrap();
     assert_eq!(fixture.store.host_cas().await.unwrap(), []);
 }
@@ -53,8 +53,7 @@ async fn pasted_keys_are_stored_with_their_host() {
     assert_eq!(tx.pasted_keys(&host).await.unwrap(), PastedKeys::default());
     tx.set_pasted_keys(&host, &keys).await.unwrap();
     assert_eq!(tx.pasted_keys(&host).await.unwrap(), keys);
-    let missing = tx.set_pasted_keys(&host_id("none"), &keys).await;
-    assert!(matches!(missing, Err(StoreError::NotFound { .. })));
+    assert_not_found(tx.set_pasted_keys(&host_id("none"), &keys).await);
     tx.commit().await.unwrap();
     assert_eq!(fixture.store.pasted_keys(&host).await.unwrap(), keys);
 }

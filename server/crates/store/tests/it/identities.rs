@@ -1,10 +1,10 @@
 //! Single sign-on identities: one user per subject, and one identity per user.
 
-use crate::support::{Fixture, database_at_schema, open, user};
+use crate::support::{Fixture, assert_not_found, migrated, open, user};
 use quorate_domain::Timestamp;
-use quorate_store::{IdentityRow, Store, StoreError};
+use quorate_store::{IdentityRow, StoreError};
 
-fn identity_from_row(subject: &str, user_name: &str) -> IdentityRow {
+fn new_identity(subject: &str, user_name: &str) -> IdentityRow {
     let issuer = "https://login.example.net".to_owned();
     IdentityRow { issuer, subject: subject.into(), user: user(user_name).id, at: Timestamp(7) }
 }
@@ -17,18 +17,17 @@ async fn identity_is_unique_and_deleted_with_its_user() {
     for name in ["anna", "otto"] {
         tx.insert_user(&user(name)).await.unwrap();
     }
-    tx.insert_identity(&identity_from_row("s-1", "anna")).await.unwrap();
-    for duplicate in [identity_from_row("s-1", "otto"), identity_from_row("s-2", "anna")] {
+    tx.insert_identity(&new_identity("s-1", "anna")).await.unwrap();
+    for duplicate in [new_identity("s-1", "otto"), new_identity("s-2", "anna")] {
         let error = tx.insert_identity(&duplicate).await.unwrap_err();
         assert!(matches!(error, StoreError::Conflict { .. }), "{error:?}");
     }
-    let error = tx.insert_identity(&identity_from_row("s-3", "nobody")).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
-    let other = IdentityRow { issuer: "https://other.example.net".into(), ..identity_from_row("s-1", "otto") };
+    assert_not_found(tx.insert_identity(&new_identity("s-3", "nobody")).await);
+    let other = IdentityRow { issuer: "https://other.example.net".into(), ..new_identity("s-1", "otto") };
     tx.insert_identity(&other).await.unwrap();
-    assert_eq!(tx.identity(&other.issuer, "s-1").await.unwrap(), Some(other.clone()), "subjects are an issuer's own");
-    assert_eq!(tx.identity(&other.issuer, "S-1").await.unwrap(), None, "letter case counts");
-    assert_eq!(tx.identity_of(&anna).await.unwrap(), Some(identity_from_row("s-1", "anna")));
+    assert_eq!(tx.identity(&other.issuer, "s-1").await.unwrap(), Some(other.clone()), "subjects are unique per issuer");
+    assert_eq!(tx.identity(&other.issuer, "S-1").await.unwrap(), None, "subjects are case-sensitive");
+    assert_eq!(tx.identity_of(&anna).await.unwrap(), Some(new_identity("s-1", "anna")));
     tx.commit().await.unwrap();
     let mut linked = f.store.users_with_identity().await.unwrap();
     linked.sort();
@@ -36,9 +35,7 @@ async fn identity_is_unique_and_deleted_with_its_user() {
     expected.sort();
     assert_eq!(linked, expected);
 
-    let mut tx = f.store.begin().await.unwrap();
-    tx.delete_user(&anna).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.delete_user(&anna).await).await;
     assert_eq!(f.store.identity_of(&anna).await.unwrap(), None);
     let mut tx = f.store.begin().await.unwrap();
     assert_eq!(tx.identity("https://login.example.net", "s-1").await.unwrap(), None);
@@ -56,11 +53,7 @@ const LEGACY_ROWS: &str = r#"
 
 #[tokio::test]
 async fn migration_to_single_sign_on_leaves_users_unchanged() {
-    let (dir, key, mut conn) = database_at_schema(12).await;
-    sqlx::raw_sql(LEGACY_ROWS).execute(&mut conn).await.unwrap();
-    sqlx::Connection::close(conn).await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (dir, store) = migrated(12, LEGACY_ROWS).await;
     let anna = &store.users().await.unwrap()[0];
     assert_eq!((anna.name.as_str(), anna.password_hash.as_deref(), anna.auth_epoch), ("anna", Some("$argon2id$"), 3));
     assert_eq!(store.identity_of(&anna.id).await.unwrap(), None);

@@ -1,8 +1,7 @@
 //! Key files: encrypted parts, visibility once complete, and deletion on expiry or with the cluster.
 
-use crate::support::{Fixture, cluster, cluster_id, operation};
+use crate::support::{Fixture, assert_not_found, cluster, cluster_id, key_file, operation};
 use quorate_domain::Timestamp;
-use quorate_domain::ids::KeyFileId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyFile};
 use quorate_domain::operations::LogKind;
@@ -10,21 +9,6 @@ use quorate_store::{NewOperation, StoreError};
 use secrecy::{ExposeSecret, SecretString};
 
 const UNTIL: Timestamp = Timestamp(1000);
-
-fn file(n: u8) -> KeyFile {
-    KeyFile {
-        id: KeyFileId::from_random([n; 10]),
-        cluster: cluster_id("demo"),
-        name: "keys.ndjson".into(),
-        bytes: JsonU64(0),
-        keys: JsonU64(0),
-        at: Timestamp(i64::from(n)),
-        actor: "anna".into(),
-        origin: "uploaded".into(),
-        until: Timestamp(500),
-        parsed: None,
-    }
-}
 
 fn part(n: u32) -> SecretString {
     format!("{{\"key\":\"/{n}\",\"value\":\"hidden words\"}}\n").into()
@@ -35,12 +19,12 @@ async fn fixture_with_files() -> Fixture {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     for n in 1..=2 {
-        tx.start_key_file(&file(n)).await.unwrap();
+        tx.start_key_file(&key_file(n)).await.unwrap();
         for number in 0..3 {
-            tx.insert_key_file_part(&file(n).id, number, &part(number)).await.unwrap();
+            tx.insert_key_file_part(&key_file(n).id, number, &part(number)).await.unwrap();
         }
     }
-    tx.finish_key_file(&file(1).id, 3, (120, 3), &Key::raw("/"), UNTIL).await.unwrap();
+    tx.finish_key_file(&key_file(1).id, 3, (120, 3), &Key::raw("/"), UNTIL).await.unwrap();
     tx.commit().await.unwrap();
     f
 }
@@ -48,18 +32,17 @@ async fn fixture_with_files() -> Fixture {
 #[tokio::test]
 async fn key_file_is_visible_once_complete_and_its_parts_round_trip() {
     let f = fixture_with_files().await;
-    let complete = KeyFile { bytes: JsonU64(120), keys: JsonU64(3), until: UNTIL, ..file(1) };
+    let complete = KeyFile { bytes: JsonU64(120), keys: JsonU64(3), until: UNTIL, ..key_file(1) };
     assert_eq!(f.store.key_files(&cluster_id("demo"), Timestamp(0), 9).await.unwrap(), std::slice::from_ref(&complete));
-    let stored = f.store.key_file(&file(1).id, Timestamp(0)).await.unwrap().unwrap();
+    let stored = f.store.key_file(&key_file(1).id, Timestamp(0)).await.unwrap().unwrap();
     assert_eq!((stored.file, stored.parts, stored.prefix), (complete, 3, Key::raw("/")));
-    assert!(f.store.key_file(&file(2).id, Timestamp(0)).await.unwrap().is_none(), "it is still being written");
-    let text = f.store.key_file_part(&file(1).id, 2).await.unwrap();
+    assert!(f.store.key_file(&key_file(2).id, Timestamp(0)).await.unwrap().is_none(), "the file is incomplete");
+    let text = f.store.key_file_part(&key_file(1).id, 2).await.unwrap();
     assert_eq!(text.expose_secret(), part(2).expose_secret());
-    let missing = f.store.key_file_part(&file(1).id, 3).await.err();
+    let missing = f.store.key_file_part(&key_file(1).id, 3).await.err();
     assert!(matches!(missing, Some(StoreError::NotFound { .. })));
     let mut tx = f.store.begin().await.unwrap();
-    let incomplete = tx.finish_key_file(&file(2).id, 4, (1, 1), &Key::raw("/"), UNTIL).await;
-    assert!(matches!(incomplete, Err(StoreError::NotFound { .. })), "a part is missing");
+    assert_not_found(tx.finish_key_file(&key_file(2).id, 4, (1, 1), &Key::raw("/"), UNTIL).await);
 }
 
 #[tokio::test]
@@ -74,7 +57,7 @@ async fn parts_are_encrypted_and_bound_to_their_position() {
         .execute(&mut conn)
         .await
         .unwrap();
-    let moved = f.store.key_file_part(&file(1).id, 1).await.err();
+    let moved = f.store.key_file_part(&key_file(1).id, 1).await.err();
     assert!(matches!(moved, Some(StoreError::Decrypt { .. })), "{moved:?}");
 }
 
@@ -82,22 +65,20 @@ async fn parts_are_encrypted_and_bound_to_their_position() {
 async fn restarting_a_key_file_discards_the_earlier_parts() {
     let f = fixture_with_files().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.start_key_file(&file(2)).await.unwrap();
-    tx.insert_key_file_part(&file(2).id, 0, &part(7)).await.unwrap();
-    tx.finish_key_file(&file(2).id, 1, (40, 1), &Key::raw("/"), UNTIL).await.unwrap();
+    tx.start_key_file(&key_file(2)).await.unwrap();
+    tx.insert_key_file_part(&key_file(2).id, 0, &part(7)).await.unwrap();
+    tx.finish_key_file(&key_file(2).id, 1, (40, 1), &Key::raw("/"), UNTIL).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(f.store.key_file(&file(2).id, Timestamp(0)).await.unwrap().unwrap().parts, 1);
+    assert_eq!(f.store.key_file(&key_file(2).id, Timestamp(0)).await.unwrap().unwrap().parts, 1);
 }
 
 #[tokio::test]
 async fn key_files_are_deleted_on_expiry_and_with_their_cluster() {
     let f = fixture_with_files().await;
-    assert!(f.store.key_file(&file(1).id, UNTIL).await.unwrap().is_none());
-    assert_eq!(f.store.prune(Timestamp(600)).await.unwrap().key_files, 1, "the one that was never ended");
-    assert!(f.store.key_file(&file(1).id, Timestamp(600)).await.unwrap().is_some());
-    let mut tx = f.store.begin().await.unwrap();
-    tx.unregister_cluster(&cluster_id("demo")).await.unwrap();
-    tx.commit().await.unwrap();
+    assert!(f.store.key_file(&key_file(1).id, UNTIL).await.unwrap().is_none());
+    assert_eq!(f.store.prune(Timestamp(600)).await.unwrap().key_files, 1, "the incomplete file is pruned");
+    assert!(f.store.key_file(&key_file(1).id, Timestamp(600)).await.unwrap().is_some());
+    f.commit(async |tx| tx.unregister_cluster(&cluster_id("demo")).await).await;
     let mut conn = f.raw().await;
     let remaining: i64 = sqlx::query_scalar("SELECT count(*) FROM key_file_parts").fetch_one(&mut conn).await.unwrap();
     assert_eq!(remaining, 0);
@@ -107,7 +88,7 @@ async fn key_files_are_deleted_on_expiry_and_with_their_cluster() {
 async fn key_file_of_an_unfinished_operation_does_not_expire() {
     let f = fixture_with_files().await;
     let paused = operation("deletes", "demo", &[]);
-    let saved = KeyFile { origin: format!("before delete_keys {}", paused.id), ..file(3) };
+    let saved = KeyFile { origin: format!("before delete_keys {}", paused.id), ..key_file(3) };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_operation(&paused).await.unwrap();
     tx.append_log(&paused.id, 0, LogKind::Started, "", Timestamp(1)).await.unwrap();
@@ -116,12 +97,10 @@ async fn key_file_of_an_unfinished_operation_does_not_expire() {
     tx.insert_key_file_part(&saved.id, 0, &part(0)).await.unwrap();
     tx.finish_key_file(&saved.id, 1, (40, 1), &Key::raw("/"), UNTIL).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(f.store.prune(UNTIL).await.unwrap().key_files, 2, "the others");
-    assert!(f.store.key_file(&saved.id, UNTIL).await.unwrap().is_some(), "an undo finds it");
+    assert_eq!(f.store.prune(UNTIL).await.unwrap().key_files, 2, "only the other files are pruned");
+    assert!(f.store.key_file(&saved.id, UNTIL).await.unwrap().is_some(), "a rollback needs the file");
     assert_eq!(f.store.key_files(&cluster_id("demo"), UNTIL, 9).await.unwrap().len(), 1);
-    let mut tx = f.store.begin().await.unwrap();
-    tx.append_log(&paused.id, 0, LogKind::FinishedManually, "anna", Timestamp(3)).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.append_log(&paused.id, 0, LogKind::FinishedManually, "anna", Timestamp(3)).await).await;
     assert!(f.store.key_file(&saved.id, UNTIL).await.unwrap().is_none());
     assert_eq!(f.store.prune(UNTIL).await.unwrap().key_files, 1);
 }
@@ -130,11 +109,11 @@ async fn key_file_of_an_unfinished_operation_does_not_expire() {
 async fn eviction_deletes_the_oldest_unneeded_uploads() {
     let f = Fixture::new().await;
     let import = operation("imports", "demo", &[]);
-    let import = NewOperation { plan_json: format!("{{\"file\":\"{}\"}}", file(1).id), ..import };
+    let import = NewOperation { plan_json: format!("{{\"file\":\"{}\"}}", key_file(1).id), ..import };
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
-    let saved = KeyFile { origin: "before delete_keys op-x".into(), actor: "op-x".into(), ..file(2) };
-    for new in [file(1), saved, file(3), file(4)] {
+    let saved = KeyFile { origin: "before delete_keys op-x".into(), actor: "op-x".into(), ..key_file(2) };
+    for new in [key_file(1), saved, key_file(3), key_file(4)] {
         tx.start_key_file(&new).await.unwrap();
         tx.insert_key_file_part(&new.id, 0, &part(0)).await.unwrap();
         tx.finish_key_file(&new.id, 1, (100, 1), &Key::raw("/"), UNTIL).await.unwrap();
@@ -149,11 +128,11 @@ async fn eviction_deletes_the_oldest_unneeded_uploads() {
     let mut evict = async |actor: &str, bytes| {
         tx.evict_key_files(&cluster_id("demo"), actor, (bytes, 400), Timestamp(0)).await.unwrap()
     };
-    assert_eq!(evict("", 201).await, 1, "the one that is imported and the one of before stay");
+    assert_eq!(evict("", 201).await, 1, "the imported file and the saved values are kept");
     assert_eq!(evict("op-x", 100).await, 0, "an operation's own file is not counted");
     assert_eq!(evict("", 1).await, 0);
-    assert!(tx.key_file_is_needed(&file(1).id).await.unwrap());
-    assert!(!tx.key_file_is_needed(&file(2).id).await.unwrap());
+    assert!(tx.key_file_is_needed(&key_file(1).id).await.unwrap());
+    assert!(!tx.key_file_is_needed(&key_file(2).id).await.unwrap());
     tx.commit().await.unwrap();
-    assert_eq!(remaining().await, [4, 2, 1], "the oldest that may go went");
+    assert_eq!(remaining().await, [4, 2, 1], "the oldest unneeded file is evicted");
 }

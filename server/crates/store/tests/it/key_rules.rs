@@ -1,10 +1,9 @@
 //! Users' key rules and clusters' key settings.
 
-use crate::support::{Fixture, cluster, cluster_id, user};
+use crate::support::{Fixture, assert_not_found, cluster, cluster_id, user};
 use quorate_domain::keys::{Key, KeyRule, KeySettings};
-use quorate_store::StoreError;
 
-fn rule_from_row(prefix: &[u8]) -> KeyRule {
+fn key_rule(prefix: &[u8]) -> KeyRule {
     let cluster = Some(cluster_id("demo"));
     KeyRule { cluster, prefix: Key(prefix.to_vec()), read: true, write: false, delete: true }
 }
@@ -13,11 +12,7 @@ fn rule_from_row(prefix: &[u8]) -> KeyRule {
 async fn key_rules_keep_their_order_and_are_replaced_as_a_set() {
     let f = Fixture::new().await;
     let anna = user("anna");
-    let rules = [
-        rule_from_row(b"/b\0\xff"),
-        KeyRule { cluster: None, write: true, ..rule_from_row(b"") },
-        rule_from_row(b"/a/"),
-    ];
+    let rules = [key_rule(b"/b\0\xff"), KeyRule { cluster: None, write: true, ..key_rule(b"") }, key_rule(b"/a/")];
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     tx.set_key_rules(&anna.id, &rules).await.unwrap();
@@ -26,9 +21,7 @@ async fn key_rules_keep_their_order_and_are_replaced_as_a_set() {
     assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), rules);
     assert_eq!(f.store.key_rules(&user("carl").id).await.unwrap(), []);
 
-    let mut tx = f.store.begin().await.unwrap();
-    tx.set_key_rules(&anna.id, &rules[2..]).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.set_key_rules(&anna.id, &rules[2..]).await).await;
     assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), rules[2..]);
 }
 
@@ -36,9 +29,9 @@ async fn key_rules_keep_their_order_and_are_replaced_as_a_set() {
 async fn key_rules_are_deleted_with_their_user_or_cluster() {
     let f = Fixture::new().await;
     let anna = user("anna");
-    let all = KeyRule { cluster: None, ..rule_from_row(b"/all/") };
-    let other = KeyRule { cluster: Some(cluster_id("other")), ..rule_from_row(b"/b/") };
-    let rules = [rule_from_row(b"/a/"), all.clone(), rule_from_row(b"/c/"), other.clone()];
+    let all = KeyRule { cluster: None, ..key_rule(b"/all/") };
+    let other = KeyRule { cluster: Some(cluster_id("other")), ..key_rule(b"/b/") };
+    let rules = [key_rule(b"/a/"), all.clone(), key_rule(b"/c/"), other.clone()];
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&anna).await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -47,7 +40,7 @@ async fn key_rules_are_deleted_with_their_user_or_cluster() {
 
     let mut tx = f.store.begin().await.unwrap();
     tx.unregister_cluster(&cluster_id("demo")).await.unwrap();
-    assert_eq!(tx.key_rules(&anna.id).await.unwrap(), rules, "it could come back under this id");
+    assert_eq!(tx.key_rules(&anna.id).await.unwrap(), rules, "the cluster may be registered again with this ID");
     tx.rollback().await.unwrap();
 
     let mut tx = f.store.begin().await.unwrap();
@@ -56,9 +49,7 @@ async fn key_rules_are_deleted_with_their_user_or_cluster() {
     tx.commit().await.unwrap();
     assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), [all, other]);
 
-    let mut tx = f.store.begin().await.unwrap();
-    tx.delete_user(&anna.id).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.delete_user(&anna.id).await).await;
     assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), []);
 }
 
@@ -66,8 +57,7 @@ async fn key_rules_are_deleted_with_their_user_or_cluster() {
 async fn rules_of_an_unknown_user_fail_without_aborting_the_transaction() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
-    let error = tx.set_key_rules(&user("nobody").id, &[rule_from_row(b"/a/")]).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(tx.set_key_rules(&user("nobody").id, &[key_rule(b"/a/")]).await);
     tx.insert_user(&user("anna")).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.users().await.unwrap().len(), 1);
@@ -80,9 +70,7 @@ async fn key_settings_are_replaced_by_the_latest_write() {
     assert_eq!(f.store.key_settings(&id).await.unwrap(), None);
     for undo_hours in [1, 720] {
         let settings = KeySettings { masked: vec![Key(vec![0xff, 0])], hash_in_audit: true, undo_hours };
-        let mut tx = f.store.begin().await.unwrap();
-        tx.set_key_settings(&id, &settings).await.unwrap();
-        tx.commit().await.unwrap();
+        f.commit(async |tx| tx.set_key_settings(&id, &settings).await).await;
         assert_eq!(f.store.key_settings(&id).await.unwrap(), Some(settings));
     }
     assert_eq!(f.store.key_settings(&cluster_id("other")).await.unwrap(), None);

@@ -1,6 +1,6 @@
 //! Undo records: encrypted, and deleted on expiry or with their cluster.
 
-use crate::support::{Fixture, cluster, cluster_id};
+use crate::support::{Fixture, assert_not_found, cluster, cluster_id};
 use quorate_domain::Timestamp;
 use quorate_domain::ids::KeyUndoId;
 use quorate_domain::json_u64::JsonU64;
@@ -9,7 +9,7 @@ use quorate_store::StoreError;
 
 const UNTIL: Timestamp = Timestamp(1000);
 
-fn undo_from_row(n: u8) -> KeyUndo {
+fn new_undo(n: u8) -> KeyUndo {
     let before = KeyMeta {
         create_revision: JsonU64(2),
         mod_revision: JsonU64(5),
@@ -35,7 +35,7 @@ async fn fixture_with_undos() -> Fixture {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     for n in 1..=3 {
-        tx.insert_key_undo(&cluster_id("demo"), &undo_from_row(n), b"\0hidden words\xff").await.unwrap();
+        tx.insert_key_undo(&cluster_id("demo"), &new_undo(n), b"\0hidden words\xff").await.unwrap();
     }
     tx.commit().await.unwrap();
     f
@@ -44,55 +44,54 @@ async fn fixture_with_undos() -> Fixture {
 #[tokio::test]
 async fn undo_value_round_trips_and_is_encrypted() {
     let f = fixture_with_undos().await;
-    let record = f.store.key_undo(&undo_from_row(2).id, Timestamp(0)).await.unwrap().unwrap();
+    let record = f.store.key_undo(&new_undo(2).id, Timestamp(0)).await.unwrap().unwrap();
     assert_eq!(
         (record.cluster, record.undo, record.value.as_bytes()),
-        (cluster_id("demo"), undo_from_row(2), &b"\0hidden words\xff"[..])
+        (cluster_id("demo"), new_undo(2), &b"\0hidden words\xff"[..])
     );
     let listed = f.store.key_undos(&cluster_id("demo"), Timestamp(0), 2).await.unwrap();
-    assert_eq!(listed, [undo_from_row(3), undo_from_row(2)], "newest first");
+    assert_eq!(listed, [new_undo(3), new_undo(2)], "newest first");
     let mut conn = f.raw().await;
     let ciphertext: Vec<u8> =
         sqlx::query_scalar("SELECT sealed FROM key_undo LIMIT 1").fetch_one(&mut conn).await.unwrap();
     assert!(!ciphertext.windows(6).any(|part| part == b"hidden"));
     sqlx::query("UPDATE key_undo SET sealed = (SELECT sealed FROM key_undo WHERE id = ?) WHERE id = ?")
-        .bind(undo_from_row(1).id.as_str())
-        .bind(undo_from_row(2).id.as_str())
+        .bind(new_undo(1).id.as_str())
+        .bind(new_undo(2).id.as_str())
         .execute(&mut conn)
         .await
         .unwrap();
-    let moved = f.store.key_undo(&undo_from_row(2).id, Timestamp(0)).await.err();
-    assert!(matches!(moved, Some(StoreError::Decrypt { .. })), "a value belongs to its row");
+    let moved = f.store.key_undo(&new_undo(2).id, Timestamp(0)).await.err();
+    assert!(matches!(moved, Some(StoreError::Decrypt { .. })), "the ciphertext is bound to its row");
 }
 
 #[tokio::test]
 async fn undo_record_gets_a_revision_or_is_deleted() {
     let f = fixture_with_undos().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.set_key_undo_revision(&undo_from_row(1).id, JsonU64(9)).await.unwrap();
-    tx.delete_key_undo(&undo_from_row(2).id).await.unwrap();
-    let missing = tx.set_key_undo_revision(&undo_from_row(2).id, JsonU64(9)).await;
-    assert!(matches!(missing, Err(StoreError::NotFound { .. })));
+    tx.set_key_undo_revision(&new_undo(1).id, JsonU64(9)).await.unwrap();
+    tx.delete_key_undo(&new_undo(2).id).await.unwrap();
+    assert_not_found(tx.set_key_undo_revision(&new_undo(2).id, JsonU64(9)).await);
     tx.commit().await.unwrap();
     let remaining = f.store.key_undos(&cluster_id("demo"), Timestamp(0), 9).await.unwrap();
-    assert_eq!(remaining, [undo_from_row(3), KeyUndo { revision: JsonU64(9), ..undo_from_row(1) }]);
+    assert_eq!(remaining, [new_undo(3), KeyUndo { revision: JsonU64(9), ..new_undo(1) }]);
 }
 
 #[tokio::test]
 async fn undo_records_are_deleted_on_expiry_and_with_their_cluster() {
     let f = fixture_with_undos().await;
     assert!(
-        f.store.key_undo(&undo_from_row(1).id, UNTIL).await.unwrap().is_none(),
-        "its time is over before it is pruned"
+        f.store.key_undo(&new_undo(1).id, UNTIL).await.unwrap().is_none(),
+        "an expired record is hidden before it is pruned"
     );
     assert_eq!(f.store.key_undos(&cluster_id("demo"), UNTIL, 9).await.unwrap(), []);
     assert_eq!(f.store.prune(Timestamp(UNTIL.0 - 1)).await.unwrap().key_undos, 0);
     assert_eq!(f.store.prune(UNTIL).await.unwrap().key_undos, 3);
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_key_undo(&cluster_id("demo"), &undo_from_row(4), b"").await.unwrap();
+    tx.insert_key_undo(&cluster_id("demo"), &new_undo(4), b"").await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
     tx.commit().await.unwrap();
-    assert!(f.store.key_undo(&undo_from_row(4).id, Timestamp(0)).await.unwrap().is_none());
+    assert!(f.store.key_undo(&new_undo(4).id, Timestamp(0)).await.unwrap().is_none());
 }
 
 #[tokio::test]
@@ -108,5 +107,5 @@ async fn eviction_deletes_the_oldest_undo_records() {
     assert_eq!(tx.evict_key_undos(&cluster_id("demo"), 2 * record_bytes).await.unwrap(), 1);
     tx.commit().await.unwrap();
     let remaining = f.store.key_undos(&cluster_id("demo"), Timestamp(0), 9).await.unwrap();
-    assert_eq!(remaining, [undo_from_row(3), undo_from_row(2)]);
+    assert_eq!(remaining, [new_undo(3), new_undo(2)]);
 }

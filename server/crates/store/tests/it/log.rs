@@ -1,6 +1,6 @@
 //! The operation log accepts only valid transitions, and the operation's row follows it.
 
-use crate::support::{Fixture, operation, operation_id};
+use crate::support::{Fixture, assert_not_found, audit, operation, operation_id};
 use quorate_domain::operations::{LogKind, OperationState, Progress};
 use quorate_domain::{ClusterVisibility, Timestamp};
 use quorate_store::StoreError;
@@ -68,7 +68,7 @@ async fn log_rejects_invalid_entries_in_every_state() {
         assert_eq!(row.reason, if has_reason { "why" } else { "" });
     }
     let log = f.store.log(&id).await.unwrap();
-    assert_eq!(log.len(), sequence.len(), "refused entries were written");
+    assert_eq!(log.len(), sequence.len(), "rejected entries are not written");
     assert_eq!(Progress::replay(2, &log).unwrap().state, OperationState::RolledBack);
 }
 
@@ -91,17 +91,12 @@ async fn operation_row_reflects_the_progress_in_the_log() {
     assert!(summary.reason.len() <= 8192);
     let log = f.store.log(&id).await.unwrap();
     assert_eq!(f.store.operation_with_log(&id).await.unwrap().unwrap(), (summary.clone(), log));
+    let visible = async |filter: ClusterVisibility| f.store.operation_summaries(5, None, None, &filter).await.unwrap();
     let demo = vec![summary.cluster.clone().unwrap()];
-    assert_eq!(
-        f.store.operation_summaries(5, None, None, &ClusterVisibility::AllExcept(demo.clone())).await.unwrap(),
-        []
-    );
-    assert_eq!(f.store.operation_summaries(5, None, None, &ClusterVisibility::Only(vec![])).await.unwrap(), []);
-    assert_eq!(
-        f.store.operation_summaries(5, None, None, &ClusterVisibility::Only(demo)).await.unwrap(),
-        std::slice::from_ref(&summary)
-    );
-    assert_eq!(f.store.operation_summaries(5, None, None, &ClusterVisibility::default()).await.unwrap(), [summary]);
+    assert_eq!(visible(ClusterVisibility::AllExcept(demo.clone())).await, []);
+    assert_eq!(visible(ClusterVisibility::Only(vec![])).await, []);
+    assert_eq!(visible(ClusterVisibility::Only(demo)).await, std::slice::from_ref(&summary));
+    assert_eq!(visible(ClusterVisibility::default()).await, [summary]);
 
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&id, 1, K::Skipped, "anna", Timestamp(500)).await.unwrap();
@@ -118,7 +113,7 @@ async fn entries_and_audit_rows_cannot_be_changed_or_deleted() {
     f.insert_operation(&operation("op", "demo", &[])).await;
     let mut tx = f.store.begin().await.unwrap();
     tx.append_log(&operation_id("op"), 0, LogKind::Started, "", Timestamp(1)).await.unwrap();
-    tx.insert_audit(&crate::users::audit("anna", "operation.start")).await.unwrap();
+    tx.insert_audit(&audit("anna", "operation.start")).await.unwrap();
     tx.commit().await.unwrap();
     let mut raw = f.raw().await;
     for sql in [
@@ -148,7 +143,6 @@ async fn pages_of_operations_do_not_overlap() {
 async fn an_unknown_operation_has_no_log() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
-    let error = tx.append_log(&operation_id("x"), 0, LogKind::Started, "", Timestamp(1)).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(tx.append_log(&operation_id("x"), 0, LogKind::Started, "", Timestamp(1)).await);
     assert!(f.store.log(&operation_id("x")).await.unwrap().is_empty());
 }

@@ -85,7 +85,7 @@ fn rejects_an_invalid_or_exposed_key_file() {
         fs::write(&path, bad).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         assert!(matches!(key_error(dir.path(), None), StoreError::KeyInvalid { .. }), "{} bytes", bad.len());
-        assert_eq!(fs::read_to_string(&path).unwrap(), bad, "the file was overwritten");
+        assert_eq!(fs::read_to_string(&path).unwrap(), bad, "the file is not overwritten");
     }
     fs::write(&path, "0".repeat(64)).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();

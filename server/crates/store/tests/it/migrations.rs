@@ -1,6 +1,6 @@
 //! Opening databases that other releases wrote.
 
-use crate::support::{database_at_schema, open, raw};
+use crate::support::{database_at_schema, migrated, open, raw};
 use quorate_domain::auth::users::UserKind;
 use quorate_domain::backups::snapshots::Drill;
 use quorate_domain::hosts::Contact;
@@ -33,15 +33,11 @@ const FIRST_RELEASE: &str = r#"
 
 #[tokio::test]
 async fn migrates_a_database_of_the_first_release() {
-    let (dir, key, mut conn) = database_at_schema(1).await;
-    sqlx::raw_sql(FIRST_RELEASE).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (dir, store) = migrated(1, FIRST_RELEASE).await;
     assert_eq!(store.users().await.unwrap()[0].name, "anna");
     let host = &store.hosts().await.unwrap()[0];
     assert!(matches!(host.contact, Contact::Ok { .. }));
-    assert_eq!((&host.jump, &host.key), (&None, &None), "it is reached as it always was");
+    assert_eq!((&host.jump, &host.key), (&None, &None));
     let operation = &store.unfinished_operations().await.unwrap()[0];
     assert_eq!((operation.state, host.operation.as_ref()), (OperationState::Stuck, Some(&operation.id)));
     assert_eq!(store.operation_summary(&operation.id).await.unwrap().unwrap().current, "Install");
@@ -50,7 +46,7 @@ async fn migrates_a_database_of_the_first_release() {
     let cluster = &store.clusters().await.unwrap()[0];
     assert_eq!((cluster.members.len(), cluster.quota.0), (1, 2_147_483_648));
     let member = &cluster.members[0];
-    assert!(member.layout.is_default() && member.host.as_ref() == Some(&host.id), "what an install left");
+    assert!(member.layout.is_default() && member.host.as_ref() == Some(&host.id));
     assert!(!cluster.adopted && cluster.access.is_none());
     assert_eq!(store.cluster_events(&cluster.id, None, 10).await.unwrap().len(), 1);
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 1);
@@ -70,18 +66,14 @@ const BEFORE_KEYS: &str = r#"
 
 #[tokio::test]
 async fn migrates_a_database_from_before_the_key_browser() {
-    let (dir, key, mut conn) = database_at_schema(3).await;
-    sqlx::raw_sql(BEFORE_KEYS).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(3, BEFORE_KEYS).await;
     let (anna, cluster) = (&store.users().await.unwrap()[0], &store.clusters().await.unwrap()[0]);
     assert_eq!((anna.name.as_str(), cluster.members.len(), cluster.adopted), ("anna", 1, true));
     assert_eq!(cluster.access.as_ref().map(|id| id.as_str()), Some("s-aaaa"));
     assert_eq!(store.audit_page(None, 10).await.unwrap().len(), 1);
-    assert_eq!(store.key_rules(&anna.id).await.unwrap(), [], "nobody is narrowed by an upgrade");
+    assert_eq!(store.key_rules(&anna.id).await.unwrap(), [], "an upgrade adds no key rules");
     assert_eq!(store.key_settings(&cluster.id).await.unwrap(), None);
-    assert_eq!(store.notes_of(&cluster.id).await.unwrap(), Default::default(), "nothing was noted yet");
+    assert_eq!(store.notes_of(&cluster.id).await.unwrap(), Default::default());
     assert_eq!(store.saved_filters(&anna.id).await.unwrap(), []);
 }
 
@@ -110,7 +102,7 @@ async fn backs_up_and_migrates_a_database_from_before_console_backups() {
     let mut conn = raw(&dir.path().join(DATABASE_FILE)).await;
     let schema: i64 =
         sqlx::query_scalar("SELECT MAX(version) FROM _sqlx_migrations").fetch_one(&mut conn).await.unwrap();
-    assert_eq!(schema, 6, "it stays what it is");
+    assert_eq!(schema, 6, "a backup does not migrate the database");
     conn.close().await.unwrap();
 
     let store = Store::open(dir.path(), key).await.unwrap();
@@ -118,7 +110,7 @@ async fn backs_up_and_migrates_a_database_from_before_console_backups() {
     assert_eq!((vault.name.as_str(), vault.snapshots, vault.used.0), ("disk", 1, 20));
     assert_eq!(store.schedules().await.unwrap()[0].settings.cron, "0 3 * * *");
     assert_eq!((store.console_backups(9).await.unwrap(), store.console_schedule().await.unwrap()), (vec![], None));
-    assert_eq!(store.backup_stamp().await.unwrap(), None, "it is no copy");
+    assert_eq!(store.backup_stamp().await.unwrap(), None);
 }
 
 /// Rows from the last release without the audit hash chain.
@@ -134,11 +126,7 @@ const BEFORE_CHAIN: &str = r#"
 
 #[tokio::test]
 async fn migration_keeps_all_data_and_chains_the_audit_log() {
-    let (dir, key, mut conn) = database_at_schema(6).await;
-    sqlx::raw_sql(BEFORE_CHAIN).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(6, BEFORE_CHAIN).await;
     assert_eq!(store.users().await.unwrap()[0].name, "anna");
     assert_eq!(store.tokens().await.unwrap()[0].name, "ci");
     assert_eq!(store.clusters().await.unwrap()[0].name, "demo");
@@ -162,17 +150,13 @@ const BEFORE_CLUSTER_ROLES: &str = r#"
 
 #[tokio::test]
 async fn cluster_roles_migration_keeps_permissions_and_sessions() {
-    let (dir, key, mut conn) = database_at_schema(6).await;
-    sqlx::raw_sql(BEFORE_CLUSTER_ROLES).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(6, BEFORE_CLUSTER_ROLES).await;
     let anna = &store.users().await.unwrap()[0];
     assert_eq!(store.cluster_roles(&anna.id).await.unwrap(), []);
     assert!(store.second_factor(&anna.id).await.unwrap().is_none() && store.tokens().await.unwrap().len() == 1);
     let session = &store.sessions(Some(&anna.id), Timestamp(2000)).await.unwrap()[0];
     assert_eq!((session.created_at, session.seen_at), (Timestamp(1500), Timestamp(1500)));
-    assert_eq!((session.source.as_str(), session.browser.as_str()), ("", ""), "nobody knows");
+    assert_eq!((session.source.as_str(), session.browser.as_str()), ("", ""));
 }
 
 /// Rows from the last release without public session IDs, which stored only the name of a token's creator.
@@ -189,11 +173,7 @@ const BEFORE_TOKEN_USERS: &str = r#"
 
 #[tokio::test]
 async fn migration_keeps_sessions_and_sets_the_user_behind_each_token() {
-    let (dir, key, mut conn) = database_at_schema(17).await;
-    sqlx::raw_sql(BEFORE_TOKEN_USERS).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(17, BEFORE_TOKEN_USERS).await;
     let sessions = store.sessions(None, Timestamp(2)).await.unwrap();
     assert_eq!(sessions.len(), 1);
     let session_data = store.session_data_by_public_id(&sessions[0].id, Timestamp(2)).await.unwrap().unwrap();
@@ -205,7 +185,7 @@ async fn migration_keeps_sessions_and_sets_the_user_behind_each_token() {
     assert_eq!(
         responsible_users,
         [Some("u-aaaa"), Some("u-aaaa"), Some("u-aaaa"), None],
-        "nobody knows who sat at the machine"
+        "a CLI token of a service account has no known user"
     );
 }
 
@@ -221,16 +201,12 @@ const BEFORE_APPROVALS: &str = r#"
 
 #[tokio::test]
 async fn migration_leaves_the_two_person_rule_disabled() {
-    let (dir, key, mut conn) = database_at_schema(12).await;
-    sqlx::raw_sql(BEFORE_APPROVALS).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(12, BEFORE_APPROVALS).await;
     let cluster = &store.clusters().await.unwrap()[0];
     let notes = store.notes_of(&cluster.id).await.unwrap();
     assert_eq!((notes.labels, notes.two_person_rule, notes.requests), (vec!["env=prod".to_owned()], false, 0));
     let operation = &store.operation_summaries(9, None, None, &ClusterVisibility::default()).await.unwrap()[0];
-    assert_eq!((operation.actor.as_str(), operation.approved_by.as_str()), ("anna", ""), "nobody was asked");
+    assert_eq!((operation.actor.as_str(), operation.approved_by.as_str()), ("anna", ""));
     assert_eq!(
         (
             store.approvals(None, &ClusterVisibility::default(), 9).await.unwrap(),
@@ -253,11 +229,7 @@ const BEFORE_DRILL_HOSTS: &str = r#"
 
 #[tokio::test]
 async fn migration_treats_old_drills_as_local() {
-    let (dir, key, mut conn) = database_at_schema(12).await;
-    sqlx::raw_sql(BEFORE_DRILL_HOSTS).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(12, BEFORE_DRILL_HOSTS).await;
     let drills = store.drills(None, &ClusterVisibility::default(), 9).await.unwrap();
     let is_local =
         |drill: &Drill| drill.host.is_none() && drill.host_name.is_empty() && !drill.needs_cleanup && !drill.cancelled;
@@ -278,11 +250,7 @@ const BEFORE_TOKEN_EXPIRY: &str = r#"
 
 #[tokio::test]
 async fn migrated_tokens_have_no_expiry_or_cluster_limit() {
-    let (dir, key, mut conn) = database_at_schema(12).await;
-    sqlx::raw_sql(BEFORE_TOKEN_EXPIRY).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(12, BEFORE_TOKEN_EXPIRY).await;
     let anna = &store.users().await.unwrap()[0];
     assert!(anna.kind == UserKind::Person && anna.may_log_in());
     let [ci, old] = &store.tokens().await.unwrap()[..] else { panic!("two tokens") };
@@ -306,11 +274,7 @@ const BEFORE_HOST_LABELS: &str = r#"
 
 #[tokio::test]
 async fn migrated_hosts_have_no_labels_and_show_past_operations() {
-    let (dir, key, mut conn) = database_at_schema(17).await;
-    sqlx::raw_sql(BEFORE_HOST_LABELS).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(17, BEFORE_HOST_LABELS).await;
     let host = &store.hosts().await.unwrap()[0];
     assert_eq!(host.labels, Vec::<String>::new());
     let history = store.host_history(&host.id, HistoryCursor::END, 9, &ClusterVisibility::default()).await.unwrap();
@@ -335,17 +299,13 @@ const BEFORE_SNAPSHOT_OWNERS: &str = r#"
 
 #[tokio::test]
 async fn migration_recovers_the_cluster_of_orphaned_snapshots() {
-    let (dir, key, mut conn) = database_at_schema(23).await;
-    sqlx::raw_sql(BEFORE_SNAPSHOT_OWNERS).execute(&mut conn).await.unwrap();
-    conn.close().await.unwrap();
-
-    let store = Store::open(dir.path(), key).await.unwrap();
+    let (_dir, store) = migrated(23, BEFORE_SNAPSHOT_OWNERS).await;
     let owner_of = async |id: &str| {
         let row = store.snapshot(&id.parse().unwrap()).await.unwrap().unwrap();
         row.owning_cluster().map(ToString::to_string)
     };
-    assert_eq!(owner_of("sn-aaaa").await.as_deref(), Some("c-aaaa"), "not the one that had the name later");
-    assert_eq!(owner_of("sn-bbbb").await, None, "it may never have been of any");
+    assert_eq!(owner_of("sn-aaaa").await.as_deref(), Some("c-aaaa"), "not the later cluster with the same name");
+    assert_eq!(owner_of("sn-bbbb").await, None, "an upload may never have had a cluster");
     let drill = &store.drills(None, &ClusterVisibility::default(), 9).await.unwrap()[0];
     assert_eq!(drill.cluster.as_ref().map(|id| id.as_str()), Some("c-aaaa"));
 }

@@ -1,8 +1,9 @@
 //! Step output is truncated, numbered and read in pages.
 
-use crate::support::{Fixture, operation, operation_id};
+use crate::support::{Fixture, assert_not_found, operation, operation_id};
 use quorate_domain::Timestamp;
-use quorate_store::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutput, StoreError};
+use quorate_domain::operations::OutputLine;
+use quorate_store::{MAX_LINE_BYTES, MAX_STEP_OUTPUT_BYTES, NewOutput};
 
 fn line(step: u32, text: impl Into<String>) -> NewOutput {
     NewOutput { step, host: "lab1".into(), text: text.into(), progress: None, at: Timestamp(9) }
@@ -24,13 +25,9 @@ async fn step_output_is_truncated_at_one_mebibyte_with_one_notice() {
     assert_eq!(stored.iter().filter(|line| line.text.contains("output truncated")).count(), 1);
     assert_eq!(f.store.append_output(&id, &[line(1, "free")]).await.unwrap()[0].text, "free");
 
-    let mut read = Vec::new();
+    let mut read: Vec<OutputLine> = Vec::new();
     loop {
-        let page = f
-            .store
-            .output(&id, read.last().map_or(0, |last: &quorate_domain::operations::OutputLine| last.seq), 50)
-            .await;
-        let page = page.unwrap();
+        let page = f.store.output(&id, read.last().map_or(0, |last| last.seq), 50).await.unwrap();
         if page.is_empty() {
             break;
         }
@@ -43,7 +40,6 @@ async fn step_output_is_truncated_at_one_mebibyte_with_one_notice() {
 #[tokio::test]
 async fn output_of_an_unknown_operation_is_refused() {
     let f = Fixture::new().await;
-    let error = f.store.append_output(&operation_id("x"), &[line(0, "a")]).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(f.store.append_output(&operation_id("x"), &[line(0, "a")]).await);
     assert!(f.store.append_output(&operation_id("x"), &[]).await.unwrap().is_empty());
 }

@@ -1,6 +1,7 @@
 //! Pruning keeps the database file from growing without limit.
 
-use crate::support::{self, Fixture, cluster, cluster_id, operation, operation_id, user};
+use crate::support;
+use crate::support::{Fixture, cluster, cluster_id, operation, operation_id, user};
 use quorate_domain::Timestamp;
 use quorate_domain::clusters::ClusterEventKind;
 use quorate_domain::operations::LogKind;
@@ -59,9 +60,13 @@ async fn prune_deletes_old_rows_and_shrinks_the_file() {
     assert!(f.store.session("new").await.unwrap().is_some());
     let remaining = f.store.output(&operation_id("ended"), 0, 10).await.unwrap();
     assert_eq!(remaining.iter().map(|line| line.text.as_str()).collect::<Vec<_>>(), ["new"]);
-    assert_eq!(f.store.output(&operation_id("stuck"), 0, 10).await.unwrap().len(), 2, "of an unfinished one");
+    assert_eq!(
+        f.store.output(&operation_id("stuck"), 0, 10).await.unwrap().len(),
+        2,
+        "an unfinished operation keeps its output"
+    );
     let next = f.store.append_output(&operation_id("ended"), &[output(NOW, "next")]).await.unwrap();
-    assert_eq!(next[0].seq, 3, "numbers are not given twice");
+    assert_eq!(next[0].seq, 3, "sequence numbers are not reused");
 
     let mut conn = f.raw().await;
     let free: i64 = sqlx::query_scalar("PRAGMA freelist_count").fetch_one(&mut conn).await.unwrap();

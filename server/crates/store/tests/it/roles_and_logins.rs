@@ -1,6 +1,6 @@
 //! Cluster roles, second factors and session lists.
 
-use crate::support::{Fixture, cluster, cluster_id, open, operation, raw, session, user};
+use crate::support::{Fixture, assert_not_found, cluster, cluster_id, open, operation, raw, session, user};
 use quorate_domain::keys::{Key, KeyRule};
 use quorate_domain::{ClusterId, ClusterRole, Role, RoleAssignment, Timestamp};
 use quorate_store::{DATABASE_FILE, RoleInheritance, SessionRow, StoreError, UserRow};
@@ -12,9 +12,7 @@ fn role(cluster: ClusterId, role: ClusterRole) -> RoleAssignment {
 
 async fn with_anna() -> Fixture {
     let f = Fixture::new().await;
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_user(&user("anna")).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.insert_user(&user("anna")).await).await;
     f
 }
 
@@ -27,16 +25,13 @@ async fn cluster_roles_outlive_the_cluster_but_not_the_user() {
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
     tx.set_cluster_roles(&anna, &[role(cluster_id("third"), ClusterRole::Viewer)]).await.unwrap();
     tx.set_cluster_roles(&anna, &roles).await.unwrap();
-    let missing = tx.set_cluster_roles(&user("nobody").id, &roles).await.unwrap_err();
-    assert!(matches!(missing, StoreError::NotFound { .. }), "{missing:?}");
+    assert_not_found(tx.set_cluster_roles(&user("nobody").id, &roles).await);
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(f.store.cluster_roles(&anna).await.unwrap(), roles);
     assert_eq!(f.store.all_cluster_roles().await.unwrap().remove(&anna).unwrap(), roles);
     assert_eq!(f.store.user(&anna).await.unwrap().unwrap().auth_epoch, user("anna").auth_epoch + 2);
-    let mut tx = f.store.begin().await.unwrap();
-    tx.delete_user(&anna).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.delete_user(&anna).await).await;
     assert!(f.store.all_cluster_roles().await.unwrap().is_empty());
 }
 
@@ -68,7 +63,7 @@ async fn successor_cluster_inherits_roles_and_key_rules() {
         ClusterRole::None
     );
     let otto_roles = f.store.cluster_roles(&otto).await.unwrap();
-    assert!(otto_roles.contains(&role(new.clone(), ClusterRole::Admin)), "what was said of it stays: {otto_roles:?}");
+    assert!(otto_roles.contains(&role(new.clone(), ClusterRole::Admin)), "an existing role is kept: {otto_roles:?}");
     let rules = f.store.key_rules(&anna).await.unwrap();
     let expected = [rule(Some(&unrelated), "/x"), rule(Some(&old), "/a"), rule(None, "/b"), rule(Some(&new), "/a")];
     assert_eq!(rules, expected);
@@ -118,10 +113,8 @@ async fn former_clusters_are_found_by_name() {
     f.insert_operation(&operation("a", "first", &hosts[..1])).await;
     f.insert_operation(&operation("b", "second", &hosts[1..])).await;
     assert_eq!(f.store.former_clusters_named("FIRST").await.unwrap(), [cluster_id("first")]);
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_cluster(&cluster("first", &[])).await.unwrap();
-    tx.commit().await.unwrap();
-    assert_eq!(f.store.former_clusters_named("first").await.unwrap(), [], "it is there");
+    f.commit(async |tx| tx.insert_cluster(&cluster("first", &[])).await).await;
+    assert_eq!(f.store.former_clusters_named("first").await.unwrap(), [], "a registered cluster is not listed");
 }
 
 #[tokio::test]
@@ -129,10 +122,10 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
     let f = with_anna().await;
     let (anna, key) = (user("anna").id, SecretString::from("JBSWY3DPEHPK3PXP"));
     let mut tx = f.store.begin().await.unwrap();
-    assert!(!tx.confirm_second_factor(&anna, Timestamp(5), 7).await.unwrap(), "there is none");
+    assert!(!tx.confirm_second_factor(&anna, Timestamp(5), 7).await.unwrap(), "no factor was proposed");
     assert!(tx.propose_second_factor(&anna, &SecretString::from("another")).await.unwrap());
-    assert!(tx.propose_second_factor(&anna, &key).await.unwrap(), "one that never counted is replaced");
-    assert!(!tx.consume_totp_step(&anna, 7).await.unwrap(), "it does not count yet");
+    assert!(tx.propose_second_factor(&anna, &key).await.unwrap(), "an unconfirmed factor is replaced");
+    assert!(!tx.consume_totp_step(&anna, 7).await.unwrap(), "the factor is unconfirmed");
     tx.commit().await.unwrap();
     assert_eq!(f.store.users_with_second_factor().await.unwrap(), []);
     let mut tx = f.store.begin().await.unwrap();
@@ -148,12 +141,13 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
     );
     assert_eq!(f.store.users_with_second_factor().await.unwrap(), std::slice::from_ref(&anna));
     let file = std::fs::read(f.dir.path().join(format!("{DATABASE_FILE}-wal"))).unwrap();
-    assert!(!file.windows(key.expose_secret().len()).any(|part| part == key.expose_secret().as_bytes()), "in clear");
+    assert!(
+        !file.windows(key.expose_secret().len()).any(|part| part == key.expose_secret().as_bytes()),
+        "the key is not stored in plain text"
+    );
 
     // Write access to the file is not enough to give one user's key to another.
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_user(&user("otto")).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.insert_user(&user("otto")).await).await;
     let mut conn = raw(&f.dir.path().join(DATABASE_FILE)).await;
     sqlx::query("INSERT INTO second_factors SELECT ?, key_id, sealed, confirmed_at, last_step FROM second_factors")
         .bind(user("otto").id.as_str())
@@ -165,7 +159,7 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
     let mut tx = f.store.begin().await.unwrap();
     assert!(tx.delete_second_factor(&anna).await.unwrap());
     assert!(!tx.delete_second_factor(&anna).await.unwrap());
-    assert!(!tx.consume_recovery_code(&anna, "a").await.unwrap(), "they go along");
+    assert!(!tx.consume_recovery_code(&anna, "a").await.unwrap(), "recovery codes are deleted with the factor");
     tx.commit().await.unwrap();
 }
 
@@ -200,7 +194,7 @@ async fn totp_and_recovery_codes_are_used_once_under_a_race() {
     }
     assert_eq!((steps, codes), (1, 1));
     let mut tx = f.store.begin().await.unwrap();
-    assert!(!tx.consume_totp_step(&anna, 10).await.unwrap(), "the code before it is worth nothing any more");
+    assert!(!tx.consume_totp_step(&anna, 10).await.unwrap(), "an earlier step is rejected");
     assert!(tx.consume_totp_step(&anna, 12).await.unwrap() && tx.consume_recovery_code(&anna, "b").await.unwrap());
     tx.commit().await.unwrap();
 }
@@ -214,7 +208,7 @@ async fn renewed_session_keeps_its_public_id() {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_session(&before).await.unwrap();
     assert!(tx.renew_session("before", &after).await.unwrap());
-    assert!(!tx.renew_session("before", &after).await.unwrap(), "the old id is worth nothing");
+    assert!(!tx.renew_session("before", &after).await.unwrap(), "the old ID is invalid");
     tx.commit().await.unwrap();
     assert!(f.store.session("before").await.unwrap().is_none());
     assert!(f.store.session("after").await.unwrap() == Some(after.clone()));
@@ -245,11 +239,14 @@ async fn sessions_are_listed_and_deleted_by_public_id() {
     assert_eq!(
         ids(Some(&anna)).await,
         [session("b").public_id, session("a").public_id],
-        "those that are good, last used first"
+        "unexpired sessions, most recently used first"
     );
     assert_eq!(ids(None).await, [session("b").public_id, session("c").public_id, session("a").public_id]);
     let mut tx = f.store.begin().await.unwrap();
-    assert!(!tx.delete_session_by_public_id(&anna, &session("c").public_id).await.unwrap(), "not anna's");
+    assert!(
+        !tx.delete_session_by_public_id(&anna, &session("c").public_id).await.unwrap(),
+        "the session belongs to otto"
+    );
     assert!(tx.delete_session_by_public_id(&anna, &session("a").public_id).await.unwrap());
     assert_eq!(tx.delete_other_sessions(&anna, Some(&session("b").public_id)).await.unwrap(), 1);
     tx.commit().await.unwrap();

@@ -1,7 +1,6 @@
 //! Master key rotation covers every table with encrypted values. The unit tests of `rotate` cover interruptions.
 
-use crate::support::{Fixture, cluster, cluster_id, open, ssh_key, user};
-use quorate_domain::json_u64::JsonU64;
+use crate::support::{Fixture, cluster, key_file, open, ssh_key, user};
 use quorate_domain::keys::{Key, KeyFile};
 use quorate_domain::{KeyFileId, SecretId, Timestamp};
 use quorate_store::{KEY_FILE, rotate_master_key};
@@ -11,18 +10,7 @@ use secrecy::{ExposeSecret, SecretString};
 async fn rotation_reencrypts_every_value_in_every_table() {
     let f = Fixture::new().await;
     let (secret, file) = (SecretId::from_random([1; 10]), KeyFileId::from_random([2; 10]));
-    let key_file = KeyFile {
-        id: file.clone(),
-        cluster: cluster_id("demo"),
-        name: "keys".into(),
-        bytes: JsonU64(0),
-        keys: JsonU64(0),
-        at: Timestamp(1),
-        actor: "anna".into(),
-        origin: "uploaded".into(),
-        until: Timestamp(i64::MAX),
-        parsed: None,
-    };
+    let new_file = KeyFile { name: "keys".into(), at: Timestamp(1), until: Timestamp(i64::MAX), ..key_file(2) };
     let anna = user("anna");
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_cluster(&cluster("demo", &[])).await.unwrap();
@@ -30,7 +18,7 @@ async fn rotation_reencrypts_every_value_in_every_table() {
     tx.insert_user(&anna).await.unwrap();
     assert!(tx.propose_second_factor(&anna.id, &SecretString::from("JBSWY3DPEHPK3PXP")).await.unwrap());
     tx.set_encrypted_setting("name", &SecretString::from("a setting")).await.unwrap();
-    tx.start_key_file(&key_file).await.unwrap();
+    tx.start_key_file(&new_file).await.unwrap();
     for part in 0..40 {
         tx.insert_key_file_part(&file, part, &SecretString::from(format!("part {part}"))).await.unwrap();
     }
@@ -50,10 +38,7 @@ async fn rotation_reencrypts_every_value_in_every_table() {
     let mut raw = f.raw().await;
     let tables: Vec<String> = sqlx::query_scalar(
         "SELECT m.name FROM sqlite_schema m JOIN pragma_table_info(m.name) c WHERE m.type = 'table' AND c.name = 'sealed'",
-    )
-    .fetch_all(&mut raw)
-    .await
-    .unwrap();
+    ).fetch_all(&mut raw).await.unwrap();
     let mut keys = Vec::new();
     for table in &tables {
         let sql = sqlx::AssertSqlSafe(format!("SELECT DISTINCT key_id FROM {table}"));

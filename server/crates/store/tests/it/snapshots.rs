@@ -1,6 +1,6 @@
 //! Vaults, snapshots, schedules, drills and revision marks: their constraints and cascading deletes.
 
-use crate::support::{Fixture, cluster, cluster_id, operation_id};
+use crate::support::{Fixture, assert_conflict, assert_not_found, cluster, cluster_id, operation_id};
 use quorate_domain::backups::snapshots::{
     ContentSummary, Drill, NewSchedule, Retention, Schedule, Snapshot, SnapshotCursor, SnapshotOrigin, SnapshotState,
     Vault, VaultLocation,
@@ -24,7 +24,7 @@ fn vault(name: &str, n: u8) -> VaultRow {
     VaultRow { vault, secret: None, identity: None }
 }
 
-pub fn snapshot_from_row(n: u8) -> Snapshot {
+pub fn new_snapshot(n: u8) -> Snapshot {
     Snapshot {
         id: SnapshotId::from_random([n; 10]),
         vault: vault("disk", 1).vault.id,
@@ -44,14 +44,14 @@ pub fn good_snapshot(n: u8) -> Snapshot {
         sha256: "ab".repeat(32),
         etcd_checksum_valid: Some(true),
         state: SnapshotState::Good,
-        ..snapshot_from_row(n)
+        ..new_snapshot(n)
     }
 }
 
 pub fn drill(n: u8) -> Drill {
     Drill {
         id: DrillId::from_random([n; 10]),
-        snapshot: snapshot_from_row(1).id,
+        snapshot: new_snapshot(1).id,
         snapshot_name: "1.db".into(),
         cluster: Some(cluster_id("demo")),
         at: Timestamp(i64::from(n)),
@@ -98,8 +98,8 @@ pub async fn fixture_with_vault() -> Fixture {
 async fn one_snapshot_per_cluster_is_in_progress_and_finishes_once() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_snapshot(&snapshot_from_row(1)).await.unwrap();
-    let second = tx.insert_snapshot(&snapshot_from_row(2)).await;
+    tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
+    let second = tx.insert_snapshot(&new_snapshot(2)).await;
     assert!(
         matches!(&second, Err(StoreError::Conflict { field: "", message }) if message.contains("already in progress")),
         "{second:?}"
@@ -110,7 +110,7 @@ async fn one_snapshot_per_cluster_is_in_progress_and_finishes_once() {
         bytes: JsonU64(400),
         expected: JsonU64(5000),
         etcd_cluster: "cafe".into(),
-        ..snapshot_from_row(1)
+        ..new_snapshot(1)
     };
     tx.update_snapshot_progress(&in_progress).await.unwrap();
     tx.commit().await.unwrap();
@@ -118,29 +118,26 @@ async fn one_snapshot_per_cluster_is_in_progress_and_finishes_once() {
     assert_eq!(
         f.store.vault(&in_progress.vault).await.unwrap().unwrap().vault.used,
         JsonU64(5000),
-        "as much as it will be"
+        "the expected size is reserved"
     );
     assert_eq!(f.store.snapshots_in_progress().await.unwrap().len(), 1);
 
     let finished = Snapshot { member: "m0".into(), revision: Some(JsonU64(77)), ..good_snapshot(1) };
     let mut tx = f.store.begin().await.unwrap();
     tx.finish_snapshot(&finished).await.unwrap();
-    assert!(
-        matches!(tx.update_snapshot_progress(&in_progress).await, Err(StoreError::NotFound { .. })),
-        "it is not taken any more"
-    );
-    assert!(matches!(tx.finish_snapshot(&finished).await, Err(StoreError::NotFound { .. })));
-    tx.insert_snapshot(&snapshot_from_row(2)).await.unwrap();
-    tx.fail_snapshot(&snapshot_from_row(2).id, "the disk is full").await.unwrap();
-    tx.insert_snapshot(&snapshot_from_row(3)).await.unwrap();
+    assert_not_found(tx.update_snapshot_progress(&in_progress).await);
+    assert_not_found(tx.finish_snapshot(&finished).await);
+    tx.insert_snapshot(&new_snapshot(2)).await.unwrap();
+    tx.fail_snapshot(&new_snapshot(2).id, "the disk is full").await.unwrap();
+    tx.insert_snapshot(&new_snapshot(3)).await.unwrap();
     tx.commit().await.unwrap();
     let demo = cluster_id("demo");
     let newest = |state| f.store.newest_snapshot(&demo, state);
     assert_eq!(newest(Some(SnapshotState::Good)).await.unwrap().unwrap().revision, Some(JsonU64(77)));
     assert_eq!(newest(Some(SnapshotState::Failed)).await.unwrap().unwrap().problem, "the disk is full");
-    assert_eq!(newest(None).await.unwrap().unwrap().id, snapshot_from_row(3).id);
+    assert_eq!(newest(None).await.unwrap().unwrap().id, new_snapshot(3).id);
     let row = f.store.vault(&in_progress.vault).await.unwrap().unwrap().vault;
-    assert_eq!((row.used, row.snapshots), (JsonU64(1032 + 1000), 2), "failed ones take nothing");
+    assert_eq!((row.used, row.snapshots), (JsonU64(1032 + 1000), 2), "failed snapshots use no space");
 }
 
 #[tokio::test]
@@ -150,7 +147,7 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
     for n in 1..=5 {
         // Two snapshots have the same time, so their IDs break the tie.
         let at = Timestamp(i64::from(n.min(4)));
-        tx.insert_snapshot(&Snapshot { at, state: SnapshotState::Good, ..snapshot_from_row(n) }).await.unwrap();
+        tx.insert_snapshot(&Snapshot { at, state: SnapshotState::Good, ..new_snapshot(n) }).await.unwrap();
     }
     tx.commit().await.unwrap();
     let visible = |visible| SnapshotFilter { visibility: visible, ..SnapshotFilter::default() };
@@ -169,14 +166,12 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
             Some(last) => {
                 filter.after = Some(SnapshotCursor::after(last));
                 // Paging continues even if the cursor's row is deleted.
-                let mut tx = f.store.begin().await.unwrap();
-                tx.delete_snapshot(&last.id).await.unwrap();
-                tx.commit().await.unwrap();
+                f.commit(async |tx| tx.delete_snapshot(&last.id).await).await;
             }
             None => break,
         }
     }
-    let names: Vec<String> = [5, 4, 3, 2, 1].map(|n| snapshot_from_row(n).name).to_vec();
+    let names: Vec<String> = [5, 4, 3, 2, 1].map(|n| new_snapshot(n).name).to_vec();
     assert_eq!(visible, names);
     let failed_only = SnapshotFilter { state: Some(SnapshotState::Failed), ..SnapshotFilter::default() };
     assert_eq!(f.store.snapshots(&failed_only, 10).await.unwrap(), []);
@@ -186,18 +181,12 @@ async fn snapshot_list_filters_and_pages_past_deleted_rows() {
 async fn failed_snapshot_can_become_good_and_is_listed_until_verified() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_snapshot(&snapshot_from_row(1)).await.unwrap();
-    assert!(
-        matches!(tx.mark_snapshot_good_again(&good_snapshot(1)).await, Err(StoreError::NotFound { .. })),
-        "it is being taken"
-    );
-    tx.fail_snapshot(&snapshot_from_row(1).id, "the console was stopped").await.unwrap();
+    tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
+    assert_not_found(tx.mark_snapshot_good_again(&good_snapshot(1)).await);
+    tx.fail_snapshot(&new_snapshot(1).id, "the console was stopped").await.unwrap();
     let intact = Snapshot { revision: Some(JsonU64(7)), ..good_snapshot(1) };
     tx.mark_snapshot_good_again(&intact).await.unwrap();
-    assert!(
-        matches!(tx.mark_snapshot_good_again(&intact).await, Err(StoreError::NotFound { .. })),
-        "it is good already"
-    );
+    assert_not_found(tx.mark_snapshot_good_again(&intact).await);
     tx.commit().await.unwrap();
     assert_eq!(f.store.snapshot(&intact.id).await.unwrap(), Some(intact.clone()));
     assert_eq!(f.store.unverified_snapshots().await.unwrap(), std::slice::from_ref(&intact));
@@ -206,13 +195,9 @@ async fn failed_snapshot_can_become_good_and_is_listed_until_verified() {
         let newest = f.store.newest_snapshot(&demo, Some(SnapshotState::Good)).await.unwrap();
         (f.store.unverified_snapshots().await.unwrap().len(), newest.is_some())
     };
-    let mut tx = f.store.begin().await.unwrap();
-    tx.set_snapshot_content(&intact.id, None, None, "no programs").await.unwrap();
-    tx.commit().await.unwrap();
-    assert_eq!(status().await, (1, true), "that says nothing about it");
-    let mut tx = f.store.begin().await.unwrap();
-    tx.mark_snapshot_refused(&intact.id, "etcd does not restore it").await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.set_snapshot_content(&intact.id, None, None, "no programs").await).await;
+    assert_eq!(status().await, (1, true), "a failed verification attempt does not fail the snapshot");
+    f.commit(async |tx| tx.mark_snapshot_refused(&intact.id, "etcd does not restore it").await).await;
     assert_eq!(status().await, (0, false));
     assert_eq!(f.store.newest_snapshot(&demo, None).await.unwrap().unwrap().problem, "etcd does not restore it");
     let mut tx = f.store.begin().await.unwrap();
@@ -254,13 +239,13 @@ async fn encrypted_snapshots_and_drills_need_a_vault_identity() {
 #[tokio::test]
 async fn protected_or_in_progress_snapshot_cannot_be_deleted() {
     let f = fixture_with_vault().await;
-    let id = snapshot_from_row(1).id;
+    let id = new_snapshot(1).id;
     let mut tx = f.store.begin().await.unwrap();
-    tx.insert_snapshot(&snapshot_from_row(1)).await.unwrap();
-    assert!(matches!(tx.delete_snapshot(&id).await, Err(StoreError::Conflict { .. })), "it is being taken");
+    tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
+    assert!(matches!(tx.delete_snapshot(&id).await, Err(StoreError::Conflict { .. })), "the snapshot is in progress");
     tx.finish_snapshot(&good_snapshot(1)).await.unwrap();
     tx.protect_snapshot(&id, true).await.unwrap();
-    assert!(matches!(tx.delete_snapshot(&id).await, Err(StoreError::Conflict { .. })), "it is protected");
+    assert!(matches!(tx.delete_snapshot(&id).await, Err(StoreError::Conflict { .. })), "the snapshot is protected");
     let content = ContentSummary { keys: JsonU64(3), digest: "00".into() };
     tx.set_snapshot_content(&id, Some(JsonU64(9)), Some(&content), "").await.unwrap();
     tx.set_snapshot_content(&id, None, None, "no binaries").await.unwrap();
@@ -268,7 +253,7 @@ async fn protected_or_in_progress_snapshot_cannot_be_deleted() {
     assert_eq!((row.content, row.revision, row.problem.as_str()), (Some(content), Some(JsonU64(9)), "no binaries"));
     tx.protect_snapshot(&id, false).await.unwrap();
     tx.delete_snapshot(&id).await.unwrap();
-    assert!(matches!(tx.delete_snapshot(&id).await, Err(StoreError::NotFound { .. })));
+    assert_not_found(tx.delete_snapshot(&id).await);
     tx.commit().await.unwrap();
 }
 
@@ -282,22 +267,20 @@ async fn snapshot_is_found_by_operation_and_outlives_its_cluster() {
     tx.insert_snapshot(&Snapshot { state: SnapshotState::Failed, ..of_member(2, "m1") }).await.unwrap();
     tx.commit().await.unwrap();
     let operation = operation_id("restore");
-    assert_eq!(f.store.snapshot_by_operation(&operation, "m0").await.unwrap().unwrap().id, snapshot_from_row(1).id);
-    assert!(f.store.snapshot_by_operation(&operation, "m1").await.unwrap().is_none(), "it failed");
+    assert_eq!(f.store.snapshot_by_operation(&operation, "m0").await.unwrap().unwrap().id, new_snapshot(1).id);
+    assert!(f.store.snapshot_by_operation(&operation, "m1").await.unwrap().is_none(), "failed snapshots are ignored");
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_schedule(&schedule()).await.unwrap();
     tx.mark_revision(&cluster_id("demo"), Timestamp(1), JsonU64(5)).await.unwrap();
     tx.insert_drill(&drill(1)).await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
     tx.commit().await.unwrap();
-    let orphan = f.store.snapshot(&snapshot_from_row(1).id).await.unwrap().unwrap();
+    let orphan = f.store.snapshot(&new_snapshot(1).id).await.unwrap().unwrap();
     assert_eq!(
         (&orphan.cluster, orphan.cluster_name.as_str(), orphan.owning_cluster()),
         (&None, "demo", Some(&cluster_id("demo")))
     );
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_drill(&drill(2)).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.insert_drill(&drill(2)).await).await;
     for (visibility, rows) in [
         (ClusterVisibility::AllExcept(vec![cluster_id("demo")]), 0),
         (ClusterVisibility::Only(vec![cluster_id("demo")]), 2),
@@ -316,8 +299,7 @@ async fn vault_is_deleted_with_its_secrets_only_when_unused() {
     let id = vault("disk", 1).vault.id;
     let secret = SecretId::from_random([3; 10]);
     let mut tx = f.store.begin().await.unwrap();
-    let duplicate = tx.insert_vault(&vault("DISK", 2)).await;
-    assert!(matches!(duplicate, Err(StoreError::Conflict { field: "name", .. })), "{duplicate:?}");
+    assert_conflict(tx.insert_vault(&vault("DISK", 2)).await, "name");
     tx.put_secret(&secret, VAULT_SECRET, &SecretString::from("half of a key"), Timestamp(1)).await.unwrap();
     let mut changed = VaultRow { secret: Some(secret.clone()), ..vault("renamed", 1) };
     changed.vault.budget = None;
@@ -326,11 +308,11 @@ async fn vault_is_deleted_with_its_secrets_only_when_unused() {
     changed.vault.problem = "no route".into();
     assert_eq!(tx.vault(&id).await.unwrap().unwrap(), changed);
     tx.insert_schedule(&schedule()).await.unwrap();
-    assert!(matches!(tx.delete_vault(&id).await, Err(StoreError::Conflict { .. })), "a schedule needs it");
+    assert!(matches!(tx.delete_vault(&id).await, Err(StoreError::Conflict { .. })), "a schedule uses the vault");
     tx.delete_schedule(&schedule().id).await.unwrap();
     tx.insert_snapshot(&good_snapshot(1)).await.unwrap();
-    assert!(matches!(tx.delete_vault(&id).await, Err(StoreError::Conflict { .. })), "a snapshot is in it");
-    tx.fail_snapshot(&snapshot_from_row(1).id, "broken").await.unwrap();
+    assert!(matches!(tx.delete_vault(&id).await, Err(StoreError::Conflict { .. })), "the vault contains a snapshot");
+    tx.fail_snapshot(&new_snapshot(1).id, "broken").await.unwrap();
     tx.delete_vault(&id).await.unwrap();
     assert!(tx.secret(&secret, VAULT_SECRET).await.unwrap().is_none());
     tx.commit().await.unwrap();
@@ -344,8 +326,7 @@ async fn scheduled_run_starts_only_once() {
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_schedule(&schedule()).await.unwrap();
     tx.start_scheduled_run(&id, Timestamp(100), Timestamp(130), Some(Timestamp(200))).await.unwrap();
-    let again = tx.start_scheduled_run(&id, Timestamp(100), Timestamp(131), Some(Timestamp(200))).await;
-    assert!(matches!(again, Err(StoreError::NotFound { .. })));
+    assert_not_found(tx.start_scheduled_run(&id, Timestamp(100), Timestamp(131), Some(Timestamp(200))).await);
     let mut settings = schedule().settings;
     settings.enabled = false;
     let disabled = Schedule { settings, next_at: None, ..schedule() };
@@ -369,14 +350,14 @@ async fn lists_the_good_and_deleting_snapshots_of_a_schedule() {
     tx.insert_snapshot(&broken).await.unwrap();
     tx.commit().await.unwrap();
     let snapshots = f.store.good_snapshots_of(&schedule().id).await.unwrap();
-    assert_eq!(snapshots.iter().map(|row| &row.id).collect::<Vec<_>>(), [&snapshot_from_row(1).id]);
+    assert_eq!(snapshots.iter().map(|row| &row.id).collect::<Vec<_>>(), [&new_snapshot(1).id]);
     assert_eq!(f.store.unfinished_deletions(&schedule().id).await.unwrap(), []);
     let mut tx = f.store.begin().await.unwrap();
-    tx.start_deleting_snapshot(&snapshot_from_row(3).id, "any message").await.unwrap();
-    assert!(tx.is_deleting_snapshot(&snapshot_from_row(3).id).await.unwrap());
+    tx.start_deleting_snapshot(&new_snapshot(3).id, "any message").await.unwrap();
+    assert!(tx.is_deleting_snapshot(&new_snapshot(3).id).await.unwrap());
     tx.commit().await.unwrap();
     let deleting = f.store.unfinished_deletions(&schedule().id).await.unwrap();
-    assert_eq!(deleting.iter().map(|row| &row.id).collect::<Vec<_>>(), [&snapshot_from_row(3).id]);
+    assert_eq!(deleting.iter().map(|row| &row.id).collect::<Vec<_>>(), [&new_snapshot(3).id]);
 }
 
 #[tokio::test]
@@ -390,7 +371,7 @@ async fn drill_finishes_once_and_the_newest_successful_one_is_found() {
     let successful = Drill { recovered_millis: Some(JsonU64(900)), content, ..drill(1) };
     tx.finish_drill(&successful, Timestamp(10)).await.unwrap();
     tx.finish_drill(&Drill { problem: "keys are missing".into(), ..drill(2) }, Timestamp(11)).await.unwrap();
-    assert!(matches!(tx.finish_drill(&drill(1), Timestamp(12)).await, Err(StoreError::NotFound { .. })));
+    assert_not_found(tx.finish_drill(&drill(1), Timestamp(12)).await);
     tx.commit().await.unwrap();
     let demo = cluster_id("demo");
     let finished = Drill { ended_at: Some(Timestamp(10)), ..successful };
@@ -420,7 +401,7 @@ async fn drill_leftovers_are_tracked_and_cancelled_drills_are_ignored() {
     tx.commit().await.unwrap();
     let leftovers =
         async || f.store.drills_with_leftovers().await.unwrap().into_iter().map(|drill| drill.id).collect::<Vec<_>>();
-    assert_eq!(leftovers().await, [drill(1).id], "one that runs is nobody's to remove");
+    assert_eq!(leftovers().await, [drill(1).id], "running drills are not listed");
     let demo = cluster_id("demo");
     assert_eq!(f.store.newest_drill(&demo, false).await.unwrap().unwrap().id, drill(2).id);
     let mut tx = f.store.begin().await.unwrap();
@@ -429,7 +410,7 @@ async fn drill_leftovers_are_tracked_and_cancelled_drills_are_ignored() {
     tx.commit().await.unwrap();
     assert_eq!(leftovers().await, []);
     let row = f.store.drill(&drill(1).id).await.unwrap().unwrap();
-    assert_eq!((row.host, row.host_name.as_str(), row.cancelled), (None, "lab9", true), "its name outlives it");
+    assert_eq!((row.host, row.host_name.as_str(), row.cancelled), (None, "lab9", true), "the host name is kept");
 }
 
 #[tokio::test]
@@ -453,15 +434,15 @@ async fn old_marks_are_thinned_to_hourly_and_pruned_after_90_days() {
     tx.commit().await.unwrap();
     let mut tx = f.store.begin().await.unwrap();
     let failed = SnapshotState::Failed;
-    tx.insert_snapshot(&Snapshot { state: failed, ..snapshot_from_row(1) }).await.unwrap();
+    tx.insert_snapshot(&Snapshot { state: failed, ..new_snapshot(1) }).await.unwrap();
     tx.insert_snapshot(&Snapshot { state: failed, ..good_snapshot(2) }).await.unwrap();
-    tx.insert_snapshot(&Snapshot { state: failed, at: Timestamp(now), ..snapshot_from_row(3) }).await.unwrap();
+    tx.insert_snapshot(&Snapshot { state: failed, at: Timestamp(now), ..new_snapshot(3) }).await.unwrap();
     tx.commit().await.unwrap();
     let pruned = f.store.prune(Timestamp(now)).await.unwrap();
     assert_eq!(
         (pruned.revision_marks, pruned.failed_snapshots),
         (2, 1),
-        "what was good once may have bytes in its vault"
+        "a formerly good snapshot may still have a file"
     );
     let remaining = f.store.revision_marks(&cluster_id("demo")).await.unwrap();
     assert_eq!(remaining.into_iter().map(|(_, revision)| revision.0).collect::<Vec<_>>(), [3, 4, 5, 9]);

@@ -1,14 +1,17 @@
 //! Test fixtures: a store in a temporary directory, sample rows, and a raw connection to the database file.
 
+use quorate_domain::audit::AuditOutcome;
 use quorate_domain::auth::users::{UserKind, UserState};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode};
 use quorate_domain::hosts::ssh_key::SshPublicKey;
 use quorate_domain::hosts::{Elevation, HostSummary, Trust};
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::keys::KeyFile;
 use quorate_domain::operations::plan::OperationClass;
-use quorate_domain::{ClusterId, HostId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId};
+use quorate_domain::{ClusterId, HostId, KeyFileId, OperationId, Role, SessionId, SshKeyId, Timestamp, UserId};
 use quorate_store::{
-    DATABASE_FILE, MIGRATOR, MasterKey, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, UserRow,
+    DATABASE_FILE, MIGRATOR, MasterKey, NewAudit, NewOperation, SessionRow, SshKeyKind, SshKeyRow, Store, StoreError,
+    Tx, UserRow,
 };
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{Connection, SqliteConnection};
@@ -41,10 +44,15 @@ impl Fixture {
         names.map(host_id)
     }
 
-    pub async fn insert_operation(&self, new: &NewOperation) {
+    /// Runs `change` in its own transaction and commits it.
+    pub async fn commit<T>(&self, change: impl AsyncFnOnce(&mut Tx) -> Result<T, StoreError>) {
         let mut tx = self.store.begin().await.unwrap();
-        tx.insert_operation(new).await.unwrap();
+        change(&mut tx).await.unwrap();
         tx.commit().await.unwrap();
+    }
+
+    pub async fn insert_operation(&self, new: &NewOperation) {
+        self.commit(async |tx| tx.insert_operation(new).await).await;
     }
 }
 
@@ -57,6 +65,27 @@ pub async fn database_at_schema(schema: i64) -> (TempDir, MasterKey, SqliteConne
     let mut conn = raw(&path).await;
     MIGRATOR.run_to(schema, &mut conn).await.unwrap();
     (dir, key, conn)
+}
+
+/// Inserts the rows `sql` into a database at `schema`, and opens it with the current release.
+pub async fn migrated(schema: i64, sql: &'static str) -> (TempDir, Store) {
+    let (dir, key, mut conn) = database_at_schema(schema).await;
+    sqlx::raw_sql(sql).execute(&mut conn).await.unwrap();
+    conn.close().await.unwrap();
+    let store = Store::open(dir.path(), key).await.unwrap();
+    (dir, store)
+}
+
+#[track_caller]
+pub fn assert_not_found<T>(result: Result<T, StoreError>) {
+    let error = result.err();
+    assert!(matches!(error, Some(StoreError::NotFound { .. })), "{error:?}");
+}
+
+#[track_caller]
+pub fn assert_conflict<T>(result: Result<T, StoreError>, expected_field: &str) {
+    let error = result.err();
+    assert!(matches!(&error, Some(StoreError::Conflict { field, .. }) if *field == expected_field), "{error:?}");
 }
 
 pub async fn open(dir: &Path) -> Store {
@@ -178,5 +207,32 @@ pub fn user(name: &str) -> UserRow {
         auth_epoch: 1,
         created_at: Timestamp(5),
         last_login: None,
+    }
+}
+
+pub fn audit(actor: &str, action: &str) -> NewAudit {
+    NewAudit {
+        at: Timestamp(3),
+        actor: actor.into(),
+        source: "127.0.0.1".into(),
+        action: action.into(),
+        object: "demo".into(),
+        outcome: AuditOutcome::Ok,
+        detail: String::new(),
+    }
+}
+
+pub fn key_file(n: u8) -> KeyFile {
+    KeyFile {
+        id: KeyFileId::from_random([n; 10]),
+        cluster: cluster_id("demo"),
+        name: "keys.ndjson".into(),
+        bytes: JsonU64(0),
+        keys: JsonU64(0),
+        at: Timestamp(i64::from(n)),
+        actor: "anna".into(),
+        origin: "uploaded".into(),
+        until: Timestamp(500),
+        parsed: None,
     }
 }

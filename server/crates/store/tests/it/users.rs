@@ -1,30 +1,18 @@
 //! Users, one-time codes, sessions, tokens and the audit log.
 
-use crate::support::{self, Fixture, cluster_id, open, user};
-use quorate_domain::audit::{AuditFilter, AuditOutcome};
+use crate::support;
+use crate::support::{Fixture, assert_conflict, assert_not_found, audit, cluster_id, open, user};
+use quorate_domain::audit::AuditFilter;
 use quorate_domain::auth::users::UserState;
 use quorate_domain::{Role, Timestamp, TokenId};
-use quorate_store::{AuditRedaction, CodePurpose, CodeRow, NewAudit, SessionRow, StoreError, TokenRow};
-
-pub fn audit(actor: &str, action: &str) -> NewAudit {
-    NewAudit {
-        at: Timestamp(3),
-        actor: actor.into(),
-        source: "127.0.0.1".into(),
-        action: action.into(),
-        object: "demo".into(),
-        outcome: AuditOutcome::Ok,
-        detail: String::new(),
-    }
-}
+use quorate_store::{AuditRedaction, CodePurpose, CodeRow, NewAudit, SessionRow, TokenRow};
 
 #[tokio::test]
 async fn user_names_are_unique_ignoring_case() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&user("Anna")).await.unwrap();
-    let error = tx.insert_user(&user("aNNa")).await.unwrap_err();
-    assert!(matches!(error, StoreError::Conflict { field: "name", .. }), "{error:?}");
+    assert_conflict(tx.insert_user(&user("aNNa")).await, "name");
     tx.insert_user(&user("bert")).await.unwrap();
     tx.commit().await.unwrap();
     assert!(f.store.user_by_name("ANNA").await.unwrap() == Some(user("Anna")));
@@ -41,8 +29,7 @@ async fn password_role_and_state_changes_increment_the_epoch() {
     assert_eq!(tx.set_user_role(&anna.id, Role::Viewer).await.unwrap(), 3);
     assert_eq!(tx.set_user_state(&anna.id, UserState::Disabled).await.unwrap(), 4);
     tx.set_last_login(&anna.id, Timestamp(50)).await.unwrap();
-    let error = tx.set_user_role(&user("nobody").id, Role::Admin).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(tx.set_user_role(&user("nobody").id, Role::Admin).await);
     tx.commit().await.unwrap();
     let row = f.store.user(&anna.id).await.unwrap().unwrap();
     assert_eq!((row.role, row.state, row.auth_epoch), (Role::Viewer, UserState::Disabled, 4));
@@ -54,9 +41,7 @@ async fn a_code_is_redeemed_once_even_when_raced_by_two_processes() {
     let f = Fixture::new().await;
     let second_store = open(f.dir.path()).await;
     let code = CodeRow { hash: "h".into(), purpose: CodePurpose::Setup, user: None, expires_at: Timestamp(100) };
-    let mut tx = f.store.begin().await.unwrap();
-    tx.insert_code(&code).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.insert_code(&code).await).await;
     let attempts: Vec<_> = (0..10)
         .map(|i| {
             let store = if i % 2 == 0 { f.store.clone() } else { second_store.clone() };
@@ -148,14 +133,13 @@ async fn token_is_found_by_hash_and_deleted_with_its_owner() {
         last_rejection: String::new(),
     };
     let mut tx = f.store.begin().await.unwrap();
-    let error = tx.insert_token(&token).await.unwrap_err();
-    assert!(matches!(error, StoreError::NotFound { .. }), "{error:?}");
+    assert_not_found(tx.insert_token(&token).await);
     tx.insert_user(&user("anna")).await.unwrap();
     tx.insert_token(&token).await.unwrap();
     assert!(tx.set_token_refused(&token.id, "expired").await.unwrap());
-    assert!(!tx.set_token_refused(&token.id, "expired").await.unwrap(), "once");
+    assert!(!tx.set_token_refused(&token.id, "expired").await.unwrap(), "a repeated rejection is not recorded");
     tx.set_token_used(&token.id, "10.0.0.1", Timestamp(20)).await.unwrap();
-    assert!(tx.set_token_refused(&token.id, "expired").await.unwrap(), "it was good again in between");
+    assert!(tx.set_token_refused(&token.id, "expired").await.unwrap(), "a successful use clears the rejection");
     tx.revoke_token(&token.id, Timestamp(30)).await.unwrap();
     tx.revoke_token(&token.id, Timestamp(40)).await.unwrap();
     tx.commit().await.unwrap();
@@ -165,9 +149,7 @@ async fn token_is_found_by_hash_and_deleted_with_its_owner() {
     assert_eq!((&row.clusters, row.expires_at, row.created_by.as_str()), (&token.clusters, token.expires_at, "otto"));
     assert_eq!(f.store.tokens().await.unwrap(), [row]);
 
-    let mut tx = f.store.begin().await.unwrap();
-    tx.delete_user(&user("anna").id).await.unwrap();
-    tx.commit().await.unwrap();
+    f.commit(async |tx| tx.delete_user(&user("anna").id).await).await;
     assert!(f.store.tokens().await.unwrap().is_empty());
 }
 
@@ -197,14 +179,14 @@ async fn own_audit_entries_include_those_of_the_users_tokens() {
     let no_filter = AuditFilter::default();
     let rows = f.store.search_audit(&no_filter, Some(&redaction), None, 10).await.unwrap();
     assert_eq!(rows.iter().map(|e| e.actor.as_str()).collect::<Vec<_>>(), ["token:ci (anna)", "anna"]);
-    assert!(rows.iter().all(|e| e.hash.is_empty()), "a hash would prove a guess at the row before");
+    assert!(rows.iter().all(|e| e.hash.is_empty()), "a hash would confirm a guessed previous entry");
     let ascending = f.store.audit_after(&no_filter, Some(&redaction), (0, i64::MAX), 10).await.unwrap();
-    assert!(ascending.iter().rev().eq(rows.iter()), "a file holds the same");
+    assert!(ascending.iter().rev().eq(rows.iter()), "both orders return the same entries");
     let others = AuditFilter { text: "otto".into(), ..no_filter.clone() };
     assert_eq!(
         f.store.search_audit(&others, Some(&redaction), None, 10).await.unwrap(),
         [],
-        "nor can they be asked for"
+        "a filter cannot reveal other users' entries"
     );
     assert_eq!(f.store.audit_page(None, 10).await.unwrap().len(), 7);
 
