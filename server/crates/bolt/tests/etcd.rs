@@ -94,7 +94,7 @@ async fn etcd_version_matches_the_member_that_wrote_the_database() {
     for (version, major_minor) in [("3.5.16", (3, 5)), ("3.5.30", (3, 5)), ("3.4.23", (3, 4))] {
         let cluster = EtcdCluster::start_version(version, 1).await;
         // etcd writes the cluster version after the members have exchanged their versions.
-        until(SETTLE_TIMEOUT, "the database names its line", async || {
+        until(SETTLE_TIMEOUT, "the database contains the cluster version", async || {
             scan(&snapshot(&cluster).await, 32 * 1024).etcd_version.is_some()
         })
         .await;

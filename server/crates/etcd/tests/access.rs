@@ -9,12 +9,12 @@ use quorate_testkit::until::{until, until_some};
 const KEY: &[u8] = b"/quorate/canary/test";
 
 fn client(url: &str, credentials: &RawCredentials) -> MemberClient {
-    let endpoint = MemberEndpoint::direct(url).with_access(credentials.access().expect("fits"));
+    let endpoint = MemberEndpoint::direct(url).with_access(credentials.access().expect("valid credentials"));
     MemberClient::connect(&endpoint).expect("a client URL")
 }
 
 async fn status_error(client: &MemberClient) -> String {
-    client.status(CALL_TIMEOUT).await.expect_err("no way in").to_string()
+    client.status(CALL_TIMEOUT).await.expect_err("the connection is rejected").to_string()
 }
 
 #[tokio::test]
@@ -62,14 +62,15 @@ async fn logs_in_on_demand_and_again_after_a_restart() {
     let client = etcd.client(&etcd.root_credentials());
     client.canary_put(KEY, b"1", CALL_TIMEOUT).await.expect("put with a login");
     assert_eq!(client.members(Consistency::Linearizable, CALL_TIMEOUT).await.expect("list").members.len(), 1);
-    assert!(anonymous.snapshot(CALL_TIMEOUT).await.is_err(), "it is for root alone");
+    assert!(anonymous.snapshot(CALL_TIMEOUT).await.is_err(), "a snapshot needs the root role");
     let fresh = etcd.client(&etcd.root_credentials());
-    let mut snapshot = fresh.snapshot(CALL_TIMEOUT).await.expect("begun with a login");
+    let mut snapshot = fresh.snapshot(CALL_TIMEOUT).await.expect("a snapshot with a login");
     assert!(snapshot.next(CALL_TIMEOUT).await.expect("a chunk").is_some());
     // A restart invalidates all tokens.
     etcd.process_mut().kill();
     etcd.process_mut().run();
-    until(SETTLE_TIMEOUT, "it answers again", async || client.canary_get(KEY, CALL_TIMEOUT).await.is_ok()).await;
+    until(SETTLE_TIMEOUT, "the member responds again", async || client.canary_get(KEY, CALL_TIMEOUT).await.is_ok())
+        .await;
     assert_eq!(client.canary_get(KEY, CALL_TIMEOUT).await.expect("get").as_deref(), Some(&b"1"[..]));
     let wrong = RawCredentials { password: "not it".into(), ..etcd.root_credentials() };
     let message = etcd.client(&wrong).canary_get(KEY, CALL_TIMEOUT).await.expect_err("wrong password").to_string();
@@ -84,8 +85,10 @@ async fn learner_status_uses_a_token_from_a_voter() {
     let login = cluster.enable_auth(0).await;
     let (voter, learner) =
         (client(cluster.member(0).client_url(), &login), client(cluster.member(learner_index).client_url(), &login));
-    let error =
-        until_some(SETTLE_TIMEOUT, "it has heard of users", async || learner.status(CALL_TIMEOUT).await.err()).await;
+    let error = until_some(SETTLE_TIMEOUT, "the learner requires authentication", async || {
+        learner.status(CALL_TIMEOUT).await.err()
+    })
+    .await;
     assert!(error.is_unsupported_by_learner(), "{error}");
     let reply = learner.learner_status(&voter, CALL_TIMEOUT).await.expect("status");
     assert!(reply.is_learner && reply.status.leader.is_some());
@@ -93,8 +96,10 @@ async fn learner_status_uses_a_token_from_a_voter() {
     // A restart invalidates all tokens.
     cluster.member_mut(learner_index).kill();
     cluster.member_mut(learner_index).run();
-    until(SETTLE_TIMEOUT, "it answers again", async || learner.learner_status(&voter, CALL_TIMEOUT).await.is_ok())
-        .await;
+    until(SETTLE_TIMEOUT, "the member responds again", async || {
+        learner.learner_status(&voter, CALL_TIMEOUT).await.is_ok()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -115,12 +120,12 @@ async fn certificate_common_name_is_the_user_when_auth_is_enabled() {
     });
     created.await.expect("a user");
     let anna = client_for("anna");
-    assert_eq!(anna.granted_ranges(CALL_TIMEOUT).await.expect("anna"), None, "nobody is asked who it is yet");
+    assert_eq!(anna.granted_ranges(CALL_TIMEOUT).await.expect("anna"), None, "authentication is disabled");
     etcd.enable_auth().await;
     let granted = anna.granted_ranges(CALL_TIMEOUT).await.expect("anna").expect("some ranges");
     assert_eq!(granted.iter().map(|range| range.from.as_slice()).collect::<Vec<_>>(), [&b"/a/"[..]]);
-    assert_eq!(client_for("stranger").granted_ranges(CALL_TIMEOUT).await.expect("a stranger"), Some(Vec::new()));
-    assert_eq!(client_for("root").granted_ranges(CALL_TIMEOUT).await.expect("root"), None, "root may everything");
+    assert_eq!(client_for("stranger").granted_ranges(CALL_TIMEOUT).await.expect("an unknown user"), Some(Vec::new()));
+    assert_eq!(client_for("root").granted_ranges(CALL_TIMEOUT).await.expect("root"), None, "root is unrestricted");
 }
 
 #[tokio::test]

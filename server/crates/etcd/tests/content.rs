@@ -71,11 +71,11 @@ async fn content_digest_ignores_page_size_and_detects_every_change() {
     {
         apply(&client, writes).await;
         let current = content(&client, None).await.expect("content").content;
-        assert!(!digests.contains(&current.digest), "every change shows, also one that writes what was there");
+        assert!(!digests.contains(&current.digest), "every write changes the digest");
         digests.push(current.digest);
     }
-    assert_eq!(content(&client, before).await.expect("as it was"), baseline);
-    let error = content(&client, Some(JsonU64(1 << 40))).await.expect_err("not there yet");
+    assert_eq!(content(&client, before).await.expect("content at the old revision"), baseline);
+    let error = content(&client, Some(JsonU64(1 << 40))).await.expect_err("a future revision");
     assert!(error.is_future_revision(), "{error}");
 }
 
@@ -120,7 +120,7 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         etcd.leader_among(&[0]).await;
         let client = etcd.client(0);
         let session = Range { from: b"/session".into(), ..Range::default() };
-        until(SETTLE_TIMEOUT, "the lease runs out", async || {
+        until(SETTLE_TIMEOUT, "the lease expires", async || {
             client.range(&session, CALL_TIMEOUT).await.is_ok_and(|reply| reply.pairs.is_empty())
         })
         .await;
@@ -128,10 +128,10 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         let first_revision = JsonU64(saved_content.revision.0 + bump.unwrap_or(0));
         let current = content(&client, None).await.expect("content");
         assert!(current.content != saved_content.content && current.revision > first_revision, "{current:?}");
-        let initial = content(&client, Some(first_revision)).await.expect("as it began");
+        let initial = content(&client, Some(first_revision)).await.expect("content at the first revision");
         assert_eq!(initial.content, saved_content.content, "by {bump:?} with {version}");
         if bump.is_some() {
-            let error = content(&client, Some(JsonU64(first_revision.0 - 1))).await.expect_err("before it began");
+            let error = content(&client, Some(JsonU64(first_revision.0 - 1))).await.expect_err("a compacted revision");
             assert!(error.is_compacted(), "{error}");
         }
     }

@@ -23,7 +23,7 @@ async fn three_members_report_their_status() {
         assert!(!reply.is_learner && reply.status.errors.is_empty() && reply.alarms().is_empty());
         assert!(reply.status.raft_term.0 > 0 && reply.status.db_size.0 > 0 && reply.status.revision.0 > 0);
         let peer = cluster.member(i).peer_url().to_owned();
-        assert_eq!(reply.member_id, bootstrap_member_id(&[peer], cluster.token()), "the id is known beforehand");
+        assert_eq!(reply.member_id, bootstrap_member_id(&[peer], cluster.token()), "the member ID is predictable");
         cluster_ids.push(reply.cluster_id);
     }
     cluster_ids.dedup();
@@ -110,12 +110,12 @@ async fn only_a_serializable_member_list_works_without_quorum() {
     let client = cluster.client(2);
     cluster.member_mut(0).kill();
     cluster.member_mut(1).kill();
-    until(SETTLE_TIMEOUT, "the member left alone follows no leader", async || {
+    until(SETTLE_TIMEOUT, "the remaining member has no leader", async || {
         client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.status.leader.is_none())
     })
     .await;
 
-    let local_list = client.members(Consistency::Serializable, CALL_TIMEOUT).await.expect("its own knowledge");
+    let local_list = client.members(Consistency::Serializable, CALL_TIMEOUT).await.expect("the local member list");
     assert_eq!(local_list.members.len(), 3);
     let short = Duration::from_millis(300);
     let confirmed = client.members(Consistency::Linearizable, short).await;
@@ -125,7 +125,7 @@ async fn only_a_serializable_member_list_works_without_quorum() {
         matches!(written, Err(EtcdError::Deadline { .. } | EtcdError::NoLeader | EtcdError::NoMajority { .. })),
         "{written:?}"
     );
-    let status = client.status(CALL_TIMEOUT).await.expect("status still comes");
+    let status = client.status(CALL_TIMEOUT).await.expect("a status without quorum");
     assert!(status.status.errors.iter().any(|e| e.contains("no leader")), "{:?}", status.status.errors);
 }
 
@@ -138,7 +138,7 @@ async fn paused_member_times_out_and_works_again_after_resuming() {
     let frozen = client.status(Duration::from_millis(200)).await;
     assert!(matches!(frozen, Err(EtcdError::Deadline { .. })), "{frozen:?}");
     cluster.member(0).resume();
-    until(SETTLE_TIMEOUT, "it answers again", async || client.status(CALL_TIMEOUT).await.is_ok()).await;
+    until(SETTLE_TIMEOUT, "the member responds again", async || client.status(CALL_TIMEOUT).await.is_ok()).await;
 }
 
 #[tokio::test]
@@ -149,12 +149,12 @@ async fn client_reconnects_after_a_member_restart() {
     cluster.member_mut(0).kill();
     until(
         SETTLE_TIMEOUT,
-        "the refusal shows",
+        "the connection is refused",
         async || matches!(client.status(CALL_TIMEOUT).await, Err(e) if e.to_string() == "connection refused"),
     )
     .await;
     cluster.member_mut(0).run();
-    until(SETTLE_TIMEOUT, "it answers again", async || {
+    until(SETTLE_TIMEOUT, "the member responds again", async || {
         client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.member_id == before)
     })
     .await;

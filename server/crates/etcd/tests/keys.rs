@@ -34,7 +34,7 @@ fn all_keys() -> Range {
 async fn collect_events(watch: &mut KeyWatch, count: usize) -> Vec<WatchedEvent> {
     let mut events = Vec::new();
     while events.len() < count {
-        events.extend(timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect("news").events);
+        events.extend(timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect("watch events").events);
     }
     events
 }
@@ -65,7 +65,7 @@ async fn pages_at_a_fixed_revision_ignore_later_writes() {
     assert_eq!(keys, expected);
     let revision = put(&client, "k0", b"again").await;
     compact(&client, revision).await;
-    let error = client.range(&page, CALL_TIMEOUT).await.expect_err("its revision is gone");
+    let error = client.range(&page, CALL_TIMEOUT).await.expect_err("a compacted revision");
     assert!(error.is_compacted(), "{error}");
     let count = client.range(&Range { count_only: true, ..all_keys() }, CALL_TIMEOUT).await.expect("count");
     assert_eq!((count.count, count.pairs.len()), (8, 0));
@@ -86,7 +86,7 @@ async fn prefix_range_contains_only_keys_with_the_prefix() {
     assert_eq!((single.pairs.len(), single.count), (1, 1));
     assert_eq!(client.range(&Range::single("/none"), CALL_TIMEOUT).await.expect("none").pairs, []);
     let (deleted, _) = client.delete_range(b"/a/", &RangeEnd::of_prefix(b"/a/"), CALL_TIMEOUT).await.expect("delete");
-    assert_eq!((deleted, client.range(&all_keys(), CALL_TIMEOUT).await.expect("left").count), (2, 3));
+    assert_eq!((deleted, client.range(&all_keys(), CALL_TIMEOUT).await.expect("the remaining keys").count), (2, 3));
 }
 
 #[tokio::test]
@@ -100,10 +100,10 @@ async fn guarded_txn_applies_atomically_or_returns_the_current_keys() {
     };
     let applied = client.guarded_txn(&rename, CALL_TIMEOUT).await.expect("renamed");
     assert!(applied.succeeded && applied.revision == first + 1 && applied.current.is_empty());
-    let conflict = client.guarded_txn(&rename, CALL_TIMEOUT).await.expect("lost");
+    let conflict = client.guarded_txn(&rename, CALL_TIMEOUT).await.expect("a conflict response");
     assert!(!conflict.succeeded);
     let current: Vec<(&[u8], i64)> = conflict.current.iter().map(|p| (p.key.as_slice(), p.mod_revision)).collect();
-    assert_eq!(current, [(&b"b"[..], applied.revision)], "those that are there");
+    assert_eq!(current, [(&b"b"[..], applied.revision)], "only existing keys are returned");
     let pair = client.range(&Range::single("b"), CALL_TIMEOUT).await.expect("range").pairs.remove(0);
     let expected = Pair {
         key: b"b".to_vec(),
@@ -127,7 +127,7 @@ async fn accepts_a_value_near_the_size_limit_and_rejects_a_larger_one() {
     for n in 0..5 {
         put(&client, &format!("large{n}"), &vec![b'x'; 1_400_000]).await;
     }
-    let reply = client.range(&all_keys(), CALL_TIMEOUT).await.expect("7 MiB and more in one answer");
+    let reply = client.range(&all_keys(), CALL_TIMEOUT).await.expect("a response larger than 7 MiB");
     assert_eq!(reply.pairs.iter().map(|p| p.value.len()).sum::<usize>(), 6 * 1_400_000);
 }
 
@@ -149,8 +149,8 @@ async fn put_can_keep_a_lease_and_revoking_it_deletes_its_keys() {
     client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect("put");
     client.revoke_lease(lease, CALL_TIMEOUT).await.expect("revoke");
     assert_eq!(client.range(&Range::single("a"), CALL_TIMEOUT).await.expect("range").pairs, []);
-    assert_eq!(client.lease(lease, false, CALL_TIMEOUT).await.expect("an answer").ttl, -1);
-    assert!(client.keep_lease_alive(lease, CALL_TIMEOUT).await.expect("an answer") <= 0);
+    assert_eq!(client.lease(lease, false, CALL_TIMEOUT).await.expect("a response").ttl, -1);
+    assert!(client.keep_lease_alive(lease, CALL_TIMEOUT).await.expect("a response") <= 0);
     let error = client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect_err("no such lease");
     assert!(error.is_lease_not_found() && !error.may_have_happened(), "{error}");
     let error = client.revoke_lease(lease, CALL_TIMEOUT).await.expect_err("no such lease");
@@ -179,7 +179,7 @@ async fn watch_starts_at_a_revision_and_reports_previous_values() {
     );
     put(&client, "/b", b"2").await;
     let revision = put(&client, "/c", b"3").await;
-    watch.request_progress().await.expect("asked");
+    watch.request_progress().await.expect("a progress request");
     let progress = timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect("progress");
     assert!(progress.events.is_empty() && progress.revision >= revision);
 }
@@ -229,7 +229,7 @@ async fn watch_ends_when_its_member_dies() {
     let range = WatchRange { end: RangeEnd::Last, ..WatchRange::default() };
     let mut watch = client.watch(&range, CALL_TIMEOUT).await.expect("a watch");
     etcd.member_mut(0).kill();
-    let end = timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect_err("it is dead");
+    let end = timeout(SETTLE_TIMEOUT, watch.next()).await.expect("in time").expect_err("the member is down");
     assert!(matches!(end, WatchEnd::Broken(_)), "{end:?}");
 }
 
@@ -258,7 +258,7 @@ async fn granted_ranges_match_the_roles_of_the_user() {
             ..credentials
         })
     };
-    assert_eq!(root.granted_ranges(CALL_TIMEOUT).await.expect("root"), None, "root may everything");
+    assert_eq!(root.granted_ranges(CALL_TIMEOUT).await.expect("root"), None, "root is unrestricted");
     let anna = login("anna");
     let granted = anna.granted_ranges(CALL_TIMEOUT).await.expect("anna").expect("some ranges");
     let summaries: Vec<_> = granted.iter().map(|g| (g.from.as_slice(), g.end.clone(), g.read, g.write)).collect();
@@ -267,17 +267,17 @@ async fn granted_ranges_match_the_roles_of_the_user() {
         [(&b"/a/"[..], RangeEnd::of_prefix(b"/a/"), true, false), (&b"/b"[..], RangeEnd::Single, true, true)]
     );
     let prefix_range = Range { from: b"/a/".to_vec(), end: RangeEnd::of_prefix(b"/a/"), ..Range::default() };
-    assert_eq!(anna.range(&prefix_range, CALL_TIMEOUT).await.expect("hers").pairs, []);
+    assert_eq!(anna.range(&prefix_range, CALL_TIMEOUT).await.expect("a permitted range").pairs, []);
     put(&anna, "/b", b"1").await;
-    let error = anna.range(&all_keys(), CALL_TIMEOUT).await.expect_err("not hers");
+    let error = anna.range(&all_keys(), CALL_TIMEOUT).await.expect_err("permission denied");
     assert!(error.is_denied(), "{error}");
     let change = GuardedTxn { guards: vec![], writes: vec![write("/a/x", b"1", PutLease::None)] };
-    let error = anna.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("only to read");
+    let error = anna.guarded_txn(&change, CALL_TIMEOUT).await.expect_err("the range is read-only");
     assert!(error.is_denied() && !error.may_have_happened(), "{error}");
     let bert = login("bert");
     assert_eq!(bert.granted_ranges(CALL_TIMEOUT).await.expect("bert"), Some(Vec::new()), "a user without rights");
-    assert!(bert.range(&prefix_range, CALL_TIMEOUT).await.expect_err("not his").is_denied());
-    until(SETTLE_TIMEOUT, "a watch of it is refused", async || {
+    assert!(bert.range(&prefix_range, CALL_TIMEOUT).await.expect_err("permission denied").is_denied());
+    until(SETTLE_TIMEOUT, "the watch is denied", async || {
         let range = WatchRange { end: RangeEnd::Last, ..WatchRange::default() };
         match bert.watch(&range, CALL_TIMEOUT).await {
             Err(WatchEnd::Broken(_)) => true,

@@ -31,10 +31,10 @@ async fn snapshot_stream_is_complete_and_reports_the_remaining_bytes() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     fill(&client, 3).await;
-    let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("begun");
+    let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("a snapshot stream");
     let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     let total = first.bytes.len() as u64 + first.remaining;
-    assert_eq!(total % 512, 32, "pages, and etcd's digest");
+    assert_eq!(total % 512, 32, "whole pages followed by a SHA-256 checksum");
     let mut remaining = first.remaining;
     while let Some(chunk) = stream.next(SETTLE_TIMEOUT).await.expect("a chunk") {
         remaining -= chunk.bytes.len() as u64;
@@ -49,18 +49,18 @@ async fn snapshot_stream_fails_if_the_member_dies_or_hangs() {
     let mut etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     fill(&client, LARGE_SNAPSHOT_MIB).await;
-    let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("begun");
+    let mut stream = client.snapshot(CALL_TIMEOUT).await.expect("a snapshot stream");
     let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     etcd.member(0).pause();
     let (bytes, end) = drain(&mut stream, Duration::from_millis(300)).await;
-    assert!(end.is_err_and(|error| error.is_unresponsive()), "it hangs");
+    assert!(end.is_err_and(|error| error.is_unresponsive()), "the member is unresponsive");
     assert!(bytes < first.remaining);
     etcd.member(0).resume();
 
-    let mut stream = client.snapshot(SETTLE_TIMEOUT).await.expect("begun");
+    let mut stream = client.snapshot(SETTLE_TIMEOUT).await.expect("a snapshot stream");
     let first = stream.next(SETTLE_TIMEOUT).await.expect("a chunk").expect("not the end");
     etcd.member_mut(0).kill();
     let (bytes, end) = drain(&mut stream, SETTLE_TIMEOUT).await;
-    assert!(end.is_err(), "it is dead");
+    assert!(end.is_err(), "the member is down");
     assert!(bytes < first.remaining);
 }

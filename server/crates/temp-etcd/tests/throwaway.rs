@@ -33,7 +33,7 @@ async fn snapshot(client: &MemberClient) -> Vec<u8> {
 }
 
 fn scratch_dir_with(parent: &TempDir, bytes: &[u8]) -> ScratchDir {
-    let scratch_dir = ScratchDir::new(parent.path()).expect("a room");
+    let scratch_dir = ScratchDir::new(parent.path()).expect("a scratch directory");
     fs::write(scratch_dir.database(), bytes).expect("write the snapshot");
     scratch_dir
 }
@@ -44,13 +44,22 @@ fn entry_count(parent: &TempDir) -> usize {
 
 /// The working directories of the processes that run under `parent`.
 fn processes_in(parent: &TempDir) -> Vec<PathBuf> {
-    let parent = parent.path().canonicalize().expect("there");
+    let parent = parent.path().canonicalize().expect("the path exists");
     let cwd = |entry: fs::DirEntry| fs::read_link(entry.path().join("cwd")).ok().filter(|cwd| cwd.starts_with(&parent));
     fs::read_dir("/proc").expect("proc").flatten().filter_map(cwd).collect()
 }
 
+async fn restore(parent: &TempDir, bytes: &[u8], has_checksum: bool) -> Result<TempEtcd, TempEtcdError> {
+    TempEtcd::restore(scratch_dir_with(parent, bytes), &binaries(VERSION), has_checksum, &Access::default()).await
+}
+
+async fn wait_until_clean(parent: &TempDir) {
+    let is_clean = async || entry_count(parent) == 0 && processes_in(parent).is_empty();
+    until(SETTLE_TIMEOUT, "all files and processes are removed", is_clean).await;
+}
+
 async fn content_of(etcd: &TempEtcd) -> ContentAt {
-    content(etcd.client(), Some(etcd.revision())).await.expect("its content")
+    content(etcd.client(), Some(etcd.revision())).await.expect("content")
 }
 
 #[tokio::test]
@@ -71,8 +80,9 @@ async fn temp_etcd_has_the_snapshot_content_and_keeps_leases_alive() {
             TempEtcd::restore(scratch_dir, &binaries(version), true, &Access::default()).await.expect("restored");
         assert_eq!((content_of(&etcd).await, live.content.keys), (live, JsonU64(91)), "{version}");
         assert!(etcd.is_running() && entry_count(&parent) == 1);
-        let scratch_dir = fs::read_dir(parent.path()).expect("read").flatten().next().expect("the room").path();
-        assert!(!scratch_dir.join("snapshot.db").exists(), "one copy is enough");
+        let scratch_dir =
+            fs::read_dir(parent.path()).expect("read").flatten().next().expect("the scratch directory").path();
+        assert!(!scratch_dir.join("snapshot.db").exists(), "the snapshot file is removed after the restore");
         // The remaining TTL increases only if the lease is renewed.
         let mut previous_ttl = i64::MAX;
         until(SETTLE_TIMEOUT, "the lease is kept alive", async || {
@@ -80,7 +90,7 @@ async fn temp_etcd_has_the_snapshot_content_and_keeps_leases_alive() {
             std::mem::replace(&mut previous_ttl, ttl) < ttl
         })
         .await;
-        etcd.stop().await.expect("ended");
+        etcd.stop().await.expect("etcd stops");
         assert_eq!((entry_count(&parent), processes_in(&parent)), (0, vec![]));
     }
 }
@@ -89,29 +99,25 @@ async fn temp_etcd_has_the_snapshot_content_and_keeps_leases_alive() {
 async fn restores_an_empty_cluster_and_cleans_up_on_drop() {
     let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
     let bytes = snapshot(&cluster.client(0)).await;
-    let etcd = TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
-    let etcd = etcd.expect("restored");
+    let etcd = restore(&parent, &bytes, true).await.expect("restored");
     assert_eq!(content_of(&etcd).await.content.keys, JsonU64(0));
     let all = Range { end: RangeEnd::Last, ..Range::default() };
     put(etcd.client(), "/a", b"b", PutLease::None).await;
     assert_eq!(etcd.client().range(&all, CALL_TIMEOUT).await.expect("keys").count, 1);
     drop(etcd);
-    until(SETTLE_TIMEOUT, "all of it is gone", async || entry_count(&parent) == 0 && processes_in(&parent).is_empty())
-        .await;
+    wait_until_clean(&parent).await;
 }
 
 #[tokio::test]
 async fn startup_cleanup_removes_leftovers_of_a_crashed_console() {
     let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
     let bytes = snapshot(&cluster.client(0)).await;
-    let restored =
-        TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
-    let etcd = restored.expect("restored");
+    let etcd = restore(&parent, &bytes, true).await.expect("restored");
     let client = etcd.client().clone();
     // Simulates a crash by skipping the destructor.
     std::mem::forget(etcd);
     assert_eq!(processes_in(&parent).len(), 1);
-    assert_eq!(clean_up_leftovers(parent.path()).await.expect("swept"), 1);
+    assert_eq!(clean_up_leftovers(parent.path()).await.expect("cleanup"), 1);
     assert_eq!((entry_count(&parent), processes_in(&parent)), (0, vec![]));
     assert!(client.status(CALL_TIMEOUT).await.is_err());
 }
@@ -126,8 +132,7 @@ async fn damaged_snapshot_is_rejected_with_etcds_error() {
     flipped[middle] ^= 1;
     let without_checksum = intact[..intact.len() - 32].to_vec();
     for (case, bytes) in [("flipped", &flipped), ("cut", &intact[..middle].to_vec()), ("copied", &without_checksum)] {
-        let restored =
-            TempEtcd::restore(scratch_dir_with(&parent, bytes), &binaries(VERSION), true, &Access::default()).await;
+        let restored = restore(&parent, bytes, true).await;
         match restored.err() {
             Some(TempEtcdError::SnapshotRejected { output, .. }) => {
                 assert!(output.contains("sha256") || output.contains("hash"), "{case}: {output}")
@@ -135,14 +140,11 @@ async fn damaged_snapshot_is_rejected_with_etcds_error() {
             other => panic!("{case}: {other:?}"),
         }
     }
-    let empty = TempEtcd::restore(scratch_dir_with(&parent, &[]), &binaries(VERSION), false, &Access::default()).await;
+    let empty = restore(&parent, &[], false).await;
     assert!(matches!(empty.err(), Some(TempEtcdError::SnapshotRejected { .. } | TempEtcdError::StartFailed { .. })));
-    let copied =
-        TempEtcd::restore(scratch_dir_with(&parent, &without_checksum), &binaries(VERSION), false, &Access::default())
-            .await;
-    assert_eq!(content_of(&copied.expect("a copied database is good too")).await.content.keys, JsonU64(1));
-    until(SETTLE_TIMEOUT, "all rooms are gone", async || entry_count(&parent) == 0 && processes_in(&parent).is_empty())
-        .await;
+    let copied = restore(&parent, &without_checksum, false).await;
+    assert_eq!(content_of(&copied.expect("a database without a checksum is restored")).await.content.keys, JsonU64(1));
+    wait_until_clean(&parent).await;
 }
 
 #[tokio::test]
@@ -158,7 +160,7 @@ async fn failure_to_run_the_binaries_does_not_reject_the_snapshot() {
                 let program = bin_dir.path().join(name);
                 if name == broken {
                     fs::write(&program, text).expect("written");
-                    fs::set_permissions(&program, fs::Permissions::from_mode(mode)).expect("its mode");
+                    fs::set_permissions(&program, fs::Permissions::from_mode(mode)).expect("set permissions");
                 } else {
                     symlink(etcd_binary(VERSION).with_file_name(name), &program).expect("a link");
                 }
@@ -166,7 +168,7 @@ async fn failure_to_run_the_binaries_does_not_reject_the_snapshot() {
             let binaries = Binaries::in_directory(VERSION.parse::<Version>().expect("a version"), bin_dir.path());
             let restored =
                 TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries, true, &Access::default()).await;
-            let error = restored.err().expect("it does not run");
+            let error = restored.err().expect("the restore fails");
             assert!(
                 matches!(error, TempEtcdError::NotReady { .. }) && !error.is_snapshot_rejected(),
                 "{broken} {mode:o}: {error:?}"
@@ -183,10 +185,9 @@ async fn snapshot_with_auth_enabled_needs_the_cluster_login() {
     let client = cluster.client(&credentials);
     put(&client, "/a", b"b", PutLease::None).await;
     let bytes = snapshot(&client).await;
-    let without_login =
-        TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &Access::default()).await;
+    let without_login = restore(&parent, &bytes, true).await;
     assert!(matches!(without_login.err(), Some(TempEtcdError::Login { .. })));
-    let access = credentials.access().expect("fits");
+    let access = credentials.access().expect("valid credentials");
     let etcd = TempEtcd::restore(scratch_dir_with(&parent, &bytes), &binaries(VERSION), true, &access)
         .await
         .expect("restored");
@@ -198,7 +199,7 @@ async fn works_in_a_path_longer_than_the_socket_limit() {
     let (cluster, parent) = (EtcdCluster::start(1).await, TempDir::new().expect("a directory"));
     let bytes = snapshot(&cluster.client(0)).await;
     let deep: &Path = &parent.path().join("a directory with blanks, deep down below".repeat(4));
-    let scratch_dir = ScratchDir::new(deep).expect("a room");
+    let scratch_dir = ScratchDir::new(deep).expect("a scratch directory");
     fs::write(scratch_dir.database(), bytes).expect("write");
     let etcd = TempEtcd::restore(scratch_dir, &binaries(VERSION), true, &Access::default()).await.expect("restored");
     assert_eq!(content_of(&etcd).await.content.keys, JsonU64(0));

@@ -6,24 +6,30 @@ mod support;
 use quorate_domain::Timestamp;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{IndexPhase, Key, KeySearch, MatchMode};
-use quorate_etcd::{GuardedTxn, PutLease, RawCredentials, Write};
+use quorate_etcd::{PutLease, RawCredentials, Write};
 use quorate_keys::{IndexMaintainer, IndexMemoryBudget, Matcher, VisibleKeys, pager};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster, SETTLE_TIMEOUT, SecuredEtcd};
 use quorate_testkit::until::until;
 use std::sync::Arc;
 use support::{
-    Churn, TestIndexSource, compact, etcd_entries, fill, indexed_keys, put, query, read_all_keys, wait_until_live,
+    Churn, TestIndexSource, apply, compact, etcd_entries, fill, indexed_keys, put, query, read_all_keys, wait_for_phase,
 };
 
 fn large_budget() -> Arc<IndexMemoryBudget> {
     Arc::new(IndexMemoryBudget::new(64 << 20, 128 << 20))
 }
 
+async fn start_live(source: Arc<TestIndexSource>) -> IndexMaintainer {
+    let maintainer = IndexMaintainer::start(source, large_budget());
+    wait_for_phase(&maintainer, IndexPhase::Live).await;
+    maintainer
+}
+
 /// Waits until the index reaches the cluster's revision, and compares it with etcd.
 async fn assert_matches_etcd(maintainer: &IndexMaintainer, client: &quorate_etcd::MemberClient) {
     let (revision, expected) = read_all_keys(client).await;
     assert!(maintainer.wait_for_revision(revision, SETTLE_TIMEOUT).await, "{:?}", maintainer.state());
-    wait_until_live(maintainer).await;
+    wait_for_phase(maintainer, IndexPhase::Live).await;
     let actual = maintainer.read(indexed_keys).expect("an index");
     assert_eq!(actual.len(), expected.len());
     for (actual, expected) in actual.iter().zip(&expected) {
@@ -41,14 +47,13 @@ async fn index_matches_etcd_after_churn_compactions_and_restarts() {
     let mut cluster = EtcdCluster::start(1).await;
     fill(&cluster.client(0), 3000).await;
     let mut churn = Churn::start(cluster.client(0), 1);
-    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
     for round in 0..3 {
         churn.wait_for_writes(200).await;
         compact(&cluster.client(0)).await;
         cluster.member_mut(0).kill();
-        until(SETTLE_TIMEOUT, "the break is noticed", async || maintainer.state().phase == IndexPhase::Behind).await;
-        assert!(maintainer.read(|index| index.len()).is_some(), "the old one can be read, round {round}");
+        wait_for_phase(&maintainer, IndexPhase::Behind).await;
+        assert!(maintainer.read(|index| index.len()).is_some(), "the stale index is readable, round {round}");
         cluster.member_mut(0).run();
         churn.wait_for_writes(50).await;
     }
@@ -60,8 +65,7 @@ async fn index_matches_etcd_after_churn_compactions_and_restarts() {
 async fn index_fails_over_when_the_watched_member_is_killed() {
     let mut cluster = EtcdCluster::start(3).await;
     fill(&cluster.client(1), 1500).await;
-    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0, 1, 2]), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0, 1, 2])).await;
     let mut churn = Churn::start(cluster.client(1), 7);
     churn.wait_for_writes(100).await;
     cluster.member_mut(0).kill();
@@ -76,11 +80,10 @@ async fn index_is_rebuilt_if_missed_changes_were_compacted() {
     let mut cluster = EtcdCluster::start(3).await;
     fill(&cluster.client(1), 500).await;
     let source = TestIndexSource::from_members(&cluster, &[0, 1]);
-    let maintainer = IndexMaintainer::start(source.clone(), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(source.clone()).await;
     source.close();
     cluster.member_mut(0).kill();
-    until(SETTLE_TIMEOUT, "the break is noticed", async || maintainer.state().phase == IndexPhase::Behind).await;
+    wait_for_phase(&maintainer, IndexPhase::Behind).await;
     assert!(maintainer.state().reason.contains("Reconnecting the watch"), "{}", maintainer.state().reason);
     let mut churn = Churn::start(cluster.client(1), 3);
     churn.wait_for_writes(150).await;
@@ -96,15 +99,14 @@ async fn index_is_rebuilt_if_the_cluster_revision_goes_back() {
     fill(&before.client(0), 400).await;
     put(&after.client(0), b"/restored", b"1").await;
     let source = TestIndexSource::from_members(&before, &[0]);
-    let maintainer = IndexMaintainer::start(source.clone(), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(source.clone()).await;
     source.switch_to(&after, &[0]);
     before.member_mut(0).kill();
-    until(SETTLE_TIMEOUT, "the other keys", async || maintainer.read(|index| index.len()) == Some(1)).await;
+    until(SETTLE_TIMEOUT, "the index is rebuilt", async || maintainer.read(|index| index.len()) == Some(1)).await;
     assert_matches_etcd(&maintainer, &after.client(0)).await;
     put(&after.client(0), b"/new", b"22").await;
     assert_matches_etcd(&maintainer, &after.client(0)).await;
-    let new = maintainer.read(|index| index.get(b"/new")).flatten().expect("heard of");
+    let new = maintainer.read(|index| index.get(b"/new")).flatten().expect("the key is indexed");
     assert_eq!((new.size, new.changed_at), (Some(JsonU64(2)), Some(Timestamp(1000))));
 }
 
@@ -114,12 +116,11 @@ async fn index_is_rebuilt_for_different_keys_with_the_same_count() {
     put(&before.client(0), b"/a", b"1").await;
     put(&after.client(0), b"/b", b"1").await;
     let source = TestIndexSource::from_members(&before, &[0]);
-    let maintainer = IndexMaintainer::start(source.clone(), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(source.clone()).await;
     source.switch_to(&after, &[0]);
     before.member_mut(0).kill();
     let has_new_key = async || maintainer.read(|index| index.get(b"/b").is_some()) == Some(true);
-    until(SETTLE_TIMEOUT, "the other keys", has_new_key).await;
+    until(SETTLE_TIMEOUT, "the index is rebuilt", has_new_key).await;
     assert_matches_etcd(&maintainer, &after.client(0)).await;
 }
 
@@ -129,13 +130,13 @@ async fn oversized_index_is_dropped_and_releases_its_memory() {
     fill(&cluster.client(0), 3000).await;
     let small = Arc::new(IndexMemoryBudget::new(16 << 10, 1 << 20));
     let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), small.clone());
-    until(SETTLE_TIMEOUT, "it is given up", async || maintainer.state().phase == IndexPhase::TooLarge).await;
+    wait_for_phase(&maintainer, IndexPhase::TooLarge).await;
     assert!(maintainer.read(|index| index.len()).is_none() && maintainer.state().reason.contains("MiB"));
     assert_eq!(small.used_bytes(), 0);
 
     let budget = large_budget();
     let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), budget.clone());
-    wait_until_live(&maintainer).await;
+    wait_for_phase(&maintainer, IndexPhase::Live).await;
     assert_eq!(budget.used_bytes() as u64, maintainer.state().bytes.0);
     drop(maintainer);
     assert_eq!(budget.used_bytes(), 0);
@@ -155,7 +156,7 @@ async fn index_is_disabled_if_the_etcd_user_cannot_list_all_keys() {
     let material = RawCredentials { user: "reader".into(), password: "reads".into(), ..etcd.credentials() };
     let maintainer =
         IndexMaintainer::start(TestIndexSource::from_clients(vec![etcd.client(&material)]), large_budget());
-    until(SETTLE_TIMEOUT, "it is off", async || maintainer.state().phase == IndexPhase::Off).await;
+    wait_for_phase(&maintainer, IndexPhase::Off).await;
     assert!(maintainer.state().reason.contains("cannot list all keys"), "{}", maintainer.state().reason);
     assert!(maintainer.read(|index| index.len()).is_none());
 }
@@ -186,8 +187,7 @@ async fn etcd_pages_match_index_pages_for_unusual_keys() {
         put(&client, key, b"v").await;
     }
     fill(&client, 700).await;
-    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
     let restricted = VisibleKeys::from_prefixes([Key::raw("/a"), Key::raw("/b/2"), Key::raw("p")]);
     for visible in [VisibleKeys::all(), restricted] {
         for (prefix, separator, limit) in
@@ -222,7 +222,8 @@ async fn paging_continues_with_a_note_after_a_compaction() {
     assert_eq!((second.revision, second.note.as_str()), (first.revision, ""));
     put(&client, b"/churn/zzz", b"new").await;
     compact(&client).await;
-    let third = pager::page(&client, &request, &VisibleKeys::all(), CALL_TIMEOUT).await.expect("a page all the same");
+    let third =
+        pager::page(&client, &request, &VisibleKeys::all(), CALL_TIMEOUT).await.expect("a page after the compaction");
     assert!(third.revision > first.revision && third.note.contains("compacted"), "{}", third.note);
     assert_eq!(third.entries[0].name, second.entries[0].name);
 }
@@ -241,8 +242,9 @@ async fn value_search_and_size_scan_respect_the_byte_budget() {
     let (matcher, all) = (Arc::new(Matcher::new(&search).expect("a pattern")), VisibleKeys::all());
     let (mut hits, mut pages) = (Vec::new(), 0);
     loop {
-        let page =
-            pager::search_values(&client, &search, &matcher, (&all, None), 500, CALL_TIMEOUT).await.expect("an answer");
+        let page = pager::search_values(&client, &search, &matcher, (&all, None), 500, CALL_TIMEOUT)
+            .await
+            .expect("a response");
         hits.extend(page.hits.into_iter().map(|hit| (hit.key.to_string(), hit.excerpt.contains("needle"))));
         pages += 1;
         search.after = page.next;
@@ -255,7 +257,7 @@ async fn value_search_and_size_scan_respect_the_byte_budget() {
     assert!(pages >= 3);
 
     let search = KeySearch { pattern: "needle".into(), ..KeySearch::default() };
-    let keys = pager::search_keys(&client, &search, &matcher, (&all, None), CALL_TIMEOUT).await.expect("an answer");
+    let keys = pager::search_keys(&client, &search, &matcher, (&all, None), CALL_TIMEOUT).await.expect("a response");
     assert_eq!(keys.hits.iter().map(|hit| hit.key.to_string()).collect::<Vec<_>>(), ["/w/needle"]);
 
     let (prefix, mut after, mut sizes) = (Key::raw("/v/"), None, Vec::new());
@@ -271,8 +273,7 @@ async fn value_search_and_size_scan_respect_the_byte_budget() {
     }
     assert_eq!((sizes.len(), sizes[3].2, sizes[4].2), (40, 12, 100));
 
-    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
     maintainer.set_sizes(&sizes, Timestamp(77));
     assert_eq!(maintainer.state().sizes_at, Some(Timestamp(77)));
     let sized = maintainer.read(|index| index.get(b"/v/03")).flatten().expect("a key");
@@ -292,7 +293,7 @@ async fn value_search_scans_every_key_of_a_large_cluster() {
         let (all, budget) = (VisibleKeys::all(), 8 << 20);
         let page = pager::search_values(&client, &search, &matcher, (&all, None), budget, SETTLE_TIMEOUT)
             .await
-            .expect("an answer");
+            .expect("a response");
         scanned += page.scanned.0;
         hits.extend(page.hits.into_iter().map(|hit| hit.key.to_string()));
         search.after = page.next;
@@ -307,16 +308,12 @@ async fn value_search_scans_every_key_of_a_large_cluster() {
 async fn index_shows_a_write_once_it_reaches_its_revision() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    let maintainer = IndexMaintainer::start(TestIndexSource::from_members(&cluster, &[0]), large_budget());
-    wait_until_live(&maintainer).await;
+    let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;
     let lease = client.grant_lease(600, CALL_TIMEOUT).await.expect("a lease");
     let write = Write::Put { key: b"/mine".to_vec(), value: b"12345".to_vec(), lease: PutLease::Id(lease) };
-    let result = client
-        .guarded_txn(&GuardedTxn { guards: Vec::new(), writes: vec![write] }, CALL_TIMEOUT)
-        .await
-        .expect("written");
-    assert!(maintainer.wait_for_revision(result.revision.cast_unsigned(), SETTLE_TIMEOUT).await);
-    let meta = maintainer.read(|index| index.get(b"/mine")).flatten().expect("it is there");
+    let revision = apply(&client, vec![write]).await;
+    assert!(maintainer.wait_for_revision(revision, SETTLE_TIMEOUT).await);
+    let meta = maintainer.read(|index| index.get(b"/mine")).flatten().expect("the key is indexed");
     assert_eq!((meta.lease.map(|lease| lease.0), meta.size), (Some(lease.cast_unsigned()), Some(JsonU64(5))));
     assert!(!maintainer.wait_for_revision(u64::MAX, std::time::Duration::ZERO).await);
 }

@@ -132,25 +132,24 @@ fn key_name(i: u64) -> Vec<u8> {
     format!("/churn/{:02}/{i:05}", i % 40).into_bytes()
 }
 
+/// Applies `writes` in one transaction and returns the new revision.
+pub async fn apply(client: &MemberClient, writes: Vec<Write>) -> u64 {
+    let reply = client.guarded_txn(&GuardedTxn { guards: Vec::new(), writes }, CALL_TIMEOUT).await.expect("written");
+    assert!(reply.succeeded);
+    reply.revision.cast_unsigned()
+}
+
 /// Writes `count` keys.
 pub async fn fill(client: &MemberClient, count: u64) {
     let names: Vec<u64> = (0..count).collect();
     for batch in names.chunks(100) {
         let put = |i: &u64| Write::Put { key: key_name(*i), value: i.to_string().into_bytes(), lease: PutLease::None };
-        let change = GuardedTxn { guards: Vec::new(), writes: batch.iter().map(put).collect() };
-        assert!(client.guarded_txn(&change, CALL_TIMEOUT).await.expect("written").succeeded);
+        apply(client, batch.iter().map(put).collect()).await;
     }
 }
 
 pub async fn put(client: &MemberClient, key: &[u8], value: &[u8]) {
-    let write = Write::Put { key: key.to_vec(), value: value.to_vec(), lease: PutLease::None };
-    assert!(
-        client
-            .guarded_txn(&GuardedTxn { guards: Vec::new(), writes: vec![write] }, CALL_TIMEOUT)
-            .await
-            .expect("written")
-            .succeeded
-    );
+    apply(client, vec![Write::Put { key: key.to_vec(), value: value.to_vec(), lease: PutLease::None }]).await;
 }
 
 /// Compacts up to the current revision.
@@ -182,8 +181,8 @@ pub async fn read_all_keys(client: &MemberClient) -> (u64, Vec<(Vec<u8>, KeyMeta
     (reply.revision.cast_unsigned(), pairs.collect())
 }
 
-pub async fn wait_until_live(maintainer: &IndexMaintainer) {
-    until(SETTLE_TIMEOUT, "the index is live", async || maintainer.state().phase == IndexPhase::Live).await;
+pub async fn wait_for_phase(maintainer: &IndexMaintainer, phase: IndexPhase) {
+    until(SETTLE_TIMEOUT, &format!("the index is {phase:?}"), async || maintainer.state().phase == phase).await;
 }
 
 pub fn query(prefix: &str, separator: &str, limit: u32) -> KeyQuery {

@@ -4,9 +4,6 @@ use super::support::*;
 use quorate_remote::{Command, RemoteError, Target, authority, revoked};
 use quorate_testkit::host_ca::HostCa;
 use quorate_testkit::lab::Lab;
-use std::time::Duration;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns `target` with `ca` as its only pinned key.
 fn certified(ca: &HostCa, target: Target) -> Target {
@@ -18,33 +15,27 @@ async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
     let fixture = LabFixture::new(2).await;
     let (ca, host) = (HostCa::new(), fixture.leased(1));
     let target = certified(&ca, fixture.target(1, "ops"));
-    let uncertified =
-        fixture.console.pool.verify_host_key(&target, 10 * SECOND).await.expect_err("it has no certificate");
+    let uncertified = fixture.verify_host_key(&target).await.expect_err("the host has no certificate");
     assert!(matches!(uncertified, RemoteError::HostKeyChanged { .. }), "{uncertified}");
     for round in ["signed", "keyed anew"] {
         ca.certify(&fixture.lab, host, &format!("db1.corp,{}", host.address), "-5m:+1h").await;
         fixture.console.pool.remove(&target.id).await;
-        fixture
-            .console
-            .pool
-            .verify_host_key(&target, 10 * SECOND)
-            .await
-            .unwrap_or_else(|error| panic!("{round}: {error}"));
+        fixture.verify_host_key(&target).await.unwrap_or_else(|error| panic!("{round}: {error}"));
         let ssh_host = fixture.console.host(&target).await;
         assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name, "{round}");
     }
     fixture.allow_ssh_only_from(1, 0).await;
     fixture.console.pool.remove(&target.id).await;
     let behind = certified(&ca, fixture.target_via(1, "ops", &fixture.target(0, "ops")));
-    fixture.console.pool.verify_host_key(&behind, 10 * SECOND).await.expect("through the other host");
+    fixture.verify_host_key(&behind).await.expect("verification through the jump host");
     let ssh_host = fixture.console.host(&behind).await;
     assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name);
 }
 
 /// Returns the error for a host whose certificate is rejected. Verification and login must report the same error.
 async fn rejection(fixture: &LabFixture, target: &Target) -> RemoteError {
-    let verify_error = fixture.console.pool.verify_host_key(target, 10 * SECOND).await.expect_err("refused");
-    let login_error = fixture.console.pool.host(target).await.err().expect("refused");
+    let verify_error = fixture.verify_host_key(target).await.expect_err("refused");
+    let login_error = fixture.console.login_error(target).await;
     assert_eq!(verify_error.to_string(), login_error.to_string());
     login_error
 }
@@ -68,11 +59,11 @@ async fn invalid_certificate_is_rejected_with_a_reason() {
     }
     ca.certify(lab, host, &host.address, "-5m:+1h").await;
     let other = certified(&HostCa::new(), target.clone());
-    assert!(rejection(&fixture, &other).await.is_host_key_changed(), "another authority signed it");
+    assert!(rejection(&fixture, &other).await.is_host_key_changed(), "signed by another CA");
     let key = lab.exec(host, "cat /etc/ssh/ssh_host_ed25519_key.pub").await;
     let mut pinned = target.pinned.clone();
     pinned.push(revoked(key.trim()));
     let error = rejection(&fixture, &Target { pinned, ..target.clone() }).await;
-    assert!(error.is_host_key_changed(), "its key is revoked: {error}");
-    fixture.console.pool.verify_host_key(&target, 10 * SECOND).await.expect("it holds");
+    assert!(error.is_host_key_changed(), "the host key is revoked: {error}");
+    fixture.verify_host_key(&target).await.expect("the certificate is valid");
 }

@@ -5,10 +5,7 @@ use quorate_domain::hosts::Elevation;
 use quorate_remote::{Command, ConsoleKey, RemoteError, Target, scan_keys};
 use secrecy::SecretString;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 use tokio::time::Instant;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 #[tokio::test]
 async fn every_privileged_login_becomes_root() {
@@ -21,7 +18,7 @@ async fn every_privileged_login_becomes_root() {
         assert_eq!(echoed, "fed", "{user}: a password never ends up in the input");
         assert_eq!(stdout_of(&host, Command::new(["cat"]).root()).await, "", "{user}");
     }
-    let leftovers = fixture.lab.exec(fixture.leased(0), "find /var/tmp -name 'quorate-*'").await;
+    let leftovers = fixture.exec(0, "find /var/tmp -name 'quorate-*'").await;
     assert_eq!(leftovers, "");
 }
 
@@ -57,13 +54,13 @@ async fn login_requires_an_authorized_key() {
     let fixture = LabFixture::new(1).await;
     let key = ConsoleKey::generate("another console").expect("key");
     let other_console = TestConsole::new(&key).await;
-    let refused = other_console.pool.host(&fixture.target(0, "guest")).await.err().expect("refused");
+    let refused = other_console.login_error(&fixture.target(0, "guest")).await;
     assert!(matches!(&refused, RemoteError::AuthRefused { user, .. } if user == "guest"), "{refused}");
     let owner = fixture.host(0, "guest").await;
     let one_liner = key.describe().one_liner;
     stdout_of(&owner, Command::new(["/bin/sh", "-c", one_liner.as_str()])).await;
     let host = other_console.host(&fixture.target(0, "guest")).await;
-    assert_eq!(stdout_of(&host, Command::new(["id", "-un"])).await, "guest");
+    assert_eq!(user_name(&host).await, "guest");
 }
 
 #[tokio::test]
@@ -77,7 +74,7 @@ async fn runtime_files_are_private() {
 #[tokio::test]
 async fn unreachable_host_reports_the_cause() {
     let fixture = LabFixture::new(1).await;
-    let failure = async |target: Target| fixture.console.pool.host(&target).await.err().expect("unreachable");
+    let failure = async |target: Target| fixture.console.login_error(&target).await;
     let closed = failure(Target { port: 23, ..fixture.target(0, "root") }).await;
     assert!(matches!(closed, RemoteError::ConnectionRefused { .. }), "{closed}");
     let unroutable = failure(Target { address: "10.77.0.99".into(), ..fixture.target(0, "ops") }).await;
@@ -93,14 +90,10 @@ async fn key_scan_returns_the_host_keys() {
     let fixture = LabFixture::new(1).await;
     let keys = scan_keys(&fixture.address(0), 22, 5 * SECOND).await.expect("keys");
     assert_eq!(keys[0].algorithm, "ssh-ed25519");
-    let mut offered: Vec<String> = keys.into_iter().map(|key| key.public_key).collect();
-    let mut expected = fixture.lab.host_keys(fixture.leased(0));
-    offered.sort();
-    expected.sort();
-    assert_eq!(offered, expected);
+    fixture.assert_host_keys(0, &keys);
     let closed = scan_keys(&fixture.address(0), 23, 5 * SECOND).await.expect_err("closed");
     assert!(matches!(closed, RemoteError::ConnectionRefused { .. }), "{closed}");
-    let unroutable = scan_keys("10.77.0.98", 22, 10 * SECOND).await.expect_err("nowhere");
+    let unroutable = scan_keys("10.77.0.98", 22, 10 * SECOND).await.expect_err("no route");
     assert!(matches!(unroutable, RemoteError::NoRoute { .. }), "{unroutable}");
     let name = scan_keys("no-such-host.invalid", 22, 10 * SECOND).await.expect_err("name");
     assert!(matches!(name, RemoteError::UnknownName { .. }), "{name}");
@@ -161,7 +154,7 @@ async fn frozen_host_fails_at_the_deadline() {
     assert!(matches!(timed_out, RemoteError::Deadline { .. }), "{timed_out}");
     assert!(started.elapsed() < 5 * SECOND, "{:?}", started.elapsed());
     let fresh = TestConsole::new(&fixture.key).await;
-    let unreachable = fresh.pool.host(&fixture.target(0, "ops")).await.err().expect("frozen");
+    let unreachable = fresh.login_error(&fixture.target(0, "ops")).await;
     assert!(unreachable.is_unreachable(), "{unreachable}");
     fixture.lab.resume(fixture.leased(0)).await;
     assert_eq!(stdout_of(&host, Command::new(["hostname"])).await, fixture.leased(0).name);
@@ -169,7 +162,7 @@ async fn frozen_host_fails_at_the_deadline() {
 
 #[tokio::test]
 async fn reconnects_after_a_broken_connection() {
-    let (_stage, host) = connected("root").await;
+    let (_fixture, host) = connected("root").await;
     for _ in 0..3 {
         kill_connection(&host).await;
         assert_eq!(stdout_of(&host, Command::new(["echo", "again"])).await, "again");

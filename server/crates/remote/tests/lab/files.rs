@@ -48,7 +48,7 @@ async fn transfers_ten_megabytes_intact_in_both_directions() {
 
 #[tokio::test]
 async fn output_beyond_the_cap_is_dropped_and_status_and_stderr_are_kept() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let line = "head -c 300000 /dev/zero; echo bad >&2; exit 3";
     let output = host.run(Command::new(["sh", "-c", line]).output_limit(1000)).await.expect("run");
     assert_eq!((output.status, output.stdout.len(), output.truncated), (3, 1000, true));
@@ -63,11 +63,11 @@ async fn output_beyond_the_cap_is_dropped_and_status_and_stderr_are_kept() {
 
 #[tokio::test]
 async fn the_deadline_ends_the_remote_process_too() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let command = Command::new(["sh", "-c", "sleep 98765; true"]).root().deadline(Duration::from_millis(700));
-    let timed_out = host.run(command).await.expect_err("late");
+    let timed_out = host.run(command).await.expect_err("timeout");
     assert!(matches!(timed_out, RemoteError::Deadline { .. }), "{timed_out}");
-    until(Duration::from_secs(5), "the remote process is gone", async || {
+    until(5 * SECOND, "the remote process is gone", async || {
         let pgrep = host.run(Command::new(["pgrep", "-xf", "sleep 98765"])).await.expect("pgrep");
         pgrep.status == 1
     })
@@ -76,7 +76,7 @@ async fn the_deadline_ends_the_remote_process_too() {
 
 #[tokio::test]
 async fn many_commands_share_one_connection() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let commands = (0..40).map(|n| {
         let host = host.clone();
         async move { stdout_of(&host, Command::new(["echo", &n.to_string()]).root()).await == n.to_string() }
@@ -121,12 +121,9 @@ async fn file_gets_its_owner_and_mode_and_is_replaced_atomically() {
 
 #[tokio::test]
 async fn full_disk_is_reported_and_the_old_file_is_kept() {
-    let (_stage, host) = connected("ops").await;
-    stdout_of(
-        &host,
-        sh("mkdir -p /srv/small && mount -t tmpfs -o size=256k none /srv/small && echo old >/srv/small/file"),
-    )
-    .await;
+    let (_fixture, host) = connected("ops").await;
+    let small_disk = "mkdir -p /srv/small && mount -t tmpfs -o size=256k none /srv/small && echo old >/srv/small/file";
+    stdout_of(&host, sh(small_disk)).await;
     let content = random_bytes(3, 1 << 20);
     let file = PutFile { path: "/srv/small/file", owner: "root", group: "root", mode: 0o644, content: &content };
     let full = host.put_file(&file).await.expect_err("full");
@@ -136,7 +133,7 @@ async fn full_disk_is_reported_and_the_old_file_is_kept() {
     stdout_of(&host, sh("umount /srv/small; mount -t tmpfs -o size=256k,mode=1777 none /var/tmp")).await;
     assert!(host.staging_free().await.expect("df") <= 256 << 10);
     let to = FileDestination { path: "/srv/file", owner: "root", group: "root", mode: 0o644 };
-    let full = host.push_file(&archive(), &to, Duration::from_secs(60), &mut |_| {}).await.expect_err("full");
+    let full = host.push_file(&archive(), &to, 60 * SECOND, &mut |_| {}).await.expect_err("full");
     assert!(matches!(&full, RemoteError::DiskFull { .. }), "{full}");
     assert_eq!(stdout_of(&host, sh("ls -A /var/tmp; umount /var/tmp")).await, "");
 }
@@ -149,9 +146,9 @@ async fn timed_out_push_removes_its_staging_directory() {
     assert!(status.success());
     // The pipe never reaches EOF while it is open for writing.
     let mut source = fs::OpenOptions::new().read(true).write(true).open(&pipe).expect("a pipe");
-    source.write_all(&random_bytes(5, 10_000)).expect("its beginning");
+    source.write_all(&random_bytes(5, 10_000)).expect("write to the pipe");
     let to = FileDestination { path: "/srv/endless", owner: "root", group: "root", mode: 0o600 };
-    let timed_out = host.push_file(&pipe, &to, Duration::from_secs(2), &mut |_| {}).await.expect_err("it has no end");
+    let timed_out = host.push_file(&pipe, &to, 2 * SECOND, &mut |_| {}).await.expect_err("timeout");
     assert!(matches!(timed_out, RemoteError::Deadline { .. }), "{timed_out}");
     assert_eq!(stdout_of(&host, sh("find /var/tmp -maxdepth 1 -name 'quorate-*'")).await, "");
 }
@@ -166,7 +163,7 @@ async fn an_archive_is_pushed_with_progress() {
         let path = format!("/srv/etcd-{user}.tar.gz");
         let to = FileDestination { path: &path, owner: "root", group: "root", mode: 0o644 };
         let mut progress = vec![0];
-        host.push_file(&archive, &to, Duration::from_secs(60), &mut |done| progress.push(done)).await.expect("push");
+        host.push_file(&archive, &to, 60 * SECOND, &mut |done| progress.push(done)).await.expect("push");
         assert!(progress.len() > 3 && progress.windows(2).all(|w| w[0] < w[1]) && progress.last() == Some(&size));
         let local = tokio::process::Command::new("sha256sum").arg(&archive).output().await.expect("sha256sum");
         let remote = stdout_of(&host, Command::new(["sha256sum", &path])).await;

@@ -2,7 +2,7 @@
 
 use super::support::*;
 use quorate_domain::hosts::KeyInstallResult;
-use quorate_remote::{Command, ConsoleKey, RemoteError, Target};
+use quorate_remote::{ConsoleKey, RemoteError, Target};
 use secrecy::SecretString;
 
 #[tokio::test]
@@ -14,34 +14,34 @@ async fn password_installs_the_key_for_later_logins() {
         async |target: &Target, password: &str| console.pool.install_key(target, &SecretString::from(password)).await;
     let guest = fixture.target(0, "guest");
     let file = "/home/guest/.ssh/authorized_keys";
-    let before = fixture.lab.exec(fixture.leased(0), &format!("cat {file}")).await;
+    let before = fixture.exec(0, &format!("cat {file}")).await;
 
     let wrong = install(&guest, "not-it").await.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::PasswordRefused { user, .. } if user == "guest"), "{wrong}");
     // journald stores messages asynchronously.
     let count = "journalctl --sync; journalctl -q -t sshd | grep -c 'Failed password for guest' || true";
-    let attempts = fixture.lab.exec(fixture.leased(0), count).await;
+    let attempts = fixture.exec(0, count).await;
     assert_eq!(attempts.trim(), "1", "a wrong password is tried once");
     let untrusted = install(&Target { pinned: vec![], ..guest.clone() }, "lab-guest").await.expect_err("not trusted");
     assert!(matches!(untrusted, RemoteError::HostKeyUnknown { .. }), "{untrusted}");
     let wrong_pin = Target { pinned: fixture.target(1, "guest").pinned, ..guest.clone() };
     let changed = install(&wrong_pin, "lab-guest").await.expect_err("another key");
     assert!(changed.is_host_key_changed(), "{changed}");
-    assert_eq!(fixture.lab.exec(fixture.leased(0), &format!("cat {file}")).await, before, "nothing was written");
+    assert_eq!(fixture.exec(0, &format!("cat {file}")).await, before, "nothing was written");
 
-    assert_eq!(install(&guest, "lab-guest").await.expect("placed"), KeyInstallResult::Added);
-    assert_eq!(install(&guest, "lab-guest").await.expect("placed"), KeyInstallResult::Present);
-    let after = fixture.lab.exec(fixture.leased(0), &format!("cat {file}")).await;
+    assert_eq!(install(&guest, "lab-guest").await.expect("the key is installed"), KeyInstallResult::Added);
+    assert_eq!(install(&guest, "lab-guest").await.expect("the key is installed"), KeyInstallResult::Present);
+    let after = fixture.exec(0, &format!("cat {file}")).await;
     assert_eq!(after, format!("{before}{}\n{}\n", key.public_line(), key.describe().ecdsa_public_key));
     let host = console.host(&guest).await;
-    assert_eq!(stdout_of(&host, Command::new(["id", "-un"])).await, "guest");
+    assert_eq!(user_name(&host).await, "guest");
 
     // It also works through a jump host and with tcsh as the login shell.
-    fixture.lab.exec(fixture.leased(1), "usermod -s /bin/tcsh ops").await;
+    fixture.exec(1, "usermod -s /bin/tcsh ops").await;
     fixture.allow_ssh_only_from(1, 0).await;
     let behind = fixture.target_via(1, "ops", &guest);
-    assert_eq!(install(&behind, "lab-ops").await.expect("placed"), KeyInstallResult::Added);
-    assert_eq!(stdout_of(&*console.host(&behind).await, Command::new(["id", "-un"])).await, "ops");
+    assert_eq!(install(&behind, "lab-ops").await.expect("the key is installed"), KeyInstallResult::Added);
+    assert_eq!(user_name(&*console.host(&behind).await).await, "ops");
 
     // An sshd without password authentication gives a specific error.
     let keys_only = install(&Target { user: "root".into(), ..guest.clone() }, "lab-root").await.expect_err("keys only");
@@ -50,11 +50,8 @@ async fn password_installs_the_key_for_later_logins() {
         "{keys_only}"
     );
     let config = "/etc/ssh/sshd_config.d/00-keys.conf";
-    fixture
-        .lab
-        .exec(fixture.leased(0), &format!("echo 'PasswordAuthentication no' >{config} && systemctl reload ssh"))
-        .await;
-    until(std::time::Duration::from_secs(10), "sshd reads its configuration", async || {
+    fixture.exec(0, &format!("echo 'PasswordAuthentication no' >{config} && systemctl reload ssh")).await;
+    until(10 * SECOND, "sshd reads its configuration", async || {
         let refused = install(&fixture.target(0, "ops"), "not-it").await.expect_err("keys only");
         matches!(refused, RemoteError::PasswordAuthDisabled { methods, .. } if methods == "publickey")
     })

@@ -3,9 +3,6 @@
 use super::support::*;
 use quorate_remote::{Command, Host, JobSpec, JobState, RemoteError, StartedJob};
 use std::sync::Arc;
-use std::time::Duration;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 fn job(unit: &str, argv: &[&str]) -> JobSpec {
     let argv = argv.iter().map(|arg| (*arg).to_owned()).collect();
@@ -63,7 +60,7 @@ async fn a_job_outlives_the_console_and_is_never_started_twice() {
     let host = console.host(&fixture.target(0, "ops")).await;
     assert_eq!(host.job_state(&spec.unit).await.expect("job"), JobState::Running);
     assert_eq!(host.start_job(&spec).await.expect("start"), StartedJob::AlreadyStarted);
-    let still_running = host.clear_job(&spec.unit).await.expect_err("runs");
+    let still_running = host.clear_job(&spec.unit).await.expect_err("the job is running");
     assert!(matches!(still_running, RemoteError::JobStillRunning { .. }), "{still_running}");
     let short = host.wait_job(&spec.unit, SECOND / 2, &mut |_| {}).await.expect("wait");
     assert_eq!(short, JobState::Running);
@@ -76,7 +73,7 @@ async fn a_job_outlives_the_console_and_is_never_started_twice() {
 
 #[tokio::test]
 async fn waiting_for_a_job_survives_a_broken_connection() {
-    let (_stage, host) = connected("root").await;
+    let (_fixture, host) = connected("root").await;
     let spec = job("broken", &["sh", "-c", "i=0; while [ $i -lt 30 ]; do echo line $i; i=$((i+1)); sleep 0.1; done"]);
     clear(&host, &spec.unit).await;
     host.start_job(&spec).await.expect("start");
@@ -94,7 +91,7 @@ async fn waiting_for_a_job_survives_a_broken_connection() {
 
 #[tokio::test]
 async fn job_is_killed_at_its_deadline() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let spec = JobSpec { deadline: SECOND / 2, ..job("late", &["sleep", "300"]) };
     clear(&host, &spec.unit).await;
     host.start_job(&spec).await.expect("start");

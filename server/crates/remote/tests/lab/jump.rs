@@ -4,9 +4,6 @@
 use super::support::*;
 use quorate_remote::{Command, ConsoleKey, Host, PutFile, RemoteError, Target};
 use std::sync::Arc;
-use std::time::Duration;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns the connection's source address, as the host sees it.
 async fn source_address(host: &Host) -> String {
@@ -19,26 +16,15 @@ async fn host_behind_two_jump_hosts_is_reached_only_through_both() {
     let fixture = LabFixture::new(3).await;
     fixture.allow_ssh_only_from(1, 0).await;
     fixture.allow_ssh_only_from(2, 1).await;
-    let direct = fixture.console.pool.host(&fixture.target(2, "ops")).await.err().expect("walled");
+    let direct = fixture.console.login_error(&fixture.target(2, "ops")).await;
     assert!(matches!(direct, RemoteError::ConnectionRefused { .. }), "{direct}");
 
     let outer = fixture.target(0, "guest");
     let inner = fixture.target_via(1, "ops", &outer);
     let target = fixture.target_via(2, "ops", &inner);
-    let mut keys: Vec<String> = fixture
-        .console
-        .pool
-        .scan_host_keys(&target, 10 * SECOND)
-        .await
-        .expect("keys")
-        .into_iter()
-        .map(|k| k.public_key)
-        .collect();
-    assert!(keys[0].starts_with("ssh-ed25519 "), "{keys:?}");
-    let mut expected = fixture.lab.host_keys(fixture.leased(2));
-    keys.sort();
-    expected.sort();
-    assert_eq!(keys, expected, "asked for through both");
+    let keys = fixture.console.pool.scan_host_keys(&target, 10 * SECOND).await.expect("keys");
+    assert!(keys[0].public_key.starts_with("ssh-ed25519 "), "{keys:?}");
+    fixture.assert_host_keys(2, &keys);
 
     let host = fixture.console.host(&target).await;
     assert_eq!(source_address(&host).await, fixture.address(1));
@@ -48,16 +34,21 @@ async fn host_behind_two_jump_hosts_is_reached_only_through_both() {
     let content = random_bytes(7, 2 << 20);
     let put = PutFile { path: "/root/there", owner: "root", group: "root", mode: 0o600, content: &content };
     host.put_file(&put).await.expect("put");
-    let read_back = host.read_file(put.path, 4 << 20, true).await.expect("read").expect("there");
-    assert!(read_back.bytes == content, "a file goes the same way");
+    let read_back = host.read_file(put.path, 4 << 20, true).await.expect("read").expect("the path exists");
+    assert!(read_back.bytes == content, "the file round-trips through the jump hosts");
 
     let tunnel = host.tunnel("127.0.0.1", 22).await.expect("tunnel");
     for hop in [&host, &fixture.console.host(&inner).await, &fixture.console.host(&outer).await] {
         assert_eq!(read_banner(&tunnel).await, "SSH-2.0");
         kill_ssh_connections(&fixture, hop).await;
-        assert_eq!(stdout_of(&host, Command::new(["echo", "again"])).await, "again", "after {} broke off", hop.name());
+        assert_eq!(
+            stdout_of(&host, Command::new(["echo", "again"])).await,
+            "again",
+            "after the connection to {} was killed",
+            hop.name()
+        );
     }
-    assert_eq!(read_banner(&tunnel).await, "SSH-2.0", "the tunnel's own path stays");
+    assert_eq!(read_banner(&tunnel).await, "SSH-2.0", "the tunnel keeps its socket path");
 }
 
 /// Kills all SSH connections of a host, as a network restart would.
@@ -69,7 +60,7 @@ async fn kill_ssh_connections(fixture: &LabFixture, host: &Host) {
 #[tokio::test]
 async fn errors_name_the_host_that_failed() {
     let fixture = LabFixture::new(2).await;
-    let failure = async |target: Target| fixture.console.pool.host(&target).await.err().expect("a failure");
+    let failure = async |target: Target| fixture.console.login_error(&target).await;
     let jump = fixture.target(0, "guest");
     let (jump_name, target_name) = (fixture.leased(0).name.clone(), fixture.leased(1).name.clone());
 
@@ -87,7 +78,7 @@ async fn errors_name_the_host_that_failed() {
         "{unreachable}"
     );
     let other_console = TestConsole::new(&ConsoleKey::generate("another console").expect("key")).await;
-    let refused = other_console.pool.host(&fixture.target_via(1, "ops", &jump)).await.err().expect("refused");
+    let refused = other_console.login_error(&fixture.target_via(1, "ops", &jump)).await;
     assert!(
         matches!(&refused, RemoteError::Jump { cause, .. } if matches!(**cause, RemoteError::AuthRefused { .. })),
         "{refused}"
@@ -108,16 +99,12 @@ async fn errors_name_the_host_that_failed() {
     let other = failure(Target { pinned: jump.pinned.clone(), ..behind() }).await;
     let RemoteError::HostKeyChanged { host, offered } = &other else { panic!("{other}") };
     assert_eq!(*host, target_name);
-    let mut offered: Vec<String> = offered.iter().map(|key| key.public_key.clone()).collect();
-    let mut expected = fixture.lab.host_keys(fixture.leased(1));
-    offered.sort();
-    expected.sort();
-    assert_eq!(offered, expected, "what it offers instead was asked for through the jump host");
+    fixture.assert_host_keys(1, offered);
 
     // A jump host that does not allow forwarding.
     let config = "/etc/ssh/sshd_config.d/00-closed.conf";
     let close = format!("echo 'AllowTcpForwarding no' >{config} && systemctl reload ssh");
-    fixture.lab.exec(fixture.leased(0), &close).await;
+    fixture.exec(0, &close).await;
     fixture.console.pool.remove(&jump.id).await;
     let message = wait_for_error(&fixture, behind(), "AllowTcpForwarding").await;
     assert!(message.contains(&format!("{jump_name}: cannot open a tunnel to {}:22", fixture.address(1))), "{message}");
@@ -127,7 +114,7 @@ async fn errors_name_the_host_that_failed() {
 async fn wait_for_error(fixture: &LabFixture, target: Target, expected: &str) -> String {
     let mut message = String::new();
     until(10 * SECOND, expected, async || {
-        fixture.console.pool.remove(&target.via.as_ref().expect("a way").id).await;
+        fixture.console.pool.remove(&target.via.as_ref().expect("a jump host").id).await;
         message = fixture.console.pool.host(&target).await.err().map(|error| error.to_string()).unwrap_or_default();
         message.contains(expected)
     })
@@ -145,12 +132,12 @@ async fn hosts_share_one_jump_connection_and_close_with_it() {
         assert_eq!(stdout_of(host, Command::new(["id", "-un"])).await, login);
     }
     let count = "pgrep -fc '^sshd: guest .priv.' || true";
-    let connections = fixture.lab.exec(fixture.leased(0), count).await;
-    assert_eq!(connections.trim(), "1", "one connection carries all");
+    let connections = fixture.exec(0, count).await;
+    assert_eq!(connections.trim(), "1", "all hosts share one jump connection");
 
     let tunnel = hosts[1].tunnel("127.0.0.1", 22).await.expect("tunnel");
     fixture.console.pool.remove(&jump.id).await;
-    assert!(!tunnel.exists(), "what is reached through a host that is forgotten is closed with it");
+    assert!(!tunnel.exists(), "removing a jump host closes its tunnels");
     let ctl = fixture.console.dir.path().join("run/ctl");
     until(10 * SECOND, "all connections are closed", async || {
         std::fs::read_dir(&ctl).expect("ctl").flatten().all(|entry| !entry.path().join("master").exists())

@@ -1,10 +1,9 @@
 //! Logins with imported keys and with the keys of an external agent.
 
 use super::support::*;
-use quorate_remote::{Command, ConsoleKey, HostPool, Login, RemoteError, Target, list_agent_keys};
+use quorate_remote::{ConsoleKey, HostPool, Login, RemoteError, Target, list_agent_keys};
 use secrecy::SecretString;
 use std::path::Path;
-use std::time::Duration;
 use std::{fs, process};
 
 /// Generates a key pair with ssh-keygen and returns the public key line.
@@ -34,16 +33,15 @@ async fn each_host_is_offered_only_its_configured_key() {
         let public = keygen(&file, args, "hush hush");
         let target =
             Target { login: Login::Key(import(&console.pool, &file, "hush hush").await), ..fixture.target(0, login) };
-        let refused = console.pool.host(&target).await.err().expect("not there yet");
+        let refused = console.login_error(&target).await;
         assert!(
             matches!(&refused, RemoteError::AuthRefused { credential, .. } if credential.starts_with("the key SHA256:")),
             "{refused}"
         );
         let add = format!("printf '%s\n' '{public}' >/home/{login}/.ssh/authorized_keys");
-        fixture.lab.exec(fixture.leased(0), &add).await;
-        assert_eq!(stdout_of(&*console.host(&target).await, Command::new(["id", "-un"])).await, login);
-        let with_console_key =
-            console.pool.host(&Target { login: Login::Console, ..target }).await.err().expect("the other key");
+        fixture.exec(0, &add).await;
+        assert_eq!(user_name(&*console.host(&target).await).await, login);
+        let with_console_key = console.login_error(&Target { login: Login::Console, ..target }).await;
         assert!(
             matches!(&with_console_key, RemoteError::AuthRefused { credential, .. } if credential == "the console's key"),
             "{with_console_key}"
@@ -55,7 +53,7 @@ async fn each_host_is_offered_only_its_configured_key() {
     let inner = import(&console.pool, &dir.path().join("ops"), "hush hush").await;
     fixture.lab.authorize_on(fixture.leased(1), &inner.public_line()).await;
     let behind = Target { login: Login::Key(inner), ..fixture.target_via(1, "ops", &jump) };
-    assert_eq!(stdout_of(&*console.host(&behind).await, Command::new(["id", "-un"])).await, "ops");
+    assert_eq!(user_name(&*console.host(&behind).await).await, "ops");
 }
 
 #[tokio::test]
@@ -71,12 +69,12 @@ async fn logs_in_with_an_agent_and_reports_a_missing_agent() {
         .stdout(process::Stdio::null())
         .spawn()
         .expect("ssh-agent");
-    until(Duration::from_secs(5), "the agent answers", async || list_agent_keys(&socket).await.is_ok()).await;
-    assert_eq!(list_agent_keys(&socket).await.expect("offers"), []);
+    until(5 * SECOND, "the agent answers", async || list_agent_keys(&socket).await.is_ok()).await;
+    assert_eq!(list_agent_keys(&socket).await.expect("the agent's keys"), []);
     let console = TestConsole::new(&ConsoleKey::generate("not on this host").expect("key")).await;
     let target = Target { login: Login::Agent(socket.clone()), ..fixture.target(0, "ops") };
-    fixture.lab.exec(fixture.leased(0), &format!("printf '%s\n' '{public}' >/home/ops/.ssh/authorized_keys")).await;
-    let empty = console.pool.host(&target).await.err().expect("no key");
+    fixture.exec(0, &format!("printf '%s\n' '{public}' >/home/ops/.ssh/authorized_keys")).await;
+    let empty = console.login_error(&target).await;
     assert!(
         matches!(&empty, RemoteError::AuthRefused { credential, .. } if credential.starts_with("any key of the agent")),
         "{empty}"
@@ -84,13 +82,13 @@ async fn logs_in_with_an_agent_and_reports_a_missing_agent() {
     let add = process::Command::new("ssh-add").arg("-q").arg(&file).env("SSH_AUTH_SOCK", &socket).status();
     assert!(add.expect("ssh-add").success());
     let offered: Vec<String> =
-        list_agent_keys(&socket).await.expect("offers").into_iter().map(|key| key.line).collect();
+        list_agent_keys(&socket).await.expect("the agent's keys").into_iter().map(|key| key.line).collect();
     assert_eq!(offered, [public]);
-    assert_eq!(stdout_of(&*console.host(&target).await, Command::new(["id", "-un"])).await, "ops");
+    assert_eq!(user_name(&*console.host(&target).await).await, "ops");
     agent.kill().expect("killed");
     agent.wait().expect("reaped");
     console.pool.remove(&target.id).await;
-    let no_agent = console.pool.host(&target).await.err().expect("gone");
+    let no_agent = console.login_error(&target).await;
     assert!(matches!(no_agent, RemoteError::NoAgent { .. }), "{no_agent}");
     assert!(
         no_agent.to_string().contains(&format!("cannot reach the SSH agent at {}", socket.display())),

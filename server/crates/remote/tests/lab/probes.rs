@@ -5,7 +5,7 @@ use quorate_domain::Timestamp;
 use quorate_domain::etcd::version::Arch;
 use quorate_domain::hosts::{EtcdFacts, PortReachability};
 use quorate_remote::{Command, disk, facts, ports};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 fn now() -> Timestamp {
     // A file's time stamp stands in for the injected clock.
@@ -43,14 +43,8 @@ async fn gathers_the_facts_of_a_fresh_host() {
 #[tokio::test]
 async fn gathers_arch_selinux_and_clock_facts_from_fake_programs() {
     let (fixture, host) = connected("ops").await;
-    fixture
-        .lab
-        .fake_program(
-            fixture.leased(0),
-            "uname",
-            "case $1 in -m) echo riscv64 ;; *) exec /usr/bin/uname \"$@\" ;; esac",
-        )
-        .await;
+    let uname = "case $1 in -m) echo riscv64 ;; *) exec /usr/bin/uname \"$@\" ;; esac";
+    fixture.lab.fake_program(fixture.leased(0), "uname", uname).await;
     fixture.lab.fake_program(fixture.leased(0), "getenforce", "echo Enforcing").await;
     fixture.lab.fake_program(fixture.leased(0), "date", "exec /usr/bin/date -d '90 seconds' \"$@\"").await;
     stdout_of(&host, sh("mkdir -p /etc/selinux /etc/etcd /var/lib/etcd/member; echo SELINUX=enforcing >/etc/selinux/config; echo 'name: x' >/etc/etcd/etcd.conf")).await;
@@ -65,11 +59,11 @@ async fn gathers_arch_selinux_and_clock_facts_from_fake_programs() {
 
 #[tokio::test]
 async fn facts_include_drop_ins_and_masked_units() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let override_conf = "/etc/systemd/system/etcd.service.d/override.conf";
     stdout_of(&host, sh(&format!("echo '[Service]' | install -D -m 0644 /dev/stdin {override_conf}"))).await;
     let etcd = facts::gather(&host, "/var/lib/etcd", &[], now()).await.expect("facts").etcd;
-    assert_eq!((etcd.unit_load, etcd.unit_path), (None, None), "a drop-in alone is no unit");
+    assert_eq!((etcd.unit_load, etcd.unit_path), (None, None), "a drop-in without a unit file is not a unit");
     assert_eq!(etcd.unit_drop_ins, [override_conf]);
     let unit = "/etc/systemd/system/etcd.service";
     stdout_of(&host, sh(&format!("printf '[Service]\\nExecStart=/bin/true\\n' >{unit}; systemctl daemon-reload")))
@@ -100,15 +94,15 @@ async fn ports_are_open_refused_filtered_or_without_a_route() {
 
 #[tokio::test]
 async fn the_disk_is_timed_but_never_under_a_running_etcd() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let latency = disk::measure(&host, "/var/lib/etcd/not/there/yet").await.expect("measure").expect("timed");
     assert_eq!(latency.dir, "/var/lib/etcd/not/there/yet");
     assert!(latency.writes == 50 && latency.mean_micros > 0 && latency.max_micros >= latency.mean_micros);
     assert_eq!(stdout_of(&host, sh("find / -xdev -name '.quorate-probe*'")).await, "");
     stdout_of(&host, sh("cp /usr/bin/sleep /srv/etcd")).await;
-    let running = host.run(Command::new(["/srv/etcd", "60"]).deadline(Duration::from_secs(60)));
+    let running = host.run(Command::new(["/srv/etcd", "60"]).deadline(60 * SECOND));
     let measured = async {
-        until(Duration::from_secs(5), "it runs", async || {
+        until(5 * SECOND, "it runs", async || {
             host.run(Command::new(["pgrep", "-x", "etcd"])).await.is_ok_and(|o| o.success())
         })
         .await;

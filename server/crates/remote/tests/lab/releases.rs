@@ -69,11 +69,11 @@ async fn rejects_a_truncated_download_and_a_wrong_archive() {
     let sums = format!("{}  etcd-v3.5.16-linux-amd64.tar.gz\n", "0".repeat(64));
     let dir = tempfile::tempdir().expect("dir");
     let truncated =
-        fetch(&serve(sums.clone(), b"half", 8).await, VERSION, dir.path()).await.0.expect_err("cut").to_string();
+        fetch(&serve(sums.clone(), b"half", 8).await, VERSION, dir.path()).await.0.expect_err("truncated").to_string();
     assert!(truncated.contains("was interrupted"), "{truncated}");
     let wrong = fetch(&serve(sums.clone(), b"wrong", 5).await, VERSION, dir.path()).await.0.expect_err("wrong");
     assert!(matches!(&wrong, RemoteError::Checksum { expected, .. } if expected.starts_with("000")), "{wrong}");
-    let other = fetch(&serve("nothing\n".into(), b"", 0).await, VERSION, dir.path()).await.0.expect_err("no sum");
+    let other = fetch(&serve("nothing\n".into(), b"", 0).await, VERSION, dir.path()).await.0.expect_err("no checksum");
     assert!(other.to_string().contains("is not listed"), "{other}");
     let archives =
         fs::read_dir(dir.path()).expect("dir").flatten().filter(|e| e.path().extension().is_some_and(|x| x == "gz"));

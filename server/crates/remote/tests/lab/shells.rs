@@ -3,12 +3,11 @@
 use super::support::*;
 use quorate_domain::Timestamp;
 use quorate_remote::{Command, FileDestination, PutFile, RemoteError, facts};
-use std::time::Duration;
 
 #[tokio::test]
 async fn arguments_arrive_literally_with_tcsh() {
     let fixture = LabFixture::new(1).await;
-    fixture.lab.exec(fixture.leased(0), "usermod -s /bin/tcsh ops && usermod -s /bin/tcsh opspw").await;
+    fixture.exec(0, "usermod -s /bin/tcsh ops && usermod -s /bin/tcsh opspw").await;
     let special = ["", "a\nb", "\\n", "it's \"$(id)\" `id`", "!!", "a!b\\!", "$HOME ~ {a,b} *", "ü🦀"];
     for login in ["ops", "opspw"] {
         let host = fixture.host(0, login).await;
@@ -21,7 +20,10 @@ async fn arguments_arrive_literally_with_tcsh() {
         }
         let put = PutFile { path: "/root/odd's file", owner: "root", group: "root", mode: 0o600, content: b"here\n" };
         host.put_file(&put).await.expect("put");
-        assert_eq!(host.read_file(put.path, 100, true).await.expect("read").expect("there").bytes, put.content);
+        assert_eq!(
+            host.read_file(put.path, 100, true).await.expect("read").expect("the path exists").bytes,
+            put.content
+        );
         let facts = facts::gather(&host, "/var/lib/etcd", &[2379], Timestamp(0)).await.expect("facts");
         assert_eq!((facts.root, facts.hostname.as_str()), (true, fixture.leased(0).name.as_str()));
     }
@@ -37,7 +39,7 @@ async fn banners_and_requiretty_leave_data_and_status_intact() {
     let data = random_bytes(11, 1 << 20);
     let local = fixture.console.dir.path().join("data");
     std::fs::write(&local, &data).expect("a file");
-    let deadline = Duration::from_secs(60);
+    let deadline = 60 * SECOND;
     for login in ["ops", "opspw"] {
         let host = fixture.host(0, login).await;
         // The first root command has its own session, and the second uses the root shell.

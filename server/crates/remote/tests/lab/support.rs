@@ -1,8 +1,8 @@
 //! Test support: leased lab hosts as targets, and a pool that can log in to them.
 
 use quorate_domain::HostId;
-use quorate_domain::hosts::Elevation;
-use quorate_remote::{Command, ConsoleKey, Host, HostPool, Login, Target};
+use quorate_domain::hosts::{Elevation, HostKey};
+use quorate_remote::{Command, ConsoleKey, Host, HostPool, Login, RemoteError, Target};
 use quorate_testkit::lab::{Lab, LabHost, logins};
 use secrecy::SecretString;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 
 pub use quorate_testkit::until::until;
+
+pub const SECOND: Duration = Duration::from_secs(1);
 
 /// Leased hosts and a console whose key they accept.
 pub struct LabFixture {
@@ -32,6 +34,10 @@ impl TestConsole {
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("dir");
         let pool = HostPool::new(&dir.path().join("run"), key).await.expect("pool");
         Self { pool, dir }
+    }
+
+    pub async fn login_error(&self, target: &Target) -> RemoteError {
+        self.pool.host(target).await.err().expect("the login fails")
     }
 
     pub async fn host(&self, target: &Target) -> Arc<Host> {
@@ -97,6 +103,25 @@ impl LabFixture {
         self.lab.exec(self.leased(i), &rules).await;
     }
 
+    /// Runs a shell line on host `i`, bypassing the pool.
+    pub async fn exec(&self, i: usize, line: &str) -> String {
+        self.lab.exec(self.leased(i), line).await
+    }
+
+    pub async fn verify_host_key(&self, target: &Target) -> Result<(), RemoteError> {
+        self.console.pool.verify_host_key(target, 10 * SECOND).await
+    }
+
+    /// Asserts that `offered` contains exactly the keys of host `i`, in any order.
+    #[track_caller]
+    pub fn assert_host_keys(&self, i: usize, offered: &[HostKey]) {
+        let mut offered: Vec<String> = offered.iter().map(|key| key.public_key.clone()).collect();
+        let mut expected = self.lab.host_keys(self.leased(i));
+        offered.sort();
+        expected.sort();
+        assert_eq!(offered, expected);
+    }
+
     pub async fn host(&self, i: usize, user: &str) -> Arc<Host> {
         self.console.host(&self.target(i, user)).await
     }
@@ -121,6 +146,10 @@ pub async fn stdout_of(host: &Host, command: Command) -> String {
     output.text().trim().to_owned()
 }
 
+pub async fn user_name(host: &Host) -> String {
+    stdout_of(host, Command::new(["id", "-un"])).await
+}
+
 /// Builds a root command from a shell line.
 pub fn sh(line: &str) -> Command {
     Command::new(["/bin/sh", "-c", line]).root()
@@ -129,7 +158,7 @@ pub fn sh(line: &str) -> Command {
 /// Kills the connection that runs this command. The parent of `timeout` is the connection's sshd process.
 pub async fn kill_connection(host: &Host) {
     let result = host.run(sh("kill -9 $(ps -o ppid= -p $PPID)")).await;
-    assert!(matches!(result, Err(quorate_remote::RemoteError::ConnectionLost { .. })), "{result:?}");
+    assert!(matches!(result, Err(RemoteError::ConnectionLost { .. })), "{result:?}");
 }
 
 /// Reads the first bytes from a tunnel, such as sshd's banner. Returns an empty string if the connection closes without
@@ -137,7 +166,7 @@ pub async fn kill_connection(host: &Host) {
 pub async fn read_banner(path: &Path) -> String {
     let mut stream = UnixStream::connect(path).await.expect("socket");
     let mut bytes = [0u8; 7];
-    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_exact(&mut bytes)).await.expect("an answer");
+    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_exact(&mut bytes)).await.expect("a response");
     read.map(|_| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 

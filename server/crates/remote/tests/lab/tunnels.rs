@@ -2,7 +2,6 @@
 
 use super::support::*;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 
 #[tokio::test]
 async fn a_tunnel_is_private_and_survives_a_broken_connection() {
@@ -24,10 +23,10 @@ async fn a_tunnel_is_private_and_survives_a_broken_connection() {
 
 #[tokio::test]
 async fn closed_remote_port_closes_the_connection_and_reports_the_error() {
-    let (_stage, host) = connected("ops").await;
+    let (_fixture, host) = connected("ops").await;
     let path = host.tunnel("127.0.0.1", 9).await.expect("tunnel");
     assert_eq!(read_banner(&path).await, "");
-    until(Duration::from_secs(5), "the reason", async || host.tunnel_problem("127.0.0.1", 9).is_some()).await;
+    until(5 * SECOND, "the reason", async || host.tunnel_problem("127.0.0.1", 9).is_some()).await;
     let problem = host.tunnel_problem("127.0.0.1", 9).expect("problem");
     assert!(problem.contains("Connection refused"), "{problem}");
 }
