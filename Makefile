@@ -1,16 +1,16 @@
-# Quorate. `make help` lists what there is. Any user may run it: only apt and the lab are called through `sudo -n`.
+# `make help` lists the targets. Any user can run them: only apt and the lab are called through `sudo -n`.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 
-# Where `make run` keeps its data, and where it listens.
+# The data directory and listen address of `make run`.
 DATA ?= data
 LISTEN ?= 127.0.0.1:3000
 # Runs only the tests whose name contains this text.
 export FILTER
 # Runs one part of `make soak`, such as 1/4.
 export SHARD
-# How many hosts `make lab-up` raises.
+# The number of hosts that `make lab-up` starts.
 HOSTS ?= 3
 LAB := $(shell [ "$$(id -u)" = 0 ] || echo sudo -n) env LAB_DIR=$(or $(LAB_DIR),/var/lib/quorate-lab) end2end/lab/lab.sh
 

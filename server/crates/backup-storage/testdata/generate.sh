@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes the sample archives from db.gz, which contains `quorate_bolt::database(3)`.
+# Writes the sample archives from db.gz, which contains `quorate_bolt::sample_database(3)`.
 set -euo pipefail
 out=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)
