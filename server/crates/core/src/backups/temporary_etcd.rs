@@ -2,7 +2,7 @@
 //! at shutdown and at start. Drills and content checks run one at a time.
 
 use crate::backups::Backups;
-use crate::error::{CoreError, chain};
+use crate::error::CoreError;
 use crate::permit::{Act, Permit};
 use quorate_domain::backups::snapshots::Snapshot;
 use quorate_domain::etcd::version::{Arch, Version};

@@ -1,6 +1,5 @@
 //! Connects the executor's certificate effects to the `pki` area.
 
-use crate::error::chain;
 use crate::operations::Operations;
 use quorate_domain::ClusterId;
 use quorate_domain::pki::CaSlot;

@@ -1,33 +1,30 @@
 //! Supplies the operation engine with hosts, clusters, snapshots and stored files.
 
-use crate::error::{CoreError, chain};
+use crate::error::chain;
 use crate::keys::KEY_FILE_RETENTION_MILLIS;
 use crate::operations::Operations;
 use async_trait::async_trait;
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot, SnapshotState};
 use quorate_domain::clusters::ClusterRecord;
-use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::hosts::task::HostTask;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyFile};
-use quorate_domain::operations::{LogEntry, OperationSummary, OutputLine, Progress, StepState};
 use quorate_domain::pki::ClusterPki;
 use quorate_domain::{
     ClusterId, HostId, HostTaskId, KeyFileId, OperationId, Problem, SecretId, SnapshotId, SshKeyId, Timestamp,
 };
 use quorate_etcd::{Access, content};
+use quorate_operations::CallError;
 use quorate_operations::certificates::CertificateStore;
 use quorate_operations::context::{
     ClusterStore, CredentialStore, Environment, HostStore, HostTaskStore, KeyFileStore, SnapshotStore,
 };
 use quorate_operations::effect::{ClusterTarget, ClusterUpdate, HostCleanup, NewCluster, SshKeyWork};
-use quorate_operations::{CallError, EngineEvents};
 use quorate_remote::Target;
 use quorate_store::{SnapshotFilter, StoreError, StoredKeyFile};
 use secrecy::SecretString;
 use std::path::{Path, PathBuf};
-use tokio::sync::mpsc;
 
 /// Quorum recovery offers at most this many snapshots, chosen from the newest `MAX_SNAPSHOTS_SCANNED`.
 const MAX_SNAPSHOTS_OFFERED: usize = 20;

@@ -8,7 +8,7 @@ use crate::operations::Operations;
 use crate::operations::approvals::ApprovalContext;
 use crate::permit::RunPermit;
 use quorate_domain::operations::plan::{PlanView, StartOutcome, StartRequest};
-use quorate_domain::operations::{OperationAction, OperationKind, OperationState, approval};
+use quorate_domain::operations::{OperationAction, OperationState, approval};
 use quorate_domain::{ClusterId, OperationId, Problem, ProblemKind, UserId};
 use quorate_operations::{Plan, render};
 use quorate_store::{OperationRow, StoreError};

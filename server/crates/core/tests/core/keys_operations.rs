@@ -160,8 +160,8 @@ async fn copy_targets_are_the_clusters_with_writable_keys() {
         clusters.into_iter().map(|(id, _)| id).collect::<Vec<_>>()
     };
     let rule = |write| KeyRule { cluster: None, prefix: "/a/".parse().unwrap(), read: true, write, delete: false };
-    assert_eq!(targets(&actor(Role::Operator, vec![])).await, [fixture.id.clone()]);
-    assert_eq!(targets(&actor(Role::Operator, vec![rule(true)])).await, [fixture.id.clone()]);
+    assert_eq!(targets(&actor(Role::Operator, vec![])).await, std::slice::from_ref(&fixture.id));
+    assert_eq!(targets(&actor(Role::Operator, vec![rule(true)])).await, std::slice::from_ref(&fixture.id));
     assert!(targets(&actor(Role::Operator, vec![rule(false)])).await.is_empty());
     assert!(targets(&actor(Role::Viewer, vec![])).await.is_empty());
 }

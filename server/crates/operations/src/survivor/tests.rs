@@ -1,7 +1,6 @@
 //! Tests that read data directories written by real etcd 3.4 and 3.5 members.
 
 use super::{read, wal};
-use crate::error::CallError;
 use async_trait::async_trait;
 use quorate_bolt::{self as bolt, ReadAt};
 use quorate_domain::backups::snapshots::{SurvivingData, WalState};

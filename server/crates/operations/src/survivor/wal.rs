@@ -240,10 +240,10 @@ mod tests {
     /// A segment with these entries and a commit index.
     fn segment(entries: &[(u64, u64)], commit: u64) -> Vec<u8> {
         let mut crc = 77;
-        let mut bytes = frame(&Record { kind: CRC, crc: crc, data: Vec::new() });
+        let mut bytes = frame(&Record { kind: CRC, crc, data: Vec::new() });
         let mut add = |kind, data: Vec<u8>| {
             crc = crc32c::crc32c_append(crc, &data);
-            bytes.extend(frame(&Record { kind, crc: crc, data }));
+            bytes.extend(frame(&Record { kind, crc, data }));
         };
         add(METADATA, Metadata { cluster: 0xcafe }.encode_to_vec());
         for (term, index) in entries {

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::testing::test_console;
-use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::operations::{LogKind, OperationKind};
 use quorate_domain::{ClusterId, OperationId, Timestamp};
 use quorate_operations::plan::{Lane, Step};
