@@ -1,7 +1,7 @@
 //! Provides the site (WebAssembly, stylesheet and static files) that the binary embeds.
 //!
-//! In a checkout, `make build` has written it to `target/site`. `cargo install --git` runs no such step and ignores
-//! `.cargo/config.toml`, so this script builds the site then.
+//! In a checkout, `make build` has already written the site to `target/site`. `cargo install --git` runs no such step
+//! and ignores `.cargo/config.toml`, so in that case this script builds the site.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,47 +11,47 @@ const WASM: &str = "wasm32-unknown-unknown";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    let top = Path::new(&variable("CARGO_MANIFEST_DIR")).join("..");
+    let repo_root = Path::new(&env_var("CARGO_MANIFEST_DIR")).join("..");
     let prebuilt = env::var_os("QUORATE_PREBUILT_SITE").is_some();
-    match if prebuilt { prebuilt_site(&top) } else { build_site(&top) } {
+    match if prebuilt { prebuilt_site(&repo_root) } else { build_site(&repo_root) } {
         Ok(site) => println!("cargo::rustc-env=QUORATE_SITE={}", site.display()),
         Err(message) => println!("cargo::error={message}"),
     }
 }
 
-fn variable(name: &str) -> String {
+fn env_var(name: &str) -> String {
     env::var(name).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-fn prebuilt_site(top: &Path) -> Result<PathBuf, String> {
-    let site = top.join("target/site");
+fn prebuilt_site(repo_root: &Path) -> Result<PathBuf, String> {
+    let site = repo_root.join("target/site");
     println!("cargo::rerun-if-changed={}", site.display());
     // Cargo would rebuild every time if the watched path were missing.
     fs::create_dir_all(&site).map_err(|error| format!("cannot create {}: {error}", site.display()))?;
-    if variable("PROFILE") == "release" && !site.join("pkg/quorate.wasm").exists() {
+    if env_var("PROFILE") == "release" && !site.join("pkg/quorate.wasm").exists() {
         return Err("target/site has no WebAssembly or stylesheet. Run `make build BUILD=release`.".into());
     }
     Ok(site)
 }
 
-fn build_site(top: &Path) -> Result<PathBuf, String> {
+fn build_site(repo_root: &Path) -> Result<PathBuf, String> {
     for input in ["app", "public", "style", "server/crates/domain", "Cargo.lock"] {
-        println!("cargo::rerun-if-changed={}", top.join(input).display());
+        println!("cargo::rerun-if-changed={}", repo_root.join(input).display());
     }
-    let library = Command::new(variable("RUSTC")).args(["--print", "target-libdir", "--target", WASM]).output();
+    let library = Command::new(env_var("RUSTC")).args(["--print", "target-libdir", "--target", WASM]).output();
     if !library.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).exists()) {
         return Err(format!("The Rust target {WASM} is not installed. Run `rustup target add {WASM}`."));
     }
-    let out = PathBuf::from(variable("OUT_DIR"));
+    let out = PathBuf::from(env_var("OUT_DIR"));
     let (target, site) = (out.join("target"), out.join("site"));
     // Hydration fails unless the server and the WebAssembly agree on this flag.
     let flags = if env::var_os("CARGO_CFG_ERASE_COMPONENTS").is_some() { "--cfg=erase_components" } else { "" };
     let cargo = |args: &[&str]| {
-        let mut command = Command::new(variable("CARGO"));
+        let mut command = Command::new(env_var("CARGO"));
         // The outer build has locked its own directories, and its other flags are for the server's platform.
         command.env("CARGO_TARGET_DIR", &target).env("CARGO_BUILD_BUILD_DIR", &target);
         command.env("CARGO_ENCODED_RUSTFLAGS", flags).env_remove("CARGO_BUILD_TARGET");
-        command.current_dir(top).arg("--locked").args(args);
+        command.current_dir(repo_root).arg("--locked").args(args);
         command
     };
     let profile = "wasm-dev";

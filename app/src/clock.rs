@@ -1,7 +1,7 @@
 //! The current time on a page.
 //!
-//! The first render uses the server's time on both sides. After that, the browser's clock is offset to match the
-//! console's, so that a wrong client clock does not distort ages.
+//! The first render uses the server's time, both on the server and in the browser. After that, the browser's clock is
+//! offset to match the server's, so that a wrong client clock does not distort relative times.
 
 use leptos::prelude::*;
 use quorate_domain::Timestamp;
@@ -39,8 +39,8 @@ impl Clock {
         self.now.get()
     }
 
-    /// Adjusts the offset from a message that the console sent at `at`. Network delay only reduces the observed offset,
-    /// so the largest one is the most accurate.
+    /// Adjusts the clock offset from a message that the console sent at `at`. Network delay only reduces the observed
+    /// offset, so the largest observed offset is the most accurate.
     pub(crate) fn sync(self, at: Timestamp) {
         let observed = at.0 - browser_now();
         let current = self.offset.get_untracked();

@@ -17,7 +17,8 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// A server function's result: the value itself where it was fetched, or its JSON if it was embedded in the HTML.
+/// A server function's result: the typed value if it was fetched in this process, or its JSON if it was embedded in the
+/// HTML.
 #[derive(Clone)]
 enum Payload {
     Value {
@@ -121,7 +122,7 @@ impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> PageData<T
     }
 
     /// Renders `content` when the data has loaded, and again only for a new response. Only fetching and rendering are
-    /// generic; the code that waits is compiled once.
+    /// generic over `T`; the code that awaits the resource is compiled once.
     pub(crate) fn view(self, content: impl Fn(T) -> AnyView + Send + Sync + 'static) -> ViewLoader {
         view_loader(self.resource, Arc::new(move |payload: &Payload| payload.get().map(&content)))
     }
@@ -139,9 +140,9 @@ fn view_loader(resource: Resource<PayloadResult>, render: RenderPayload) -> View
         let render = Arc::clone(&render);
         Box::pin(async move {
             let payload = resource.await?;
-            // Only a new response may render the page again. Without `untrack`, any signal read during rendering (such
-            // as the cluster list) would also do so, closing dialogs and menus and discarding input. Reactive content
-            // must read its signals in its own closure or memo.
+            // Only a new response may re-render the page. Without `untrack`, a change to any signal read during
+            // rendering (such as the cluster list) would also re-render it, closing dialogs and menus and discarding
+            // input. Reactive content must read its signals in its own closure or memo.
             untrack(|| render(&payload)).ok_or_else(decode_error)
         })
     })
@@ -156,7 +157,8 @@ pub(crate) trait Boxed {
     fn boxed(self) -> AnyView;
 }
 
-/// Drops the wrapper that `view!` adds. Nested elements have no wrapper, so one type fewer is compiled.
+/// Removes the `View` wrapper that `view!` adds. Nested elements have no wrapper, so this avoids compiling an extra
+/// type.
 impl<T: IntoAny> Boxed for View<T> {
     fn boxed(self) -> AnyView {
         self.into_inner().into_any()
@@ -171,7 +173,8 @@ pub(crate) fn memo<T: PartialEq + Send + Sync + 'static>(value: impl Fn() -> T +
     from_boxed(Box::new(value))
 }
 
-/// Stores a part of the response in `signal`, in the background. After an error, the previous value stays.
+/// Awaits `request` in the background and stores `select(response)` in `signal`. On an error, the signal keeps its
+/// value.
 pub(crate) fn refresh_signal<R: 'static, T: Send + Sync + 'static>(
     signal: RwSignal<T>,
     request: impl Future<Output = Result<R, AppError>> + 'static,

@@ -1,6 +1,6 @@
 //! The error type of all server functions, a wrapper around `Problem`.
 //!
-//! Its message is meant for users. The underlying cause is logged where it occurs and is not included.
+//! The error message is meant for users. The underlying cause is logged where it occurs and is not included.
 
 use crate::json;
 use leptos::server_fn::error::{FromServerFnError, ServerFnErrorErr};

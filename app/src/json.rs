@@ -1,8 +1,8 @@
 //! A size-optimized JSON reader.
 //!
-//! Text is parsed into a `Value`, and every type is read from that by one deserializer whose error has no details. A
-//! page can only report that it does not match the console's version, so it needs no messages for mismatches.
-//! serde_json generates those for every type, which would add 150 KiB of wasm.
+//! Text is parsed into a `Value`, and one deserializer with a detail-free error reads every type from that `Value`. On
+//! a decoding error, a page can only report that it is out of date, so it needs no detailed messages. serde_json
+//! generates such messages for every type, which would add 150 KiB of wasm.
 
 use leptos::server_fn::{Bytes, ContentType, Decodes, Encodes, Format, FormatType};
 use serde::Serialize;
@@ -52,7 +52,7 @@ impl<T: DeserializeOwned> Decodes<T> for Encoding {
     }
 }
 
-/// The JSON does not match the expected type. It deliberately has no details.
+/// The error for JSON that does not match the expected type. It has no details, to keep the wasm small.
 #[derive(Debug)]
 pub struct DecodeError;
 
@@ -94,7 +94,7 @@ impl Error for DecodeError {
 /// Deserializes from a `Value`. Structs and maps must be objects, never arrays. An enum is a string or an object with
 /// one key.
 ///
-/// It borrows the value, because an owned one would need drop code on every early return.
+/// The `Value` is borrowed, because an owned `Value` would need drop code on every early return.
 #[derive(Clone, Copy)]
 struct Reader<'a>(&'a Value);
 

@@ -5,19 +5,19 @@ use quorate_domain::keys::Key;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::{Action, ClusterId, MemberId};
 
-/// How a kind gets its parameters.
+/// The type of page that collects the parameters of an operation kind.
 pub(crate) enum EntryPoint {
     /// The shared review page, which takes the parameters from its path. The string is the start button's label.
     Review(&'static str),
     /// A form for one member, under this path segment of the cluster.
     MemberForm(&'static str),
-    /// From a form that applies to the entire cluster.
+    /// A form for the entire cluster. The function returns the form's path.
     ClusterForm(fn(&ClusterId) -> String),
-    /// From a page whose path needs more than a cluster ID.
+    /// A page whose path needs more than a cluster ID.
     Elsewhere,
 }
 
-/// Returns where `kind` starts, and its label in the command palette if it is listed there.
+/// Returns the page that starts `kind`, and the kind's label in the command palette if it is listed there.
 pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static str>) {
     use OperationKind as K;
     match kind {

@@ -1,8 +1,9 @@
-//! The tab's store of live data. The server-rendered page seeds it and one event stream updates it.
+//! The browser tab's store of live data. It is initialized from the server-rendered page and updated by one event
+//! stream.
 //!
 //! Each tab has one EventSource (`live::stream`), which is closed while the tab is hidden. An update replaces a
-//! cluster's entire view, and each cell is a memo, so only changed cells are rendered again. The rules for ordering and
-//! staleness are plain functions that are tested without a browser.
+//! cluster's entire view, and each table cell is a memo, so only changed cells are rendered again. The rules for
+//! ordering and staleness are plain functions that are tested without a browser.
 
 mod backups;
 mod message;
@@ -21,9 +22,10 @@ use send_wrapper::SendWrapper;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A view is stale after this many missed polls.
+/// The number of missed polls after which a cluster view is stale.
 const MISSED_TICKS: u64 = 3;
-/// The minimum poll interval used for staleness. At 250 ms, a brief network delay would exceed three polls.
+/// The minimum poll interval used to detect a stale view. With a 250 ms interval, a brief network delay would already
+/// count as three missed polls.
 const MIN_TICK_MILLIS: u64 = 1000;
 
 /// Cluster views are applied in batches at this interval, because rendering each update of hundreds of clusters is
@@ -63,7 +65,7 @@ pub(crate) enum StreamState {
 /// Returns the time since which a view has been stale, or `None` if it is fresh.
 pub(crate) fn stale_since(taken_at: Timestamp, now: Timestamp, tick_millis: u32) -> Option<Timestamp> {
     let tick = u64::from(tick_millis).max(MIN_TICK_MILLIS);
-    // Allow half a tick more for network latency.
+    // Allow an extra half poll interval for network latency.
     (now.since(taken_at) > MISSED_TICKS * tick + tick / 2).then_some(taken_at)
 }
 
@@ -250,7 +252,8 @@ impl Live {
         self.once_connected(reload);
     }
 
-    /// Like [`Live::keep_current`], for data that exists only in the stream. `reconnected` marks a possible gap.
+    /// Like [`Live::keep_current`], for data that exists only in the stream. `reconnected` runs after each
+    /// reconnection, when messages may have been missed.
     pub(crate) fn subscribe(self, reconnected: impl Fn() + Handler, apply: impl Fn(LiveMessage) + Handler) {
         self.add_listener(Callback::new(move |message| match message {
             LiveMessage::Hello { .. } => reconnected(),
@@ -377,22 +380,22 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn a_view_is_stale_after_three_missed_ticks() {
+    fn view_is_stale_after_three_missed_polls() {
         let taken_at = Timestamp(1_000_000);
         assert_eq!(stale_since(taken_at, taken_at.plus_millis(3400), 1000), None);
         assert_eq!(stale_since(taken_at, taken_at.plus_millis(3600), 1000), Some(taken_at));
-        assert_eq!(stale_since(taken_at, taken_at.plus_millis(16_000), 5000), None, "an idle tick is 5 s");
-        assert_eq!(stale_since(taken_at, taken_at.plus_millis(3400), 250), None, "fast ticks do not make it nervous");
+        assert_eq!(stale_since(taken_at, taken_at.plus_millis(16_000), 5000), None, "the idle poll interval is 5 s");
+        assert_eq!(stale_since(taken_at, taken_at.plus_millis(3400), 250), None, "MIN_TICK_MILLIS applies");
     }
 
     #[test]
-    fn newer_view_wins_after_a_console_restart_resets_seq() {
+    fn newer_view_supersedes_after_a_console_restart_resets_seq() {
         let old = sample::view("demo", 3, 3);
         let mut new = old.clone();
         new.seq = 1.into();
         new.taken_at = old.taken_at.plus_millis(1);
         assert!(supersedes(&new, &old));
         assert!(!supersedes(&old, &new));
-        assert!(!supersedes(&old, &old), "the same again renders nothing");
+        assert!(!supersedes(&old, &old), "an identical view is not an update");
     }
 }

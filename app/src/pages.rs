@@ -67,7 +67,7 @@ pub(crate) fn path_id() -> Memo<String> {
     path_param("id")
 }
 
-/// Fetches the data for the ID in the current route. An invalid ID is reported as a missing `resource`.
+/// Fetches the data for the ID in the current route. An invalid ID is reported as "No such `resource`".
 pub(crate) fn path_data<Id, T, F>(
     resource: &'static str,
     fetch: impl Fn(Id) -> F + Send + Sync + 'static,

@@ -2,7 +2,7 @@
 //! belongs to one of a few parts, which is loaded on demand.
 //!
 //! A part's pages must be referenced only in that part's function, or the splitter (`app/bundle`) puts them into the
-//! main module. The server names the page's part in the HTML head, and `hydrate` loads it first so that the page
+//! main module. The server names the page's part in the HTML head, and `hydrate` loads that part first so that the page
 //! hydrates in one pass. If a part fails to load, the browser does a full page load.
 
 use crate::pages::audit::Audit;
@@ -45,7 +45,7 @@ use std::pin::Pin;
 /// A page, and the wasm part that contains its code.
 #[derive(Clone, Copy)]
 pub(crate) enum Page {
-    /// In the main module.
+    /// A page whose code is in the main wasm module.
     Main(fn() -> AnyView),
     Keys(KeyPage),
     Changes(ChangePage),
@@ -64,7 +64,7 @@ pub(crate) enum KeyPage {
     CompareSnapshot,
 }
 
-/// Wizards, operations and approvals.
+/// Pages for wizards, operations and approvals.
 #[derive(Clone, Copy)]
 pub(crate) enum ChangePage {
     Adopt,
@@ -205,12 +205,12 @@ async fn await_part(part: &'static str, loading: PartFuture) -> AnyView {
     loading.await.unwrap_or_else(|error| error.to_string().into_any())
 }
 
-/// Returns the files under `/pkg/` that a part needs. The server provides it as context.
+/// A function that lists the files under `/pkg/` that a wasm part needs. The server provides the function as context.
 #[cfg(feature = "ssr")]
 #[derive(Clone, Copy)]
 pub struct PartFiles(pub fn(&str) -> Vec<String>);
 
-/// The name of the `<meta>` element that identifies the page's part.
+/// The name of the `<meta>` element that identifies the wasm part of the current page.
 const PART_META_NAME: &str = "part";
 
 /// Returns the page when its part has loaded. If loading fails, usually because the console was upgraded, falls back to
@@ -234,7 +234,7 @@ async fn await_part(_: &'static str, loading: PartFuture) -> AnyView {
     }
 }
 
-/// Returns the router's destination. The address bar is updated only later.
+/// Returns the URL that the router is navigating to. The address bar is updated only later.
 #[cfg(not(feature = "ssr"))]
 fn target_url() -> String {
     let location = leptos_router::hooks::use_location();

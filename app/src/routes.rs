@@ -23,7 +23,7 @@ pub(crate) const TOKENS: &str = "/settings/tokens";
 pub(crate) const SIGN_ON: &str = "/settings/single-sign-on";
 pub(crate) const SSH_KEY: &str = "/settings/ssh-key";
 pub(crate) const ROTATE_SSH_KEY: &str = "/settings/ssh-key/rotate";
-/// Finishes a rotation on the hosts that it skipped.
+/// The page that finishes an SSH key rotation on the hosts that were skipped.
 pub(crate) const FINISH_SSH_KEY: &str = "/settings/ssh-key/rotate?finish=yes";
 pub(crate) const NOTIFICATIONS: &str = "/settings/notifications";
 pub(crate) const CONSOLE_BACKUPS: &str = "/settings/backups";
@@ -31,9 +31,9 @@ pub(crate) const LOGIN: &str = "/login";
 pub(crate) const LOGIN_CODE: &str = "/login/code";
 pub(crate) const ENROL: &str = "/login/enrol";
 pub(crate) const REAUTH_RESULT: &str = "/login/again";
-/// Redirects to the identity provider. The server handles this route.
+/// The route that starts a single sign-on login. The server redirects it to the identity provider.
 pub(crate) const SSO_LOGIN: &str = "/login/oidc";
-/// Like `SSO_LOGIN`, for reauthentication.
+/// The route that starts a reauthentication at the identity provider.
 pub(crate) const SSO_REAUTH: &str = "/login/oidc/again";
 pub(crate) const SETUP: &str = "/setup";
 pub(crate) const INVITE: &str = "/invite";
@@ -69,7 +69,7 @@ pub(crate) fn cluster_security(id: &ClusterId) -> String {
     format!("/clusters/{id}/security")
 }
 
-/// The review that enables or disables etcd's authentication.
+/// The plan review page for enabling or disabling etcd's authentication.
 pub(crate) fn set_authentication(id: &ClusterId, enabled: bool) -> String {
     format!("/clusters/{id}/change/set_authentication/{}", if enabled { "on" } else { "off" })
 }
@@ -83,7 +83,7 @@ pub(crate) fn cluster_logs(id: &ClusterId) -> String {
     format!("/clusters/{id}/logs")
 }
 
-/// The download of a cluster's journals.
+/// The download path for a cluster's systemd journals.
 pub(crate) fn cluster_logs_file(id: &ClusterId) -> String {
     format!("/transfers/clusters/{id}/journals")
 }
@@ -105,7 +105,7 @@ pub(crate) enum BulkPage {
     Delete,
 }
 
-/// A bulk page for the keys that start with `prefix`.
+/// The path of a bulk operation page for the keys that start with `prefix`.
 pub(crate) fn bulk_keys(id: &ClusterId, page: BulkPage, prefix: &Key) -> String {
     let page = match page {
         BulkPage::Import => "import-keys",
@@ -120,13 +120,13 @@ pub(crate) fn cluster_leases(id: &ClusterId) -> String {
     format!("/clusters/{id}/leases")
 }
 
-/// The download of a full value. `reveal` is required if the value is masked.
+/// The download path for a key's full value. `reveal` is required if the value is masked.
 pub(crate) fn value_file(id: &ClusterId, key: &Key, reveal: bool) -> String {
     let reveal = if reveal { "&reveal=true" } else { "" };
     format!("/transfers/clusters/{id}/value?key={}{reveal}", escape(&key.to_string()))
 }
 
-/// The export of the keys under a prefix. `reveal` includes masked values.
+/// The download path for an export of the keys under a prefix. `reveal` includes masked values.
 pub(crate) fn export_file(id: &ClusterId, prefix: &Key, format: &str, revision: Option<u64>, reveal: bool) -> String {
     let revision = revision.map_or_else(String::new, |revision| format!("&revision={revision}"));
     let reveal = if reveal { "&reveal=true" } else { "" };
@@ -141,7 +141,7 @@ pub(crate) fn upload_key_file(id: &ClusterId, name: &str, options: ImportOptions
     format!("/transfers/clusters/{id}/keys/files?name={}{format}{decode}{backslashes}", escape(name))
 }
 
-/// The download of a stored key file. `reveal` is required if it has masked values.
+/// The download path for a stored key file. `reveal` is required if the file has masked values.
 pub(crate) fn key_file(id: &ClusterId, file: &KeyFileId, reveal: bool) -> String {
     let reveal = if reveal { "?reveal=true" } else { "" };
     format!("/transfers/clusters/{id}/keys/files/{file}{reveal}")
@@ -185,13 +185,13 @@ pub(crate) fn snapshot_keys(id: &SnapshotId) -> String {
     format!("/snapshots/{id}/keys")
 }
 
-/// The download of a snapshot.
+/// The download path for a snapshot file.
 pub(crate) fn snapshot_file(id: &SnapshotId) -> String {
     format!("/transfers/snapshots/{id}")
 }
 
-/// The upload endpoint for a snapshot. It belongs to `cluster`, or is listed under `name` if `cluster` is empty.
-/// `vault` is the ID of the destination vault.
+/// The upload endpoint for a snapshot. The snapshot is assigned to `cluster`, or is listed under `name` if `cluster` is
+/// empty. `vault` is the ID of the destination backup storage.
 pub(crate) fn upload_snapshot(cluster: &str, name: &str, vault: &str) -> String {
     let owner =
         if cluster.is_empty() { format!("name={}", escape(name)) } else { format!("cluster={}", escape(cluster)) };
@@ -212,7 +212,7 @@ pub(crate) fn cluster_operations(id: &ClusterId) -> String {
     format!("/clusters/{id}/operations")
 }
 
-/// Compares an opened snapshot with a cluster or another snapshot.
+/// The page that compares an opened snapshot with a cluster or another snapshot.
 pub(crate) fn compare_snapshot(id: &SnapshotId, prefix: &Key) -> String {
     format!("/snapshots/{id}/compare?prefix={}", escape(&prefix.to_string()))
 }
@@ -226,7 +226,7 @@ pub(crate) fn add_member(id: &ClusterId) -> String {
     format!("/clusters/{id}/add-member")
 }
 
-/// The review that reverts the restore identified by `token`.
+/// The plan review page for reverting the restore identified by `token`.
 pub(crate) fn return_from_restore(id: &ClusterId, token: &str) -> String {
     format!("/clusters/{id}/change/return_from_restore/{}", escape(token))
 }
@@ -235,7 +235,7 @@ pub(crate) fn host(id: &HostId) -> String {
     format!("/hosts/{id}")
 }
 
-/// The review of a pending cleanup task on a host.
+/// The plan review page for a pending cleanup task on a host.
 pub(crate) fn finish_removal(host: &HostId, task: &HostTaskId) -> String {
     format!("/hosts/{host}/change/finish_removal/{task}")
 }
@@ -259,7 +259,7 @@ pub fn safe_next(next: &str) -> &str {
     if is_local && !is_standalone(next) { next } else { FLEET }
 }
 
-/// Returns the next page after a correct password.
+/// Returns the path to redirect to after the password is verified.
 pub fn after_login(step: LoginStep, next: &str) -> String {
     let next = safe_next(next);
     match step {

@@ -262,7 +262,7 @@ pub(crate) fn host(n: u8) -> HostSummary {
     }
 }
 
-/// A running install.
+/// A running install operation.
 pub(crate) fn operation(n: u8) -> OperationSummary {
     OperationSummary {
         id: OperationId::from_random([n; 10]),

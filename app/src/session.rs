@@ -36,7 +36,7 @@ impl fmt::Debug for SecretInput {
     }
 }
 
-/// The page's view of the logged-in user.
+/// The client-side state of the logged-in user's session.
 #[derive(Clone, Copy)]
 pub(crate) struct Session {
     info: RwSignal<Option<SessionInfo>>,
@@ -57,7 +57,7 @@ impl Session {
         expect_context()
     }
 
-    /// Whether a user is logged in and the session has not ended. This read is untracked.
+    /// Whether a user is logged in and the session has not ended. Does not subscribe to the signals.
     pub(crate) fn is_active(self) -> bool {
         self.info.with_untracked(Option::is_some) && !self.ended.get_untracked()
     }
@@ -114,7 +114,7 @@ impl Session {
         self.info.with(|s| s.as_ref().is_some_and(|s| s.second_factor))
     }
 
-    /// Whether the user has a password. A user without one authenticates through single sign-on.
+    /// Whether the user has a password. Other users authenticate through single sign-on.
     pub(crate) fn has_password(self) -> bool {
         self.info.with(|s| s.as_ref().is_none_or(|s| s.password))
     }
@@ -136,7 +136,8 @@ impl Session {
         });
     }
 
-    /// Checks whether the session has ended and, if so, marks it as ended. A failed request does not end it.
+    /// Asks the server whether the session has ended and, if so, marks it as ended. A failed request counts as not
+    /// ended.
     pub(crate) async fn confirm_ended(self) -> bool {
         let ended = self.query_ended().await;
         // A page without a user has no session to end.

@@ -1,7 +1,7 @@
 //! Wizards, with one file per operation kind.
 //!
-//! Each wizard collects parameters and ends in the shared plan review. Kinds whose parameters all come from the path
-//! share `change_member`.
+//! Each wizard collects parameters and ends in the shared plan review. Operation kinds whose parameters all come from
+//! the URL path share `change_member`.
 
 pub(crate) mod add_member;
 pub(crate) mod adopt_cluster;
@@ -42,7 +42,7 @@ use quorate_domain::{ClusterId, Problem};
 use serde::Serialize;
 use std::time::Duration;
 
-/// Quotas are entered in MiB.
+/// Bytes per MiB, the unit in which quotas are entered.
 const MIB: u64 = 1 << 20;
 
 /// A (value, label) pair for a `Select`.
@@ -73,7 +73,7 @@ fn parse_connection_mode(value: &str) -> ConnectionMode {
 struct SourceFields {
     source: RwSignal<String>,
     download_url: RwSignal<String>,
-    /// Whether to offer the empty option, which matches the existing members.
+    /// Whether to offer the option that uses the same binary source as the existing members.
     automatic: bool,
 }
 
@@ -83,7 +83,7 @@ impl SourceFields {
         Self { source: RwSignal::new("download".into()), download_url: RwSignal::new(String::new()), automatic: false }
     }
 
-    /// Starts with the empty option, which leaves the source to the planner.
+    /// Defaults to no explicit source, so that the planner chooses the source.
     fn for_new_members() -> Self {
         Self { source: RwSignal::new(String::new()), automatic: true, ..Self::new() }
     }
@@ -159,8 +159,9 @@ fn load_cluster() -> PageData<ClusterView> {
 
 /// Returns the signal for a wizard's plan, and reloads the page when a path parameter changes.
 ///
-/// The router keeps a page mounted if only a parameter changes, for example when the palette or the history leads from
-/// one cluster's restart to another's. Without the reload, the old plan could be started under the new URL.
+/// The router keeps a page mounted if only a parameter changes, for example when the command palette or the browser
+/// history leads to the same wizard for another cluster. Without the reload, the old plan could be started under the
+/// new URL.
 fn plan_signal() -> RwSignal<Option<PlanView>> {
     let (plan, path) = (RwSignal::new(None), use_params_map());
     Effect::new(move |previous_run: Option<()>| {
@@ -229,7 +230,7 @@ fn request_plan(task: Task, request: Result<PlanRequest, Vec<FieldError>>, plan:
     });
 }
 
-/// The page of a kind without a form, whose plan is requested immediately. The browser requests it, because server-side
+/// The page for an operation kind that has no form. The browser requests the plan immediately, because server-side
 /// rendering never contacts hosts. `loading_text` is shown until the plan arrives.
 fn review_page(
     (heading, run_label): (&'static str, &'static str),

@@ -1,7 +1,7 @@
 //! Serves the embedded wasm, scripts and styles.
 //!
 //! The ETag is the content hash, and browsers revalidate on every use (`no-cache`), so an open tab never mixes two
-//! releases. Lazily loaded wasm parts have the hash in their name and are cached without revalidation.
+//! releases. Lazily loaded wasm modules ("parts") have the hash in their file name and are cached without revalidation.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -19,7 +19,8 @@ pub fn is_asset(path: &str) -> bool {
 }
 
 fn asset_key(path: &str) -> Option<&str> {
-    // Leptos requests this name when it was compiled without `LEPTOS_OUTPUT_NAME`, as by `cargo install --git`.
+    // Leptos requests this file name if it was compiled without `LEPTOS_OUTPUT_NAME`, which is the case with `cargo
+    // install --git`.
     if path == "/pkg/quorate_bg.wasm" {
         return Some("pkg/quorate.wasm");
     }
@@ -66,15 +67,15 @@ pub fn serve(method: &Method, path: &str, headers: &HeaderMap) -> Option<Respons
     Some(response)
 }
 
-/// Whether a file is a content-hashed wasm part: `pkg/NAME.HASH.wasm`.
+/// Whether a file is a lazily loaded wasm module with a content hash in its name: `pkg/NAME.HASH.wasm`.
 fn is_content_hashed(key: &str) -> bool {
     let name = key.strip_prefix("pkg/").and_then(|name| name.strip_suffix(".wasm"));
     let hash = name.and_then(|name| name.rsplit_once('.')).map(|(_, hash)| hash);
     hash.is_some_and(|hash| hash.len() == 16 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-/// Returns the files under `/pkg/` that a wasm part needs, from the manifest that `app/bundle` writes. Empty if the
-/// site has no parts.
+/// Returns the files under `/pkg/` that the lazily loaded wasm module `part` needs, from the manifest that `app/bundle`
+/// writes. Empty if the wasm bundle was not split.
 pub fn part_files(part: &str) -> Vec<String> {
     let manifest = EmbeddedSite::get("pkg/parts.json").and_then(|manifest| serde_json::from_slice(&manifest.data).ok());
     manifest.and_then(|mut manifest: HashMap<String, Vec<String>>| manifest.remove(part)).unwrap_or_default()

@@ -234,17 +234,19 @@ fn start(cli: Cli) -> Result<ExitCode, StartError> {
     }
     let settings = Settings::load(config.as_deref(), &overrides)?;
     log_to_stderr(&settings, &command);
-    // Use at least four workers, because rendering and password hashing can each block one for a while.
+    // Use at least four worker threads, because page rendering and password hashing can each block a thread for a
+    // while.
     let workers = std::thread::available_parallelism().map_or(4, usize::from).max(4);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
-        // Debug builds keep every future of a deep call chain on the stack separately.
+        // Use a larger stack, because debug builds keep a separate copy of every future of a deep call chain on the
+        // stack.
         .thread_stack_size(4 << 20)
         .enable_all()
         .build()
         .map_err(|source| StartError::System { context: "cannot start the async runtime", source })?;
-    // The lock is held until all tasks have stopped, so that the next console never acts on a host at the same time as
-    // this one.
+    // Hold the data directory lock until all tasks have stopped, so that two console processes never act on a host at
+    // the same time.
     let lock = match &command {
         Command::Serve(_) => {
             settings.check_exposure()?;
@@ -294,7 +296,7 @@ fn log_to_stderr(settings: &Settings, command: &Command) {
 const NOISY_LIBRARIES: [(&str, &str); 2] = [
     // Logs "Listening" for an internal socket, which looks like the console's own startup message.
     ("ssh_agent_lib", "warn"),
-    // Warns when a browser sends the ID of an ended session, which browsers keep until the next login.
+    // Warns whenever a browser sends the ID of an ended session. Browsers keep sending that ID until the next login.
     ("tower_sessions", "error"),
 ];
 
@@ -310,12 +312,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn passwords_are_never_arguments() {
+    fn user_add_has_no_password_flag() {
         assert!(Cli::try_parse_from(["quorate", "user", "add", "--name", "a", "--password", "x"]).is_err());
     }
 

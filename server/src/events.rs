@@ -245,7 +245,8 @@ impl EventStream {
         }
     }
 
-    /// Returns the `delta` event that replaces a cluster view, if the client can apply one.
+    /// Returns a `delta` event to send instead of a full cluster view. Returns `None` unless the client asked for
+    /// deltas, has an earlier view, and the change can be expressed as a delta.
     fn delta(&mut self, shared: &Arc<SerializedMessage>) -> Option<Event> {
         let LiveMessage::Cluster { view } = shared.message() else { return None };
         let previous = self.sent_views.as_mut()?.insert(view.id.clone(), shared.clone())?;
@@ -259,7 +260,6 @@ impl EventStream {
         Some(SerializedMessage::new(LiveMessage::Goodbye { reason }))
     }
 
-    /// Whether the stream's credential has expired.
     fn is_expired(&self) -> bool {
         self.ends_at.is_some_and(|end| self.console.now() >= end)
     }
@@ -354,8 +354,8 @@ fn required_action(message: &LiveMessage) -> Action {
             Action::ViewSnapshots
         }
         LiveMessage::Journal { .. } => Action::CheckHosts,
-        // Only subscribers with a permit for these values receive them. That permit may come from key rules rather than
-        // from a role.
+        // Key events are sent only to subscribers that hold a permit to read the values. That permit may come from key
+        // rules rather than from a role.
         LiveMessage::Keys { .. } => Action::ViewKeys,
         LiveMessage::Hello { .. }
         | LiveMessage::Cluster { .. }
@@ -380,8 +380,8 @@ fn into_response(event_stream: EventStream) -> Response {
 /// load. The first event after an idle period is sent immediately.
 fn batched<T: Send + 'static>(events: impl Stream<Item = T> + Send + 'static) -> impl Stream<Item = T> {
     let (sender, mut receiver) = mpsc::channel(MAX_BATCH_SIZE);
-    // Poll the source in its own task, which blocks only between events. A stalled client must not suspend a database
-    // read halfway.
+    // Poll the source in its own task, which blocks only between events. Otherwise a stalled client could suspend the
+    // source in the middle of a database read.
     tokio::spawn(async move {
         tokio::select! {
             () = sender.closed() => {}
@@ -405,7 +405,8 @@ fn sse_event(shared: &SerializedMessage) -> Event {
     let (name, text) = shared.text();
     let event = Event::default().event(name).data(text);
     match shared.message() {
-        // Only output is replayed, so only output sets the event ID that a browser sends back.
+        // Only operation output is replayed after a reconnect, so only output events set the ID that a browser sends
+        // back in `Last-Event-ID`.
         LiveMessage::Output { lines, .. } => match lines.last() {
             Some(line) => event.id(line.seq.to_string()),
             None => event,

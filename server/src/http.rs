@@ -1,7 +1,7 @@
 //! Middleware that runs before every handler.
 //!
-//! It decides by headers and addresses only and never reads a body. Authentication is in `session` (cookies) and
-//! `api::caller` (tokens).
+//! The middleware looks only at headers and addresses, and never reads a body. Authentication is in `session` (cookies)
+//! and `api::caller` (tokens).
 
 pub mod cidr;
 pub mod csrf;

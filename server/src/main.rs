@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
-/// Returns memory to the system after a burst. glibc's arenas keep it: 19 MiB for each password hash.
+/// jemalloc returns freed memory to the operating system after a load peak. glibc's arenas would retain 19 MiB for each
+/// password hash.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Few arenas, and unused pages are released after half a second, even when the console is idle.
+/// jemalloc options: use two arenas, and release unused pages after half a second, even when the console is idle.
 #[cfg(feature = "jemalloc")]
 #[expect(unsafe_code, reason = "jemalloc reads its options from this symbol")]
 #[unsafe(export_name = "_rjem_malloc_conf")]

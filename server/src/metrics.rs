@@ -1,4 +1,4 @@
-//! The HTTP server's own Prometheus metrics. `core` reports those of the console and its clusters.
+//! The HTTP server's own Prometheus metrics. `core` exports the metrics of the console and its clusters.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -8,14 +8,14 @@ use std::fmt::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) struct Metrics {
-    /// By part of the site and HTTP status.
+    /// Request counts by route group (`api`, `rpc`, `events` or `page`) and HTTP status.
     requests: BTreeMap<(&'static str, u16), u64>,
     event_streams: u64,
-    /// Unix time in seconds; `None` without TLS.
+    /// The expiry of the TLS certificate, as Unix time in seconds. `None` without TLS.
     pub tls_not_after: Option<f64>,
 }
 
-/// The metrics of this process.
+/// Locks and returns the process-wide metrics.
 pub(crate) fn metrics() -> MutexGuard<'static, Metrics> {
     static METRICS: Mutex<Metrics> =
         Mutex::new(Metrics { requests: BTreeMap::new(), event_streams: 0, tls_not_after: None });
@@ -23,7 +23,7 @@ pub(crate) fn metrics() -> MutexGuard<'static, Metrics> {
 }
 
 impl Metrics {
-    /// Prometheus text format.
+    /// Renders the metrics in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut text = String::from("# TYPE quorate_http_requests_total counter\n");
         // Writing to a string cannot fail.
@@ -51,7 +51,7 @@ pub(crate) async fn count_request(request: Request, next: Next) -> Response {
     response
 }
 
-/// Counts an event stream as open until it is dropped.
+/// A guard that counts one event stream in the `quorate_event_streams` gauge until the guard is dropped.
 pub(crate) struct OpenStream(());
 
 impl OpenStream {

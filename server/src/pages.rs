@@ -1,7 +1,7 @@
 //! Serves the pages and server functions of `quorate-app`.
 //!
-//! They learn the caller only from the `RequestContext` that this module builds. A page's scripts carry the nonce from
-//! its CSP header.
+//! Pages and server functions get the caller's identity only from the `RequestContext` that this module builds. A
+//! page's scripts carry the nonce from its CSP header.
 
 use crate::assets;
 use crate::http::headers::CspNonce;

@@ -28,12 +28,12 @@ const MERGE_BODY_LIMIT: usize = 12 << 20;
 /// The body limit of a key file upload. It exceeds the file size limit, so that the file parser can report the specific
 /// error.
 const FILE_BODY_LIMIT: usize = MAX_FILE_BYTES as usize + (1 << 20);
-/// A rejected body up to this size is still read, because a client that is sending receives the response only after it
-/// has finished.
+/// The largest rejected body that is still read to its end, because a client reads the response only after it has
+/// finished sending.
 const MAX_DRAIN_BYTES: usize = 2 * VALUE_BODY_LIMIT;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for pages, server functions and API calls. Bulk host checks are the slowest of these. Uploads are
-/// exempt.
+/// The timeout for pages, server functions and API calls. It must be long enough for bulk host checks, the slowest
+/// requests. Uploads are exempt.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The server functions that need no session.
@@ -93,7 +93,7 @@ fn body_limit(path: &str) -> usize {
         path if merges_values(path) => MERGE_BODY_LIMIT,
         path if writes_a_value(path) => VALUE_BODY_LIMIT,
         path if transfers::files::is_key_file_upload(path) => FILE_BODY_LIMIT,
-        // Limited by the vault's budget and free space instead.
+        // Snapshot uploads are limited by the backup storage's size limit and free space instead.
         path if transfers::snapshots::is_snapshot_upload(path) => usize::MAX,
         _ => BODY_LIMIT,
     }
@@ -112,7 +112,8 @@ async fn drain(mut body: Body) {
     while let Some(Ok(_)) = body.frame().await {}
 }
 
-/// Rejects a body whose declared length is too large, and aborts one that exceeds the limit while it is read.
+/// Rejects a request whose `Content-Length` exceeds the limit, and aborts a body that exceeds the limit while it is
+/// read.
 async fn limit_body(request: Request, next: Next) -> Response {
     let limit = body_limit(request.uri().path());
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
@@ -166,7 +167,8 @@ async fn require_login(State(state): State<AppState>, request: Request, next: Ne
     }
 }
 
-/// Returns the redirect for `uri`, if any. `pending_page` is the next page of a pending login.
+/// Returns the login or setup redirect for `uri`, if any. `pending_page` is the second-factor page that a pending login
+/// must visit next.
 async fn login_redirect(
     state: &AppState,
     logged_in: bool,

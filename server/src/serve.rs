@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 /// How long in-flight requests may continue after the stop signal.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
-/// How long the console may then take to close its connections.
+/// How long the console may take to close its host connections after `GRACE_PERIOD`.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// An error from starting the console or from a command.
@@ -64,7 +64,7 @@ pub enum StartError {
         #[source]
         source: std::io::Error,
     },
-    /// Another operating system error.
+    /// An operating system error that is not related to a specific file.
     #[error("{context}")]
     System {
         context: &'static str,
@@ -95,7 +95,7 @@ pub async fn open_store(settings: &Settings) -> Result<Store, StartError> {
 
 /// Returns the path of the master key if it is outside the data directory.
 pub fn key_file(settings: &Settings) -> Option<PathBuf> {
-    credential().or_else(|| settings.master_key.clone())
+    systemd_credential_path().or_else(|| settings.master_key.clone())
 }
 
 /// Opens the database without migrating it, so that it can be backed up before an upgrade.
@@ -104,8 +104,8 @@ pub(crate) async fn open_unmigrated(settings: &Settings) -> Result<Store, StartE
     Ok(Store::open_without_migrating(&settings.data_dir, key).await?)
 }
 
-/// The master key as a systemd credential (`LoadCredential=quorate-master-key:…`), if there is one.
-fn credential() -> Option<PathBuf> {
+/// Returns the path of the master key if systemd supplies it as a credential (`LoadCredential=quorate-master-key:…`).
+fn systemd_credential_path() -> Option<PathBuf> {
     let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join("quorate-master-key");
     path.is_file().then_some(path)
 }
@@ -128,7 +128,8 @@ fn config(settings: &Settings) -> Config {
     config
 }
 
-/// The crash injection point for tests. It is always `None` in release builds.
+/// Returns the number of operation log entries after which the console aborts, for crash tests. Always `None` in
+/// release builds.
 fn crash_point() -> Option<u32> {
     let value = std::env::var("QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES").ok()?;
     cfg!(debug_assertions).then(|| value.parse().ok()).flatten()
@@ -146,7 +147,8 @@ pub async fn serve(settings: Settings) -> Result<(), StartError> {
     // Report an unusable certificate before anything else starts.
     certificates(&settings)?;
     let store = open_store(&settings).await?;
-    // Without systemd credentials, the key is in a directory that the service cannot write to.
+    // Only warn on failure. Without systemd credentials, the key is read from a directory that the service cannot write
+    // to.
     if let Err(error) = store.delete_old_key() {
         tracing::warn!(
             error = error_message(&error.into()),

@@ -1,11 +1,11 @@
-//! Browser sessions: the cookie, the timeouts and the user behind them.
+//! Browser sessions: the session cookie, the timeouts, and the lookup of the logged-in user.
 //!
 //! A session expires 30 minutes after its last request, not counting the event stream, and after 12 hours at most. Its
 //! ID is rotated at login and at every reauthentication. Every request looks it up in the database, so revocation takes
 //! effect immediately. `core` decides whether the user is still valid.
 //!
-//! A login that waits for its second factor has no actor, and its ID is rotated too. A row is created only after a
-//! correct password or single sign-on. State for unauthenticated browsers is in signed cookies (`jar`).
+//! A login that waits for its second factor has no actor, and its session ID is rotated too. A session row is created
+//! only after a correct password or single sign-on. State for unauthenticated browsers is in signed cookies (`jar`).
 
 pub mod jar;
 pub mod store;
@@ -31,9 +31,9 @@ use tower_sessions::{Expiry, Session, SessionManagerLayer};
 
 pub const IDLE_TIMEOUT_MILLIS: i64 = 30 * 60 * 1000;
 pub const MAX_LIFETIME_MILLIS: i64 = 12 * 60 * 60 * 1000;
-/// The time of the last request is written at most this often.
+/// The minimum interval between database writes of a session's `last_seen` time.
 const ACTIVITY_INTERVAL_MILLIS: u64 = 60_000;
-/// Open pages repeat these requests without the user, so they do not postpone the idle timeout.
+/// The paths that open pages poll in the background. Requests to them do not reset the idle timeout.
 const BACKGROUND_PATHS: [&str; 6] = [
     "/events",
     "/rpc/channels",
@@ -44,7 +44,7 @@ const BACKGROUND_PATHS: [&str; 6] = [
 ];
 /// The key of the `Login` in a session's data.
 pub(crate) const LOGIN_KEY: &str = "login";
-/// The key of a pending login. A session never has both keys.
+/// The key of the `PendingLogin` in a session's data. A session never has both this key and `LOGIN_KEY`.
 const PENDING_LOGIN_KEY: &str = "halfway";
 /// The maximum length of a single sign-on error message that is stored in a cookie.
 const MAX_ERROR_CHARS: usize = 500;
@@ -62,7 +62,7 @@ pub struct Login {
     #[serde(rename = "listed")]
     pub public_id: SessionId,
     pub user: UserId,
-    /// The session ends when the user's epoch changes.
+    /// The user's authentication epoch at login. The session ends when the user's epoch changes.
     pub auth_epoch: i64,
     #[serde(rename = "born")]
     pub logged_in_at: Timestamp,
@@ -79,7 +79,7 @@ pub struct Login {
     pub browser: String,
 }
 
-/// Request extension: the pending login behind the cookie, if any.
+/// Request extension: the session's pending login, if any.
 #[derive(Clone, Debug)]
 pub struct SessionPendingLogin(pub Option<PendingLogin>);
 
@@ -87,7 +87,7 @@ pub struct SessionPendingLogin(pub Option<PendingLogin>);
 #[derive(Clone, Debug)]
 pub struct PublicSessionId(pub Option<SessionId>);
 
-/// Request extension: the actor behind the cookie, if any.
+/// Request extension: the actor that the session cookie authenticates, if any.
 #[derive(Clone, Debug)]
 pub struct SessionActor(pub Option<Actor>);
 
@@ -165,10 +165,10 @@ async fn current_actor(
     Ok(actor.map(|actor| (actor, login.public_id)))
 }
 
-/// Records the session's activity, and only logs a failure.
+/// Records the session's activity. A failure is logged and otherwise ignored.
 ///
 /// This writes to the store directly. The session layer would save a modified session after the response is built, and
-/// would replace the response with an empty one if the database were unwritable.
+/// would return an empty response instead if the database were unwritable.
 async fn record_activity(console: &Console, session: &Session) {
     let Some(id) = session.id() else { return };
     if let Err(error) = store::record_activity(console, &id).await {
@@ -232,7 +232,7 @@ impl SessionHandle {
         self.pending_login.clone()
     }
 
-    /// Returns the record of an earlier login from this browser.
+    /// Returns the verified known-browser cookie, which shows that a user has logged in from this browser before.
     pub async fn known_browser(&self) -> Result<Option<KnownBrowser>, Problem> {
         let Some(text) = self.jar.raw_value(CookieKind::KnownBrowser) else { return Ok(None) };
         Ok(self.console.auth.known_browser(&text).await?)
@@ -324,8 +324,8 @@ impl SessionHandle {
         Ok(())
     }
 
-    /// Records when the reauthentication expires. Also rotates the session ID, so that a holder of the old ID does not
-    /// benefit. Fails if the session has ended in the meantime.
+    /// Records when the reauthentication expires. Also rotates the session ID, so that a stolen ID does not gain the
+    /// reauthentication. Fails if the session has ended in the meantime.
     pub async fn record_reauthentication(&self, until: Timestamp) -> Result<(), Problem> {
         let login = self.session.get::<Login>(LOGIN_KEY).await.map_err(|error| Problem::from(session_error(error)))?;
         let ended = || Problem::new(ProblemKind::Unauthenticated, "The session ended");

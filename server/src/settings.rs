@@ -56,7 +56,7 @@ pub struct Settings {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsMode {
-    /// With a certificate from the operator.
+    /// Serve a certificate and key that the operator provides.
     Files {
         /// The certificate, followed by its intermediates.
         certificate: PathBuf,
@@ -161,8 +161,8 @@ pub enum SettingsError {
     ShortSecret(PathBuf),
 }
 
-/// Parses `ADDRESS:PORT`, `NAME:PORT`, `:PORT` (all IPv4 addresses) or `PORT` (loopback). A name resolves to IPv4 if it
-/// can.
+/// Parses `ADDRESS:PORT`, `NAME:PORT`, `:PORT` (all IPv4 addresses) or `PORT` (loopback). If a name has both IPv4 and
+/// IPv6 addresses, IPv4 is preferred.
 pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
     let address = match text.rsplit_once(':') {
         None => format!("127.0.0.1:{text}"),
@@ -193,7 +193,8 @@ impl Settings {
         }
         let merged = figment.merge(Serialized::defaults(overrides));
         let mut settings: Self = merged.extract().map_err(|error| SettingsError::Value(Box::new(error)))?;
-        // ssh gets the paths of its sockets and known_hosts file from here, and runs in another working directory.
+        // Make the path absolute, because ssh runs in another working directory, and its sockets and known_hosts file
+        // are in the data directory.
         if let Ok(absolute) = std::path::absolute(&settings.data_dir) {
             settings.data_dir = absolute;
         }
@@ -232,7 +233,7 @@ impl Settings {
         }
     }
 
-    /// Returns the configured public URL, or one derived from the listen address.
+    /// Returns the configured public URL. The default is derived from the listen address.
     pub fn public_url(&self) -> PublicUrl {
         let https = matches!(self.tls(), Ok(Some(_)));
         self.public_url.clone().unwrap_or_else(|| PublicUrl::from_listen(self.listen, https))

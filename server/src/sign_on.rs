@@ -1,8 +1,8 @@
 //! `/login/oidc`: the browser redirects to and from the identity provider. `core` implements the OpenID Connect
 //! protocol.
 //!
-//! The callback trusts only the attempt in this browser's signed cookie, and consumes it first. A successful login
-//! creates a session. A failed one creates none and shows its error on the login page.
+//! The callback accepts only the login attempt in this browser's signed cookie, and deletes that cookie first. A
+//! successful login creates a session. A failed login creates no session and shows its error on the login page.
 
 use crate::http::peer::client_address;
 use crate::router::percent_encoded;
@@ -18,9 +18,9 @@ use quorate_core::{Actor, LoginOutcome, OidcAttempt, OidcCallback, OidcOutcome};
 use quorate_domain::Problem;
 use serde::Deserialize;
 
-/// Starts a single sign-on login.
+/// The path that starts a single sign-on login.
 pub const START: &str = "/login/oidc";
-/// Starts reauthentication for a logged-in user. `http::csrf` blocks cross-site requests to this path.
+/// The path that starts reauthentication for a logged-in user. `http::csrf` blocks cross-site requests to this path.
 pub const REAUTH: &str = "/login/oidc/again";
 /// The redirect URI that the provider returns to.
 pub const CALLBACK: &str = quorate_core::auth::oidc::CALLBACK_PATH;

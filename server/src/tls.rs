@@ -31,7 +31,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often to log the expiry warning.
 const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The warning starts this many days before expiry.
+/// How many days before the certificate expires the expiry warning starts.
 const EXPIRY_WARNING_DAYS: i64 = 14;
 
 /// Inode, modification time and size of the certificate file and the key file.
@@ -49,7 +49,7 @@ pub enum TlsError {
     #[error("{} {problem}", path.display())]
     Content {
         path: PathBuf,
-        /// The problem, phrased to follow the file's path in a sentence.
+        /// A predicate that follows the path in the message, such as "contains no certificate (PEM)".
         problem: String,
     },
     /// The certificate and key are each valid, but they do not match or use an unsupported algorithm.
@@ -151,8 +151,8 @@ impl Certificates {
 
     /// Reloads the files when they change or on SIGHUP, and warns as the certificate nears expiry.
     pub fn auto_reload(self: Arc<Self>, console: Console, url: PublicUrl) -> impl Future<Output = ()> {
-        // Do this before the future is first polled. Until then, SIGHUP would terminate the process and a file change
-        // would be missed.
+        // Install the SIGHUP handler and read the file metadata before the future is first polled. Otherwise an early
+        // SIGHUP would terminate the process, and an early file change would be missed.
         let (sighup, last_stamps) = (signal(SignalKind::hangup()).ok(), self.file_stamps());
         async move { self.watch(console, url, sighup, last_stamps).await }
     }
@@ -224,8 +224,8 @@ impl Certificates {
 struct RenewalErrors(String);
 
 impl RenewalErrors {
-    /// Records a renewal's result. Returns its error only if it differs from the previous one, so that it is logged
-    /// once.
+    /// Records a renewal's result. Returns its error only if it differs from the previous error, so that each error is
+    /// logged once.
     fn record(&mut self, result: Result<(), TlsError>) -> Option<&str> {
         let message = result.err().map(|error| chain(&error)).unwrap_or_default();
         let changed = message != self.0;

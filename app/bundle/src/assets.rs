@@ -35,7 +35,8 @@ pub struct SiteDir {
 }
 
 impl SiteDir {
-    /// Creates the directory if needed and loads the previous run's stamps. `quick` trades compression ratio for speed.
+    /// Creates the directory if needed and loads the previous run's input fingerprints. `quick` trades compression
+    /// ratio for speed.
     pub fn open(root: &Path, quick: bool) -> Result<Self> {
         fs::create_dir_all(root).with_context(|| format!("creating {}", root.display()))?;
         let stamps = Stamps::read(root.with_extension("stamps"));
@@ -100,7 +101,7 @@ impl SiteDir {
             .with_context(|| format!("writing {}", target.display()))
     }
 
-    /// Removes stale files, saves the stamps and prints the size of each file.
+    /// Removes stale files, saves the input fingerprints and prints the size of each file.
     pub fn finish(self, started: Instant) -> Result<()> {
         for file in files_below(&self.root)? {
             let path = file.strip_prefix(&self.root)?.to_string_lossy().into_owned();
@@ -178,30 +179,30 @@ mod tests {
         let text = || Ok(vec![Asset::new("pkg/a.txt".to_owned(), vec![b'a'; 4000])]);
 
         let mut first = site(&root);
-        first.build_part("text", &[&input], text).expect("made");
+        first.build_part("text", &[&input], text).expect("first build");
         first.finish(Instant::now()).expect("finished");
         assert!(root.join("pkg/a.txt.br").exists() && root.join("pkg/a.txt.gz").exists());
 
         fs::write(root.join("pkg/old.js"), "left over").expect("writes");
         let mut second = site(&root);
-        second.build_part("text", &[&input], || anyhow::bail!("made again without need")).expect("kept");
+        second.build_part("text", &[&input], || anyhow::bail!("rebuilt although the input is unchanged")).expect("cached build");
         second.finish(Instant::now()).expect("finished");
         assert!(root.join("pkg/a.txt").exists() && !root.join("pkg/old.js").exists());
 
         fs::write(&input, "two").expect("writes");
         let mut third = site(&root);
-        assert!(third.build_part("text", &[&input], || anyhow::bail!("made again")).is_err());
+        assert!(third.build_part("text", &[&input], || anyhow::bail!("rebuilt")).is_err());
     }
 
     #[test]
     fn compressed_variants_decompress_to_the_original() {
         let text = b"quorum ".repeat(500);
         let mut plain = Vec::new();
-        brotli::BrotliDecompress(&mut &brotli(&text, false).expect("packs")[..], &mut plain).expect("unpacks");
+        brotli::BrotliDecompress(&mut &brotli(&text, false).expect("compresses")[..], &mut plain).expect("decompresses");
         assert_eq!(plain, text);
         let mut plain = Vec::new();
-        let compressed = gzip(&text).expect("packs");
-        std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&compressed[..]), &mut plain).expect("unpacks");
+        let compressed = gzip(&text).expect("compresses");
+        std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&compressed[..]), &mut plain).expect("decompresses");
         assert_eq!(plain, text);
     }
 }

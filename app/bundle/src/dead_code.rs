@@ -14,10 +14,11 @@ use wasmparser::{BinaryReader, Parser, Payload, RelocSectionReader, TypeRef};
 
 /// Name fragments of functions that are never called, about 5% of the code.
 ///
-/// `hydrate_async` is linked because every boxed view points to it, but only `mount::hydrate_lazy` calls it, and our
-/// pages load their part before they hydrate. `intounderlying` is exported for streaming server functions, which this
-/// site does not have. If either were called, the page would trap with "unreachable" and the browser tests would fail.
-const NEVER_CALLED: [&str; 2] = ["hydrate_async", "intounderlying"];
+/// `hydrate_async` is linked because every boxed view points to it. Only `mount::hydrate_lazy` calls it, which our
+/// pages do not need, because they load their wasm part before they hydrate. `intounderlying` is exported for streaming
+/// server functions, which this site does not have. If either were called, the page would trap with "unreachable" and
+/// the browser tests would fail.
+const DEAD_FUNCTION_NAME_FRAGMENTS: [&str; 2] = ["hydrate_async", "intounderlying"];
 
 /// The custom section that contains the relocations of the code section.
 const RELOC_SECTION: &str = "reloc.CODE";
@@ -26,7 +27,7 @@ const RELOC_SECTION: &str = "reloc.CODE";
 ///
 /// Fails if the wasm has no function names or no relocations, rather than silently building a larger site.
 pub fn strip_dead_code(wasm: &[u8], file: &Path) -> Result<Vec<u8>> {
-    let dead = never_called(wasm).with_context(|| format!("reading {}", file.display()))?;
+    let dead = dead_function_indices(wasm).with_context(|| format!("reading {}", file.display()))?;
     ensure!(!dead.is_empty(), "{} has no function names: was it stripped?", file.display());
     let code = CodeLayout::parse(wasm, &dead)?;
     let mut patched = wasm.to_vec();
@@ -90,7 +91,7 @@ impl CodeLayout {
         let reader = RelocSectionReader::new(BinaryReader::new(section, 0))?;
         let entries = reader.entries();
         let end = entries.range().end;
-        // The start of each entry, and whether to keep it.
+        // The start offset of each relocation entry, and whether to keep the entry.
         let mut decisions = Vec::new();
         for entry in entries.into_iter_with_offsets() {
             let (start, entry) = entry?;
@@ -115,7 +116,7 @@ fn clear_body(body: &mut [u8]) {
     const UNREACHABLE: u8 = 0x00;
     const NOP: u8 = 0x01;
     const END: u8 = 0x0b;
-    // A shorter body is already empty.
+    // A body of fewer than three bytes is already empty.
     if let [locals, first, rest @ .., end] = body {
         (*locals, *first, *end) = (0, UNREACHABLE, END);
         rest.fill(NOP);
@@ -123,12 +124,12 @@ fn clear_body(body: &mut [u8]) {
 }
 
 /// Returns the indices of the functions that are never called.
-fn never_called(wasm: &[u8]) -> Result<HashSet<usize>> {
+fn dead_function_indices(wasm: &[u8]) -> Result<HashSet<usize>> {
     let module = Module::from_buffer(wasm)?;
     let is_candidate = |id: &FunctionId| {
         let name = module.funcs.get(*id).name.as_deref().unwrap_or_default();
         // wasm-bindgen runs the `describe` functions to learn the types of exports.
-        !name.contains("describe") && NEVER_CALLED.iter().any(|part| name.contains(part))
+        !name.contains("describe") && DEAD_FUNCTION_NAME_FRAGMENTS.iter().any(|part| name.contains(part))
     };
     let mut dead: HashSet<FunctionId> = module.funcs.iter_local().map(|(id, _)| id).filter(is_candidate).collect();
     // The compiler merges identical functions under one name, so keep every candidate that live code calls.
@@ -223,7 +224,7 @@ mod tests {
             Payload::CustomSection(section) if section.name() == RELOC_SECTION => Some(section.data().to_vec()),
             _ => None,
         });
-        let reader = RelocSectionReader::new(BinaryReader::new(section.as_deref().expect("notes"), 0)).expect("reads");
+        let reader = RelocSectionReader::new(BinaryReader::new(section.as_deref().expect("relocation section"), 0)).expect("reads");
         reader.entries().into_iter().map(|entry| entry.expect("reads").offset).collect()
     }
 
@@ -232,7 +233,7 @@ mod tests {
         let before = module(false);
         assert_eq!(reloc_offsets(&before), [4, 9, 11]);
         let after = strip_dead_code(&before, Path::new("x.wasm")).expect("emptied");
-        assert_eq!(after.len(), before.len() - 6, "two notes of three bytes are gone, everything else is where it was");
+        assert_eq!(after.len(), before.len() - 6, "only two 3-byte relocations are removed");
         assert_eq!(reloc_offsets(&after), [4]);
         let module = walrus::Module::from_buffer(&after).expect("valid");
         let callees: Vec<usize> = (module.funcs.iter_local())

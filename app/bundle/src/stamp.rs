@@ -38,7 +38,7 @@ impl Stamps {
         self.current.insert(part.to_owned(), (input_hash, files));
     }
 
-    /// Must be called last, so that the work of an interrupted run is repeated.
+    /// Writes the current run's fingerprints. Must be called last, so that the work of an interrupted run is repeated.
     pub fn save(&self) -> Result<()> {
         let text: String = (self.current.iter())
             .map(|(part, (input_hash, files))| format!("{part}\t{input_hash}\t{}\n", files.join("\t")))

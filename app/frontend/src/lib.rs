@@ -9,7 +9,8 @@ pub fn hydrate() {
     quorate_app::hydrate(mark_hydrated);
 }
 
-/// Tells scripts and browser tests that the page now handles clicks. The product does not depend on this.
+/// Sets `data-hydrated`, which tells scripts and browser tests that the page now handles clicks. The console itself
+/// does not use the attribute.
 fn mark_hydrated() {
     if let Some(root) = leptos::prelude::document().document_element() {
         let _ = root.set_attribute("data-hydrated", "");

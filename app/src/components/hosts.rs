@@ -1,4 +1,4 @@
-//! Components for hosts, their trust and SSH keys.
+//! Components for host selection, pending host tasks, host key verification and SSH keys.
 
 pub(crate) mod host_choice;
 pub(crate) mod host_tasks;

@@ -26,7 +26,7 @@ fn boundary(load_view: ViewLoader) -> AnyView {
     view! { <Transition fallback=skeleton>{content}</Transition> }.boxed()
 }
 
-/// Placeholder lines. The stylesheet delays them by 150 ms.
+/// Renders placeholder lines while data loads. The stylesheet delays their appearance by 150 ms.
 fn skeleton() -> AnyView {
     view! {
         <div class="skeleton" aria-busy="true">

@@ -83,7 +83,7 @@ impl Task {
     }
 
     fn spawn(self, request: RequestFactory) {
-        // The task is already busy, or its page was unmounted during reauthentication.
+        // Do nothing if the task is already busy, or if its page was unmounted during reauthentication.
         if self.busy.try_get_untracked() != Some(false) {
             return;
         }

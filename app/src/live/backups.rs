@@ -1,7 +1,8 @@
 //! The backup health of each cluster, shown in the header of every cluster page.
 //!
-//! Pages seed it with their initial data. It is reloaded when a snapshot starts, ends or is deleted, and after a
-//! reconnection. It is also reloaded every few minutes, because a snapshot can become overdue without any event.
+//! Pages seed the store with their initial data. The store is reloaded when a snapshot starts, ends or is deleted, and
+//! after a reconnection. It is also reloaded every few minutes, because a snapshot can become overdue without any
+//! event.
 
 use crate::rpc;
 use leptos::prelude::*;

@@ -1,7 +1,7 @@
 //! Decodes stream messages.
 //!
-//! The decoder is written out because serde buffers internally tagged enums, which compiles a second deserializer for
-//! every nested type. A test checks that it matches serde's decoding of `LiveMessage`.
+//! The decoder is hand-written because serde buffers internally tagged enums, which compiles a second deserializer for
+//! every nested type. A test checks that the decoder matches serde's decoding of `LiveMessage`.
 
 use crate::json;
 use quorate_domain::clusters::live::LiveMessage;
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn any_other_change_needs_a_full_view() {
+    fn leader_health_or_membership_change_has_no_delta_encoding() {
         let old = sample::view("demo", 3, 3);
         assert_eq!(delta::encode(&old, &ClusterView { leader: None, ..old.clone() }), None);
         assert_eq!(delta::encode(&old, &sample::view("demo", 3, 2)), None);

@@ -1,5 +1,5 @@
-//! The tab's EventSource. It is closed while the tab is hidden, because browsers allow only six connections per origin.
-//! `Live` applies its messages.
+//! The browser tab's EventSource. It is closed while the tab is hidden, because browsers allow only six connections per
+//! origin. `Live` applies the received messages.
 
 use super::message::Decoder;
 use super::{Live, StreamState, Subscription};
@@ -35,7 +35,7 @@ pub(super) const EVENTS: [&str; 17] = [
 /// The delay before reconnecting after the server refused the stream.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// An open stream; dropping it closes it.
+/// An open event stream. The connection is closed on drop.
 pub(super) struct Stream {
     source: EventSource,
     _message: Closure<dyn FnMut(MessageEvent)>,
@@ -115,8 +115,8 @@ pub(super) fn open(live: Live) {
     live.stream.set_value(Some(SendWrapper::new(Stream { source, _message: message, _error: error })));
 }
 
-/// Reconnects after a delay, unless the session has ended. The session is checked twice, because a tab that considers
-/// it ended never checks again.
+/// Reconnects after a delay, unless the session has ended. The session is checked twice, because the `Ended` state is
+/// final and a false result would never be corrected.
 pub(super) fn retry(live: Live) {
     set_timeout(
         move || {

@@ -47,7 +47,7 @@ fn row(event: &AuditEvent) -> Row {
             Cell::badge(tone, event.outcome.as_str()),
             Cell::text_or_dash(event.detail.clone()),
             Cell::text_or_dash(event.source.clone()),
-            // No thousands separators, so that the number can be searched for as it appears elsewhere.
+            // Omit thousands separators, so that a search for the plain sequence number finds it.
             Cell::Number { value: event.seq.unsigned_abs(), text: event.seq.to_string() },
         ],
     }

@@ -120,7 +120,8 @@ fn overview(page: ClusterPage) -> AnyView {
         LiveMessage::ClusterEvent { event } if event.cluster == cluster_id => {
             events.update(|events| merge(events, event, MAX_EVENTS));
         }
-        // An existing task changes together with its host. New tasks appear when the operation that created them ends.
+        // A change to an existing task is published as `HostChanged`. New tasks appear when the operation that created
+        // them ends.
         LiveMessage::HostChanged { host } if has_task_on(tasks, &host) => {
             reload_tasks.try_run(());
         }
@@ -376,7 +377,7 @@ fn RemoveClusterDialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
     };
     let remove = task.callback(move || async move {
         rpc::clusters::forget_cluster(id).await?;
-        // If the event stream is connected, its event redirects this and all other tabs.
+        // If the event stream is connected, its `ClusterGone` event redirects this browser tab and all others.
         if live.is_offline() {
             toasts.show(REMOVED_MESSAGE);
             navigator.go(routes::FLEET);

@@ -1,5 +1,5 @@
-//! The cluster list, worst first. The server filters, sorts and pages it; the event stream keeps the visible rows
-//! current.
+//! The cluster list, least healthy first. The server filters, sorts and paginates the list; the event stream keeps the
+//! visible rows current.
 
 mod filter;
 
@@ -23,9 +23,10 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::{Action, ClusterId};
 use std::time::Duration;
 
-/// After an event, the list is reloaded at most this often.
+/// The minimum interval between event-triggered reloads of the list.
 const RELOAD_TICK: Duration = Duration::from_secs(1);
-/// Without events, the list is reloaded after this many ticks, because label and size changes publish no event.
+/// The number of `RELOAD_TICK` intervals after which the list is reloaded without an event. Label and size changes
+/// publish no event.
 const IDLE_RELOAD_TICKS: u32 = 10;
 
 /// The clusters on the current page, and the pagination counts.
@@ -119,7 +120,7 @@ fn list(page: FleetPage, filters: Vec<SavedFilter>) -> AnyView {
 /// Reloads the listing when the filter, sort order or page changes, and when clusters may have changed position.
 fn keep_current(listing: RwSignal<Listing>, filter_text: RwSignal<String>, sort: RwSignal<Sort>) {
     let (live, query) = (Live::get(), use_query_map());
-    // A filter that is being typed starts on the first page.
+    // Show the first page while the typed filter differs from the filter in the URL.
     let page = memo(move || {
         query.with(|query| {
             page_number(query.get_str("page").filter(|_| query.get_str("q").unwrap_or_default() == filter_text.get()))

@@ -36,7 +36,7 @@ use rows::{COLUMNS, evaluate, row};
 /// The number of rows rendered on the server. The browser adds the rest after hydration.
 const INITIAL_ROWS: usize = 60;
 
-/// The maximum number of host keys shown for verification at once. Each decision makes space for the next key.
+/// The maximum number of host key verification cards shown at once. Verifying a host reveals the next card.
 const MAX_TRUST_CARDS: usize = 8;
 
 #[component]

@@ -93,7 +93,7 @@ fn panel(channels: Vec<Channel>) -> AnyView {
             reload();
             match sent {
                 Ok(()) => toasts.show(format!("{name} accepted the test notification")),
-                // The list shows the reason.
+                // The channel list shows the delivery error, so a toast is enough here.
                 Err(error) if error.0.kind == ProblemKind::Unreachable => {
                     toasts.show(format!("The test of {name} failed"));
                 }

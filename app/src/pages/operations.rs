@@ -98,9 +98,9 @@ pub(crate) fn Operations() -> AnyView {
     .boxed()
 }
 
-/// Whether an operation belongs in the list. A cluster's list accepts that cluster's operations and any that it already
-/// contains.
-fn belongs(operations: &[OperationSummary], updated: &OperationSummary, cluster: Option<&ClusterId>) -> bool {
+/// Whether `updated` belongs in the list. A list for one cluster accepts that cluster's operations, and updates to
+/// operations that are already listed.
+fn belongs_in_list(operations: &[OperationSummary], updated: &OperationSummary, cluster: Option<&ClusterId>) -> bool {
     cluster.is_none()
         || updated.cluster.as_ref() == cluster
         || operations.iter().any(|existing| existing.id == updated.id)
@@ -121,7 +121,7 @@ pub(crate) fn operation_rows(mut operations: Vec<OperationSummary>, cluster: Opt
     };
     Live::get().keep_current(reload, move |message| {
         if let LiveMessage::Operation { summary, .. } = message {
-            list.maybe_update(|list| belongs(list, &summary, cluster.as_ref()) && upsert(list, &summary));
+            list.maybe_update(|list| belongs_in_list(list, &summary, cluster.as_ref()) && upsert(list, &summary));
         }
     });
     let rows = memo(move || list.with(|list| list.iter().map(row).collect::<Vec<_>>()));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_operations_stay_on_top() {
+    fn unfinished_operations_sort_first() {
         let mut operations = vec![
             operation(1, OperationState::Done, 300),
             operation(2, OperationState::Stuck, 100),
@@ -180,11 +180,11 @@ mod tests {
         let existing = [in_cluster(1, Some(cluster(1)))];
         let (other, unassigned) = (in_cluster(2, Some(cluster(2))), in_cluster(3, None));
         assert!(
-            belongs(&existing, &other, None) && belongs(&existing, &unassigned, None),
-            "however alike the others are"
+            belongs_in_list(&existing, &other, None) && belongs_in_list(&existing, &unassigned, None),
+            "the unfiltered list accepts every operation"
         );
-        assert!(!belongs(&[], &other, Some(&cluster(1))) && !belongs(&[], &unassigned, Some(&cluster(1))));
-        assert!(belongs(&[], &other, Some(&cluster(2))) && belongs(&existing, &in_cluster(1, None), Some(&cluster(1))));
+        assert!(!belongs_in_list(&[], &other, Some(&cluster(1))) && !belongs_in_list(&[], &unassigned, Some(&cluster(1))));
+        assert!(belongs_in_list(&[], &other, Some(&cluster(2))) && belongs_in_list(&existing, &in_cluster(1, None), Some(&cluster(1))));
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(crate) async fn current_session() -> Result<Option<SessionInfo>, AppError> {
 
 /// The single sign-on options of the login page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LoginOffer {
+pub(crate) struct SsoLoginOptions {
     /// The label of the single sign-on button, if single sign-on is enabled.
     pub(crate) button: Option<String>,
     /// Whether only admins may log in with a password.
@@ -37,11 +37,11 @@ pub(crate) struct LoginOffer {
 }
 
 #[server(prefix = "/rpc", endpoint = "login_offer", protocol = Wire)]
-pub(crate) async fn login_options() -> Result<LoginOffer, AppError> {
+pub(crate) async fn login_options() -> Result<SsoLoginOptions, AppError> {
     let context = request()?;
     let offer = context.console.auth.sso_login_options().await?;
     let admins_only = offer.as_ref().is_some_and(|offer| offer.1 == PasswordLoginPolicy::Admins);
-    Ok(LoginOffer { button: offer.map(|offer| offer.0), admins_only, sso_error: context.session.sso_error().await? })
+    Ok(SsoLoginOptions { button: offer.map(|offer| offer.0), admins_only, sso_error: context.session.sso_error().await? })
 }
 
 /// Creates the first admin with the one-time setup code and logs that user in.
@@ -55,7 +55,7 @@ pub(crate) async fn redeem_setup(code: SecretInput, name: String, password: Secr
     Ok(())
 }
 
-/// Logs in, or continues to the second factor.
+/// Verifies the password. Returns whether the login is complete or still needs a second factor.
 #[server(prefix = "/rpc", endpoint = "login", protocol = Wire)]
 pub(crate) async fn log_in(
     name: String,
@@ -71,7 +71,7 @@ pub(crate) async fn log_in(
     Ok(step)
 }
 
-/// Sets an invited user's password, then logs in or continues to the second factor.
+/// Sets an invited user's password. Returns whether the login is complete or still needs a second factor.
 #[server(prefix = "/rpc", endpoint = "invite", protocol = Wire)]
 pub(crate) async fn redeem_invite(code: SecretInput, password: SecretInput) -> Result<LoginStep, AppError> {
     let context = request()?;
@@ -93,8 +93,8 @@ pub(crate) async fn log_out() -> Result<(), AppError> {
     Ok(())
 }
 
-/// Verifies the password, and the second factor if there is one, which allows dangerous operations for five minutes. A
-/// user without a password needs only a code.
+/// Verifies the caller's password and any second factor. Dangerous operations are then allowed for five minutes. A user
+/// without a password needs only a code.
 #[server(prefix = "/rpc", endpoint = "reauthenticate", protocol = Wire)]
 pub(crate) async fn reauthenticate(
     #[server(default)] password: Option<SecretInput>,
@@ -109,8 +109,8 @@ pub(crate) async fn reauthenticate(
     Ok(())
 }
 
-/// Changes the caller's password and ends the user's other sessions. This session continues under a new ID, or
-/// continues to the second factor if one is now required.
+/// Changes the caller's password and ends the user's other sessions. The current session gets a new ID, or becomes a
+/// pending login if a second factor is now required.
 #[server(prefix = "/rpc", endpoint = "change_password", protocol = Wire)]
 pub(crate) async fn change_password(
     current: SecretInput,

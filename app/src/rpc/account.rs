@@ -6,7 +6,7 @@ use super::wire::Wire;
 use crate::error::AppError;
 use crate::session::SecretInput;
 use leptos::prelude::*;
-// These types stay qualified, because each server function generates a type with its own name.
+// Import the module instead of its types: `#[server]` generates a type per function, and the names could collide.
 use quorate_domain::SessionId;
 use quorate_domain::auth::users;
 
@@ -53,7 +53,7 @@ pub(crate) async fn enrol() -> Result<users::TotpEnrolment, AppError> {
     Ok(console.auth.enrol_own_second_factor(&actor).await?)
 }
 
-/// Activates the second factor with its first code.
+/// Activates the second factor after verifying a code from the authenticator app.
 #[server(prefix = "/rpc", endpoint = "confirm_enrolment", protocol = Wire)]
 pub(crate) async fn confirm_enrolment(code: SecretInput) -> Result<users::RecoveryCodes, AppError> {
     let (console, actor) = caller()?;

@@ -11,8 +11,8 @@ use quorate_domain::operations::approval::{ApprovalOutcome, TwoPersonRule};
 use quorate_domain::{ApprovalId, ClusterId, OperationId};
 use serde::{Deserialize, Serialize};
 
-/// The result of an approval. It flattens `ApprovalOutcome`, a tagged enum whose buffering deserializer would enlarge
-/// the wasm.
+/// The result of an approval: `ApprovalOutcome` as a flat struct. Deserializing the tagged enum would need serde's
+/// buffering code, which enlarges the wasm.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ApprovalResult {
     /// The operation that was started, if any.
@@ -22,7 +22,7 @@ pub(crate) struct ApprovalResult {
     pub(crate) plan_changed: bool,
 }
 
-/// Lists the requests of one cluster or of all clusters, open requests first.
+/// Lists the approval requests of one cluster or of all clusters, open requests first.
 #[server(prefix = "/rpc", endpoint = "approvals", protocol = Wire)]
 pub(crate) async fn approvals(cluster: Option<ClusterId>) -> Result<Vec<ApprovalRequest>, AppError> {
     let (console, permit) = permitted::<act::ViewOperations>().await?;
@@ -36,7 +36,7 @@ pub(crate) async fn approval(id: ApprovalId) -> Result<ApprovalDetail, AppError>
     Ok(console.operations.approval(&permit, &id).await?)
 }
 
-/// Whether a request's plan is still the one that was reviewed.
+/// Whether the plan of an approval request is unchanged since its review.
 #[server(prefix = "/rpc", endpoint = "check_approval", protocol = Wire)]
 pub(crate) async fn check_approval(id: ApprovalId) -> Result<bool, AppError> {
     let (console, actor) = caller()?;

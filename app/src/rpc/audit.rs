@@ -14,7 +14,7 @@ pub(crate) async fn audit(filter: AuditFilter, before: Option<i64>) -> Result<Au
     Ok(console.audit.search_audit(&permit, &filter, before, 100).await?)
 }
 
-/// Verifies the audit log's hash chain, and that it contains `anchor` unless that is empty.
+/// Verifies the audit log's hash chain. If `anchor` (a previously saved hash) is not empty, the chain must contain it.
 #[server(prefix = "/rpc", endpoint = "verify_audit", protocol = Wire)]
 pub(crate) async fn verify_audit(anchor: String) -> Result<AuditVerdict, AppError> {
     let (console, permit) = permitted::<act::ViewAudit>().await?;

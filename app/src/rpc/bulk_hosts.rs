@@ -28,7 +28,7 @@ pub(crate) async fn all_hosts() -> Result<HostsPage, AppError> {
     Ok(HostsPage { hosts: console.hosts.listed_hosts(&permit, None).await?, sweep: console.hosts.host_sweep(&permit)? })
 }
 
-/// Returns the hosts with these IDs, skipping unknown ones.
+/// Returns the hosts with these IDs. Unknown IDs are skipped.
 #[server(prefix = "/rpc", endpoint = "some_hosts", protocol = Wire)]
 pub(crate) async fn hosts_by_id(ids: Vec<HostId>) -> Result<Vec<HostSummary>, AppError> {
     let (console, permit) = permitted::<act::ViewHosts>().await?;

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 /// All data for a cluster's page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ClusterPage {
-    /// The cached view. Loading the page sends no request to etcd.
+    /// The cached cluster status. Loading the page sends no request to etcd.
     pub(crate) view: ClusterView,
     /// The latest events, newest first.
     pub(crate) events: Vec<ClusterEvent>,
@@ -29,7 +29,7 @@ pub(crate) struct ClusterPage {
     pub(crate) backups: BackupHealth,
     /// The operations that the cluster supports.
     pub(crate) capabilities: Vec<Capability>,
-    /// Ordered by severity, worst first.
+    /// The cluster's findings, most severe first.
     pub(crate) findings: Vec<FindingStatus>,
 }
 
@@ -103,7 +103,7 @@ pub(crate) async fn set_connection(
     Ok(console.operations.set_connection(&permit, Some(reach), material).await?)
 }
 
-/// Verifies and saves the host of a member.
+/// Verifies and saves which host a member runs on.
 #[server(prefix = "/rpc", endpoint = "set_member_host", protocol = Wire)]
 pub(crate) async fn set_member_host(id: ClusterId, member: String, host: Option<HostId>) -> Result<(), AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;

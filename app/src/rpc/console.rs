@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-// These types stay qualified, because each server function generates a type with its own name.
+// Import the modules instead of their types: `#[server]` generates a type per function, and the names could collide.
 use quorate_domain::VaultId;
 use quorate_domain::backups::{console_backup, snapshots};
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub(crate) async fn console_backups() -> Result<ConsoleBackupsPage, AppError> {
     })
 }
 
-/// Backs up the database and waits until that has finished.
+/// Backs up the console's database and waits for the result.
 #[server(prefix = "/rpc", endpoint = "back_up_console", protocol = Wire)]
 pub(crate) async fn back_up_console(vault: Option<VaultId>) -> Result<console_backup::ConsoleBackup, AppError> {
     let (console, permit) = permitted::<act::ManageSnapshots>().await?;

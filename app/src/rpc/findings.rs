@@ -15,7 +15,8 @@ pub(crate) async fn fleet_findings() -> Result<FleetFindings, AppError> {
     Ok(console.monitoring.fleet_findings(&permit))
 }
 
-/// The findings of one cluster. A cluster that was just removed has none, because its open pages still reload them.
+/// Returns the findings of one cluster. A removed cluster gives an empty list instead of an error, because open pages
+/// may still request its findings.
 #[server(prefix = "/rpc", endpoint = "cluster_findings", protocol = Wire)]
 pub(crate) async fn cluster_findings(id: ClusterId) -> Result<Vec<FindingStatus>, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
@@ -34,7 +35,7 @@ pub(crate) async fn dismiss_finding(id: ClusterId, code: FindingCode, dismissed:
     Ok(())
 }
 
-/// A cluster's thresholds.
+/// Returns the thresholds at which a cluster's findings are raised.
 #[server(prefix = "/rpc", endpoint = "cluster_thresholds", protocol = Wire)]
 pub(crate) async fn cluster_thresholds(id: ClusterId) -> Result<Thresholds, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;

@@ -23,7 +23,7 @@ pub(crate) const PAGE_SIZE: usize = 50;
 /// One page of the cluster list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FleetPage {
-    /// In display order.
+    /// The clusters on this page, in display order.
     pub(crate) views: Vec<ClusterView>,
     pub(crate) backups: Vec<(ClusterId, BackupHealth)>,
     /// The page number, starting at 1.
@@ -114,7 +114,7 @@ pub(crate) async fn save_filter(name: String, query: String) -> Result<Vec<Saved
     Ok(console.clusters.save_filter(&permit, SavedFilter { name, query }).await?)
 }
 
-/// Deletes a filter and returns the remaining ones.
+/// Deletes a saved filter and returns the remaining filters.
 #[server(prefix = "/rpc", endpoint = "delete_filter", protocol = Wire)]
 pub(crate) async fn delete_filter(name: String) -> Result<Vec<SavedFilter>, AppError> {
     let (console, permit) = permitted::<act::ViewClusters>().await?;

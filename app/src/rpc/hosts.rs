@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HostPage {
     pub(crate) host: HostSummary,
-    /// The results of checking the host's facts.
+    /// The results of the checks on the host's facts (its collected system information).
     pub(crate) checks: Vec<Check>,
     /// Pending cleanup tasks.
     pub(crate) tasks: Vec<HostTask>,
-    /// Newest first.
+    /// The host's latest events, newest first.
     pub(crate) events: Vec<HostEvent>,
     /// The ID and name of every host, as candidates for a jump host.
     #[serde(rename = "ways")]
@@ -60,7 +60,7 @@ pub(crate) async fn host_choices() -> Result<ConnectionOptions, AppError> {
     Ok((console.clusters.host_names(&permit).await?, console.hosts.ssh_key_names(&permit).await?))
 }
 
-/// Registers hosts; their keys are fetched in the background.
+/// Registers hosts. Their SSH host keys are fetched in the background.
 #[server(prefix = "/rpc", endpoint = "add_hosts", protocol = Wire)]
 pub(crate) async fn add_hosts(
     hosts: Vec<NewHost>,
@@ -71,7 +71,7 @@ pub(crate) async fn add_hosts(
     Ok(console.hosts.add_hosts(&permit, hosts, sudo_password.map(SecretInput::into_secret), &lines).await?)
 }
 
-/// Verifies the pending hosts against known_hosts entries.
+/// Verifies the keys of untrusted hosts against pasted known_hosts entries.
 #[server(prefix = "/rpc", endpoint = "paste_known_hosts", protocol = Wire)]
 pub(crate) async fn paste_known_hosts(lines: KnownHostsLines) -> Result<KnownHostsImportResult, AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;
@@ -109,7 +109,7 @@ pub(crate) async fn fetch_host_keys(id: HostId) -> Result<(), AppError> {
     Ok(())
 }
 
-/// Pins the keys with these fingerprints.
+/// Trusts a host by pinning the SSH host keys with these fingerprints.
 #[server(prefix = "/rpc", endpoint = "trust_host", protocol = Wire)]
 pub(crate) async fn trust_host(id: HostId, fingerprints: Vec<String>) -> Result<(), AppError> {
     let (console, permit) = permitted::<act::ManageHosts>().await?;

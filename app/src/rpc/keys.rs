@@ -7,7 +7,7 @@ use crate::error::AppError;
 use leptos::prelude::*;
 #[cfg(feature = "ssr")]
 use quorate_core::keys::MovePermit;
-// These types stay qualified, because each server function generates a type with its own name.
+// Import the module instead of its types: `#[server]` generates a type per function, and the names could collide.
 use quorate_domain::{ClusterId, KeyFileId, KeyUndoId, LeaseId, UserId, keys};
 
 /// A page of keys and folders.
@@ -17,7 +17,7 @@ pub(crate) async fn keys_page(cluster: ClusterId, query: keys::KeyQuery) -> Resu
     Ok(console.keys.keys_page(&permit, &query).await?)
 }
 
-/// Returns the state of a cluster's key index, and keeps the index alive.
+/// Returns the state of a cluster's key index, and resets the index's idle timeout.
 #[server(prefix = "/rpc", endpoint = "key_index", protocol = Wire)]
 pub(crate) async fn key_index(cluster: ClusterId) -> Result<keys::IndexState, AppError> {
     let (console, permit) = permitted_in::<act::ViewKeys>(Scope::Cluster(cluster)).await?;

@@ -17,7 +17,7 @@ pub(crate) async fn get_key_usage(id: ClusterId) -> Result<KeyUsage, AppError> {
     Ok(console.keys.key_usage(&permit).await?)
 }
 
-/// Compares the members' hashes.
+/// Compares the hashes of the members' key-value stores.
 #[server(prefix = "/rpc", endpoint = "consistency_check", protocol = Wire)]
 pub(crate) async fn consistency_check(id: ClusterId) -> Result<ConsistencyReport, AppError> {
     let (console, permit) = permitted_in::<act::RunGuarded>(Scope::Cluster(id)).await?;

@@ -8,7 +8,7 @@ use leptos::prelude::*;
 use quorate_domain::ids::ChannelId;
 use quorate_domain::notifications::{Channel, ChannelRequest};
 
-/// All channels, by name.
+/// Lists all notification channels, sorted by name.
 #[server(prefix = "/rpc", endpoint = "channels", protocol = Wire)]
 pub(crate) async fn channels() -> Result<Vec<Channel>, AppError> {
     let (console, permit) = permitted::<act::ManageNotifications>().await?;

@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-// These types stay qualified, because each server function generates a type with its own name.
+// Import the modules instead of their types: `#[server]` generates a type per function, and the names could collide.
 use quorate_domain::backups::snapshots;
 use quorate_domain::ids::{DrillId, SnapshotId};
 use quorate_domain::{ClusterId, keys};
@@ -24,7 +24,7 @@ pub(crate) async fn opened_snapshots() -> Result<Vec<snapshots::OpenedSnapshot>,
     Ok(console.keys.opened_snapshots(&permit).await?)
 }
 
-/// Returns the status of an opened snapshot, and keeps it open.
+/// Returns the status of an opened snapshot, and resets its idle timeout.
 #[server(prefix = "/rpc", endpoint = "opened_snapshot", protocol = Wire)]
 pub(crate) async fn opened_snapshot(id: ClusterId) -> Result<snapshots::OpenedSnapshot, AppError> {
     let (console, actor) = caller()?;

@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 
 /// The result of a start request. Exactly one field is set.
 ///
-/// This flattens `StartOutcome`, a tagged enum whose buffering deserializer would compile the deserializer of a plan a
-/// second time.
+/// This is `StartOutcome` as a flat struct. Deserializing the tagged enum would need serde's buffering code, which adds
+/// a second copy of the plan deserializer to the wasm.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Default)]
 pub(crate) struct StartResult {
-    /// The operation was started.
+    /// The ID of the operation, if it was started.
     pub(crate) operation: Option<OperationId>,
-    /// The operation needs approval before it starts.
+    /// The ID of the approval request, if the operation needs approval before it starts.
     pub(crate) request: Option<ApprovalId>,
-    /// The plan has changed since the review, so nothing was started. This is the new plan.
+    /// The new plan, if the plan has changed since the review. Nothing was started in that case.
     pub(crate) changed: Option<PlanView>,
 }
 

@@ -63,7 +63,7 @@ pub(crate) async fn delete_supplied_certificate(id: ClusterId, member: String) -
     Ok(console.pki.delete_supplied_certificate(&permit, &member).await?)
 }
 
-/// Switches automatic renewal on or off.
+/// Enables or disables automatic certificate renewal.
 #[server(prefix = "/rpc", endpoint = "set_auto_renew", protocol = Wire)]
 pub(crate) async fn set_auto_renew(id: ClusterId, enabled: bool) -> Result<ClusterPki, AppError> {
     let (console, permit) = permitted_in::<act::RunDangerous>(Scope::Cluster(id)).await?;

@@ -5,7 +5,7 @@ use super::prelude::*;
 use super::wire::Wire;
 use crate::error::AppError;
 use leptos::prelude::*;
-// These types stay qualified, because each server function generates a type with its own name.
+// Import the module instead of its types: `#[server]` generates a type per function, and the names could collide.
 use quorate_domain::backups::snapshots;
 use quorate_domain::{ClusterId, ScheduleId, SnapshotId, VaultId};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub(crate) const PAGE_SIZE: u32 = 50;
 pub(crate) struct BackupPage {
     pub(crate) health: snapshots::BackupHealth,
     pub(crate) schedules: Vec<snapshots::Schedule>,
-    /// The first page, newest first.
+    /// The first page of the cluster's snapshots, newest first.
     pub(crate) snapshots: Vec<snapshots::Snapshot>,
     pub(crate) vaults: Vec<snapshots::Vault>,
 }
@@ -88,7 +88,7 @@ pub(crate) async fn protect_snapshot(id: SnapshotId, protected: bool) -> Result<
     Ok(console.backups.protect_snapshot(&permit, &id, protected).await?)
 }
 
-/// Starts verifying a failed snapshot again. It becomes usable if it is intact.
+/// Starts verifying a failed snapshot again. An intact snapshot becomes usable.
 #[server(prefix = "/rpc", endpoint = "check_snapshot", protocol = Wire)]
 pub(crate) async fn check_snapshot(id: SnapshotId) -> Result<snapshots::Snapshot, AppError> {
     let (console, permit) = permitted_snapshot::<act::ManageSnapshots>(&id).await?;

@@ -9,7 +9,8 @@ use quorate_domain::auth::tokens::TokenSummary;
 use quorate_domain::{ClusterId, TokenId, UserId};
 use serde::{Deserialize, Serialize};
 
-/// The only response that ever contains a token. It deliberately does not implement `Debug`.
+/// A newly created token. No other response contains the secret. Does not implement `Debug`, so the secret cannot be
+/// logged.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct NewToken {
     pub(crate) summary: TokenSummary,
@@ -28,7 +29,7 @@ pub(crate) struct TokensPage {
     pub(crate) service_users: Vec<(UserId, String)>,
 }
 
-/// Returns the tokens and the options for creating one.
+/// Returns the tokens, and the clusters and service accounts that a new token can use.
 #[server(prefix = "/rpc", endpoint = "tokens", protocol = Wire)]
 pub(crate) async fn tokens() -> Result<TokensPage, AppError> {
     let (console, permit) = permitted::<act::ManageOwnTokens>().await?;

@@ -6,7 +6,7 @@ use super::wire::Wire;
 use crate::error::AppError;
 use crate::session::SecretInput;
 use leptos::prelude::*;
-// These types stay qualified, because each server function generates a type with its own name.
+// Import the module instead of its types: `#[server]` generates a type per function, and the names could collide.
 use quorate_domain::VaultId;
 use quorate_domain::backups::snapshots;
 

@@ -35,7 +35,8 @@ struct AddMemberForm {
     task: Task,
 }
 
-/// `host_id` comes from the link and may be empty. That host is selected and its plan is requested immediately.
+/// Renders the wizard. If the URL names a host (`host_id` is not empty), selects that host and requests the plan
+/// immediately.
 fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView {
     let (plan, task) = (RwSignal::new(None), Task::new());
     let reusable = orphaned_hosts(view, &hosts);

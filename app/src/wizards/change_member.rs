@@ -1,4 +1,4 @@
-//! The review page of the kinds whose parameters all come from the path.
+//! The plan review page for operation kinds whose parameters all come from the URL path.
 
 use crate::components::Task;
 use crate::kinds::{self, EntryPoint};
@@ -29,10 +29,10 @@ pub(crate) fn ChangeMember() -> AnyView {
     review_page((kind.label(), label), (task, plan), "Checking the cluster and its hosts…", back)
 }
 
-/// Builds the plan request from the path. `member` is a member ID, or `all` if no member is specified.
+/// Builds the plan request from the URL path. `member` is a member ID, or `all` if no member is specified.
 ///
-/// Some kinds give it another meaning: a task ID for `finish_removal`, a token for `return_from_restore`, the number of
-/// revisions to keep for `compact`, and `on` or `off` for `set_authentication`.
+/// For some operation kinds, `member` is another parameter: a task ID for `finish_removal`, a token for
+/// `return_from_restore`, the number of revisions to keep for `compact`, and `on` or `off` for `set_authentication`.
 fn request_from_path(kind: OperationKind, cluster: &str, member: &str) -> PlanRequest {
     let params = match (kind, member) {
         (OperationKind::FinishRemoval, task) => json!({ "task": task }),
@@ -62,7 +62,7 @@ mod tests {
         assert_eq!(
             params(OperationKind::FinishRemoval, "ht-a"),
             json!({"task": "ht-a"}),
-            "of a host, and no cluster's"
+            "a host task has no cluster parameter"
         );
     }
 }

@@ -157,15 +157,15 @@ mod tests {
 
     #[test]
     fn sends_an_empty_destination_prefix_explicitly() {
-        let request = copy_request(id(1), id(2).as_str(), "/a/", "", ImportMode::Overwrite).expect("parameters");
-        let params: CopyKeysParams = serde_json::from_value(request.params).expect("the kind's");
+        let request = copy_request(id(1), id(2).as_str(), "/a/", "", ImportMode::Overwrite).expect("valid request");
+        let params: CopyKeysParams = serde_json::from_value(request.params).expect("valid CopyKeysParams");
         assert_eq!((params.cluster, params.from, params.mode), (id(2), id(1), ImportMode::Overwrite));
         assert_eq!(params.to_prefix, Some(quorate_domain::keys::Key::default()));
     }
 
     #[test]
     fn reports_every_invalid_field() {
-        let errors = copy_request(id(1), "", "a\\q", "b\\q", ImportMode::Skip).expect_err("wrong");
+        let errors = copy_request(id(1), "", "a\\q", "b\\q", ImportMode::Skip).expect_err("invalid fields");
         let fields: Vec<&str> = errors.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["prefix", "to_prefix", "cluster"]);
     }

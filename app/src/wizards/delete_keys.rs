@@ -58,9 +58,9 @@ mod tests {
     #[test]
     fn accepts_escaped_bytes_and_rejects_an_invalid_prefix() {
         let id = ClusterId::from_random([1; 10]);
-        let params = |prefix| delete_request(id.clone(), prefix).expect("parameters").params;
+        let params = |prefix| delete_request(id.clone(), prefix).expect("valid request").params;
         assert_eq!(params("/a\\x00/")["prefix"], "/a\\x00/");
-        assert_eq!(params("")["prefix"], "", "which means all; the plan asks for the name");
-        assert_eq!(delete_request(id.clone(), "/a\\q").expect_err("no key")[0].field, "prefix");
+        assert_eq!(params("")["prefix"], "", "an empty prefix is valid and selects all keys");
+        assert_eq!(delete_request(id.clone(), "/a\\q").expect_err("invalid escape")[0].field, "prefix");
     }
 }

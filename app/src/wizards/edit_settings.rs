@@ -109,7 +109,7 @@ impl SettingsForm {
     }
 }
 
-/// The settings that the cluster's version has, with their values.
+/// Lists the editable settings of an etcd version, with the values that each accepts.
 fn settings_reference(version: Version) -> AnyView {
     let item = |setting: &Setting| {
         view! { <li><code>{setting.name}</code><span class="muted">{format!(": {}", setting.value.hint(version))}</span></li> }
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_settings_are_one_per_line() {
+    fn parses_one_flag_per_line() {
         let mut errors = Vec::new();
         let parsed = parse_flags("--feature-gates=LeaseCheckpoint=true\r\n\n cors = \nmax-wals 3\ncors=", &mut errors);
         let expected = [("feature-gates", "LeaseCheckpoint=true"), ("cors", "")];

@@ -169,7 +169,7 @@ impl ImportWizard {
         .into_any()
     }
 
-    /// Uploads the selected file, and again whenever the options have changed meanwhile.
+    /// Uploads the selected file. Repeats the upload if the parsing options changed while it was running.
     fn upload_file(self) {
         self.has_local_file.set(true);
         self.upload_task.run(move || async move {
@@ -185,7 +185,7 @@ impl ImportWizard {
             while let Some(options) = selected() {
                 if let Some(outdated) = self.selected.try_update(Option::take).flatten() {
                     let _ = self.files.try_update(|files| files.retain(|file| file.id != outdated.id));
-                    // If this fails, the copy expires like any other upload.
+                    // If the deletion fails, the outdated file expires like any other upload.
                     let _ = rpc::keys::delete_key_file(cluster.clone(), outdated.id).await;
                 }
                 let result = self.upload.send::<KeyFile>(&routes::upload_key_file(&cluster, &name, options)).await;
@@ -261,6 +261,6 @@ mod tests {
     fn every_import_mode_is_offered_and_parsed() {
         let offered: Vec<ImportMode> = mode_options().iter().map(|(value, _)| parse_mode(value)).collect();
         assert_eq!(offered, ImportMode::ALL);
-        assert_eq!(parse_mode("other"), ImportMode::Skip, "what nobody knows does the least");
+        assert_eq!(parse_mode("other"), ImportMode::Skip, "an unknown mode falls back to Skip");
     }
 }

@@ -30,8 +30,8 @@ use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use sources::{OptionsUpdate, source_value};
 use std::time::Duration;
 
-/// The pause between inspections is at least this long. It is also at least `INTERVAL_FACTOR` times the duration of the
-/// last inspection, because each one reads the end of every WAL.
+/// The minimum pause between inspections. The pause is also at least `INTERVAL_FACTOR` times the duration of the last
+/// inspection, because an inspection reads the end of every WAL.
 const MIN_INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_FACTOR: u32 = 3;
 
@@ -49,7 +49,8 @@ struct RecoveryWizard {
     inspected_at: RwSignal<Option<Timestamp>>,
     /// Tracks manual refreshes, and holds the error of any inspection.
     inspect_task: Task,
-    /// The number of inspections started. A manual refresh can overtake an automatic one.
+    /// The number of inspections started, to detect stale responses: a manual refresh can finish before an automatic
+    /// refresh that started earlier.
     generation: StoredValue<u32>,
     clock: Clock,
     /// The selected recovery source, encoded by [`source_value`].
@@ -59,7 +60,7 @@ struct RecoveryWizard {
     upload: sources::SnapshotUpload,
     /// The hosts that the user has confirmed to be powered off or isolated.
     unfenced: RwSignal<Vec<HostId>>,
-    /// The hosts without their data disk that the user has chosen to exclude.
+    /// The hosts with a missing data disk that the user has chosen to exclude.
     excluded: RwSignal<Vec<HostId>>,
     bump: BumpFields,
     token: RwSignal<String>,
@@ -96,8 +97,8 @@ impl RecoveryWizard {
         wizard
     }
 
-    /// Inspects the members repeatedly while the page is open. They may return by themselves, which makes recovery
-    /// unnecessary.
+    /// Inspects the members repeatedly while the page is open. Failed members may come back online, which makes
+    /// recovery unnecessary.
     async fn poll(self) {
         while let Some(busy) = self.inspect_task.busy.try_get_untracked() {
             let started_at = browser_now();

@@ -23,7 +23,8 @@ pub(super) struct BumpFields {
 }
 
 impl BumpFields {
-    /// `mode` is the initial selection: `calculated_bump` (automatic), `revisions` or `not`.
+    /// `mode` is the initial selection: `reckoned` (calculate automatically), `revisions` (enter an amount) or `not`
+    /// (no bump).
     pub(super) fn new(mode: &str) -> Self {
         Self { mode: RwSignal::new(mode.to_owned()), amount: RwSignal::new(String::new()) }
     }
@@ -117,7 +118,7 @@ impl SnapshotPicker {
         self.snapshots.with_value(Vec::is_empty)
     }
 
-    /// Returns the selected snapshot. This read is tracked.
+    /// Returns the selected snapshot, and subscribes to changes of the selection.
     pub(super) fn snapshot(self) -> Option<Snapshot> {
         self.selected.with(|selected| {
             self.snapshots.with_value(|snapshots| snapshots.iter().find(|s| s.id.as_str() == selected).cloned())
@@ -136,7 +137,7 @@ impl SnapshotPicker {
     }
 }
 
-/// Returns the usable snapshots, newest first. The requested one is always included, even if it is old or unusable.
+/// Returns the usable snapshots, newest first. `requested` is always included, even if it is old or unusable.
 fn offered_snapshots(snapshots: Vec<Snapshot>, requested: Option<&Snapshot>) -> Vec<Snapshot> {
     let mut offered: Vec<Snapshot> = snapshots
         .into_iter()
@@ -177,8 +178,8 @@ fn snapshot_summary(snapshot: &Snapshot) -> String {
     parts.join(" · ")
 }
 
-/// Describes the writes that a restore would lose. `live` is the target cluster's current revision, if it is reachable
-/// and the snapshot is its own.
+/// Describes the writes that a restore would lose. `live` is the target cluster's current revision, if the cluster is
+/// reachable and the snapshot was taken from that cluster.
 pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> String {
     let after = snapshot.lost_after();
     match (snapshot.revision, live) {
@@ -195,7 +196,7 @@ pub(super) fn data_loss_message(snapshot: &Snapshot, live: Option<u64>) -> Strin
     }
 }
 
-/// Replaces the form if there is no snapshot to restore.
+/// The empty state that replaces the form if there is no snapshot to restore.
 pub(super) fn no_snapshot(cluster: Option<&quorate_domain::ClusterId>) -> AnyView {
     let path = cluster.map_or_else(|| routes::BACKUPS.to_owned(), routes::cluster_backups);
     let action = link_button(ButtonVariant::Primary, path, "View backups");
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_usable_snapshots_and_the_requested_one() {
+    fn offers_usable_snapshots_and_the_requested_snapshot() {
         let id = |n| SnapshotId::from_random([n; 10]);
         let snapshot = |n, state| Snapshot { id: id(n), state, ..sample::snapshot() };
         let mut snapshots = vec![
@@ -253,7 +254,7 @@ mod tests {
         assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: 1 revision."));
         assert!(data_loss_message(&snapshot, Some(1000)).starts_with("Nothing"));
         assert!(data_loss_message(&snapshot, None).ends_with("lost revisions is unknown."));
-        assert!(data_loss_message(&snapshot, Some(900)).contains("is unknown"), "another history");
+        assert!(data_loss_message(&snapshot, Some(900)).contains("is unknown"), "the live revision is older than the snapshot");
     }
 
     #[test]

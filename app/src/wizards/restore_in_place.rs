@@ -150,12 +150,12 @@ mod tests {
     fn warns_about_restoring_a_snapshot_of_another_cluster() {
         let snapshot = sample::snapshot();
         assert_eq!(foreign_snapshot_warning(&snapshot, &ClusterId::from_random([1; 10]), "demo"), None);
-        let warning = foreign_snapshot_warning(&snapshot, &ClusterId::from_random([2; 10]), "prod").expect("another");
+        let warning = foreign_snapshot_warning(&snapshot, &ClusterId::from_random([2; 10]), "prod").expect("a warning");
         assert!(warning.contains("is from demo") && warning.contains("all data in prod"), "{warning}");
         let unknown = Snapshot { cluster: None, cluster_name: String::new(), ..snapshot };
         assert!(
             foreign_snapshot_warning(&unknown, &ClusterId::from_random([1; 10]), "demo")
-                .expect("unknown")
+                .expect("a warning")
                 .contains("an unknown cluster")
         );
     }

@@ -18,7 +18,7 @@ use quorate_domain::operations::plan::{PlanRequest, PlanView};
 use quorate_domain::problem::FieldError;
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
-/// The prefix of the install fields in this kind's parameters.
+/// The prefix of the install form's field names within `RestoreNewParams`.
 const INSTALL_FIELD_PREFIX: &str = "install.";
 
 #[component]
@@ -37,7 +37,7 @@ fn wizard(snapshot: Snapshot, hosts: Vec<HostSummary>) -> AnyView {
     }
     let (form, bump) = (install_cluster::InstallForm::new(hosts), BumpFields::new("not"));
     form.name.set(suggested_name(&snapshot.cluster_name));
-    // The version that wrote the snapshot can certainly read it.
+    // Default to the etcd version that wrote the snapshot, which is known to be compatible.
     if let Some(version) = snapshot.version {
         form.version.set(version.to_string());
     }

@@ -1,5 +1,5 @@
-//! The wizard for `rotate_ssh_key`. It has no form: the link selects either a new key or finishing the last rotation on
-//! the remaining hosts.
+//! The wizard for `rotate_ssh_key`. It has no form. By default it generates a new key; with the `finish` query
+//! parameter, it finishes the last rotation on the remaining hosts.
 
 use super::{plan_request, query_param, request_plan, review_page};
 use crate::components::Task;

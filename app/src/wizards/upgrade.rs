@@ -1,5 +1,5 @@
-//! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target; the plan has the intermediate
-//! releases.
+//! The wizard for `upgrade_cluster` and `downgrade_cluster`. The user selects the target version, and the plan adds the
+//! intermediate releases.
 
 use crate::components::Task;
 use crate::components::forms::{CheckBox, Field, Select};
@@ -39,7 +39,7 @@ fn page(kind: OperationKind, heading: &'static str, run_label: &'static str) -> 
     })
 }
 
-/// Returns the known releases in the direction of `kind`, newest first.
+/// Returns the known releases that the cluster can be upgraded or downgraded to, depending on `kind`, newest first.
 fn targets(kind: OperationKind, running: &[Version]) -> Vec<Version> {
     let in_direction = if kind == OperationKind::UpgradeCluster { Version::ge } else { Version::le };
     let reachable = |target: &Version| {

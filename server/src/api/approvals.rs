@@ -68,7 +68,7 @@ pub async fn check_approval(
 
 /// Approve another user's request
 ///
-/// Returns 202 when the operation has started or, without a `MemberLocation` header, when the two-person rule has been
+/// Returns 202 when the operation has started or, without a `Location` header, when the two-person rule has been
 /// disabled. Returns 409 with the current plan if the plan has changed. Such a request cannot be approved.
 #[utoipa::path(post, path = "/api/v1/approvals/{id}/approve", tag = "approvals", params(("id" = ApprovalId, Path)),
     request_body = DecisionReason,

@@ -43,8 +43,8 @@ pub async fn import_cluster_ca(
 
 /// Upload a member certificate
 ///
-/// Stores a certificate that was issued elsewhere. Adding or replacing the member, or renewing certificates, installs
-/// it.
+/// Stores a certificate that was issued elsewhere. It is installed when the member is added or replaced, or when
+/// certificates are renewed.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/member-certificates/{member}", tag = "clusters",
     params(("id" = ClusterId, Path), ("member" = String, Path)),
     request_body = MemberCertificate, responses((status = 200, body = ClusterPki)))]
@@ -60,7 +60,7 @@ pub async fn upload_member_certificate(
 
 /// Delete an uploaded member certificate
 ///
-/// The member keeps the files that it has.
+/// The certificate files on the member's host are not changed.
 #[utoipa::path(delete, path = "/api/v1/clusters/{id}/member-certificates/{member}", tag = "clusters",
     params(("id" = ClusterId, Path), ("member" = String, Path)), responses((status = 204)))]
 pub async fn delete_member_certificate(

@@ -59,12 +59,12 @@ pub async fn get_cluster(
     Ok(Json(cluster_view(&state, &caller, id).await?))
 }
 
-/// Summary of a cluster's health, for monitoring.
+/// A summary of a cluster's health, for monitoring systems.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterStatus {
     /// Health description and severity level.
     pub health: Health,
-    /// Time of the observation.
+    /// Time at which the console last polled the cluster.
     pub taken_at: Timestamp,
     /// ID of the leader.
     pub leader: Option<MemberId>,

@@ -1,4 +1,4 @@
-//! A cluster's connection settings and the operations that they allow.
+//! API handlers for a cluster's connection settings, member hosts and capabilities (the operations that can run on it).
 
 use crate::api::caller::{Body, Caller, Id, Ids};
 use crate::api::credentials::Credentials;
@@ -28,19 +28,20 @@ pub async fn list_cluster_capabilities(
     Ok(Json(state.console.operations.capabilities(&permit).await?))
 }
 
-/// A change of the connection to a cluster. An omitted field is unchanged.
+/// New connection settings for a cluster. An omitted field keeps its current value.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConnectionChange {
     /// Connection mode.
     pub reach: Option<ConnectionMode>,
-    /// New credentials. The CA, the certificate with its key, and the user with its password are each kept if omitted.
+    /// New credentials. They have three parts: the CA, the client certificate and key, and the user and password. An
+    /// omitted part keeps its stored value.
     pub credentials: Option<Credentials>,
 }
 
 /// Change the connection mode or the credentials
 ///
-/// The console tries the new settings on the members first, and saves nothing if they fail.
+/// The console first tests the new settings against the members, and saves nothing if the test fails.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/connection", tag = "clusters", params(("id" = ClusterId, Path)),
     request_body = ConnectionChange, responses((status = 204)))]
 pub async fn set_cluster_connection(

@@ -1,4 +1,4 @@
-//! The consistency check.
+//! API handler that checks whether the members of a cluster have the same data.
 
 use crate::api::caller::{Caller, Id};
 use crate::api::problem::ApiProblem;

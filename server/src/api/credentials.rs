@@ -1,4 +1,4 @@
-//! `/api/v1/credentials`: the certificates and logins of clusters. They are write-only.
+//! `/api/v1/credentials`: the client certificates and etcd logins for clusters. The API never returns them.
 
 use crate::api::caller::{Body, Caller};
 use crate::api::problem::ApiProblem;

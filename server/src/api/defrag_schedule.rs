@@ -12,7 +12,7 @@ use quorate_domain::{ClusterId, Scope};
 
 /// Get the defragmentation schedule
 ///
-/// Returns null if the cluster has none.
+/// Returns null if the cluster has no schedule.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/defrag-schedule", tag = "clusters", params(("id" = ClusterId, Path)),
     responses((status = 200, body = Option<DefragSchedule>)))]
 pub async fn get_defrag_schedule(
@@ -26,7 +26,8 @@ pub async fn get_defrag_schedule(
 
 /// Set the defragmentation schedule
 ///
-/// Each run defragments only the members that reach both thresholds. Omitted fields get their defaults.
+/// Each run defragments only the members that reach both `min_bytes` and `min_percent`. Omitted fields get their
+/// defaults.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/defrag-schedule", tag = "clusters", params(("id" = ClusterId, Path)),
     request_body = DefragSettings, responses((status = 200, body = DefragSchedule)))]
 pub async fn set_defrag_schedule(

@@ -10,7 +10,7 @@ use quorate_domain::clusters::discovery::{TargetGroup, target_groups};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// The clusters to discover.
+/// Query parameters for listing scrape targets.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct TargetsQuery {

@@ -18,10 +18,10 @@ use utoipa::ToSchema;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutEtcdUser {
-    /// The new password. If absent, an existing user keeps its password and a new user gets a random one.
+    /// The new password. If omitted, an existing user keeps its password and a new user gets a random password.
     #[schema(value_type = Option<String>, format = Password)]
     pub password: Option<SecretString>,
-    /// All roles of the user. If absent, they do not change.
+    /// The complete list of the user's roles. If omitted, the roles do not change.
     pub roles: Option<Vec<String>>,
 }
 
@@ -49,7 +49,8 @@ pub async fn get_etcd_auth(
 
 /// Create or change an etcd user
 ///
-/// If the console logs in as this user, it stores the new password, and the user cannot lose the role `root`.
+/// If this is the user that the console logs in as, the console stores the new password and refuses to revoke the role
+/// `root`.
 #[utoipa::path(put, path = "/api/v1/clusters/{id}/etcd-users/{name}", tag = "clusters",
     params(("id" = ClusterId, Path), ("name" = String, Path)), request_body = PutEtcdUser, responses((status = 204)))]
 pub async fn put_etcd_user(

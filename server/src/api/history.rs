@@ -11,7 +11,7 @@ use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// The time range.
+/// Query parameters for reading metric history.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RangeQuery {

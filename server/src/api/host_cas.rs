@@ -61,7 +61,7 @@ pub async fn remove_host_ca(
 
 /// Trust hosts from known_hosts lines
 ///
-/// Each host that is not yet trusted becomes trusted if its host key matches its entry in the lines.
+/// Trusts each untrusted host whose host key matches its entry in the submitted `known_hosts` lines.
 #[utoipa::path(post, path = "/api/v1/hosts/known-hosts", tag = "hosts", request_body = KnownHostsLines,
     responses((status = 200, body = KnownHostsImportResult)))]
 pub async fn paste_known_hosts(

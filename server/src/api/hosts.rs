@@ -70,7 +70,7 @@ pub struct SudoPassword {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginPassword {
-    /// Used once and not stored.
+    /// The password. It is used for one login and is not stored.
     #[schema(value_type = String, format = Password)]
     pub password: SecretString,
 }

@@ -1,8 +1,8 @@
 //! `Idempotency-Key` support: a start request that is sent twice starts one operation.
 //!
-//! A key belongs to one caller and one request body. A duplicate waits while the first request is in flight. A bounded
-//! number of keys is kept in memory for a day. After a restart, the claims on clusters and hosts still prevent a
-//! duplicate operation.
+//! A key belongs to one caller and one request body. A duplicate request waits while the first request is in flight. A
+//! bounded number of keys is kept in memory for a day. A restart loses the keys, but an operation's locks on its
+//! cluster and hosts still prevent a duplicate operation.
 
 use quorate_domain::{OperationId, Problem, ProblemKind, Timestamp};
 use std::collections::HashMap;

@@ -100,7 +100,7 @@ async fn start(
             let response = started_response(&operation);
             (Some(operation), response)
         }
-        // Repeating the start returns the same approval request, so the key need not be stored.
+        // A repeated request returns the same approval request, so the idempotency key need not be stored.
         StartOutcome::Requested { request } => (None, approval_response(request)),
         StartOutcome::PlanChanged { plan } => (None, problem::plan_changed(plan)),
     })
@@ -180,7 +180,7 @@ async fn apply_action(
     Ok(Json(state.console.operations.apply_action(&caller.0, id, choice).await?))
 }
 
-macro_rules! steering {
+macro_rules! operation_action_handlers {
     ($($(#[$doc:meta])* $name:ident $path:literal $choice:ident;)+) => {
         $(
             $(#[$doc])*
@@ -197,7 +197,7 @@ macro_rules! steering {
     };
 }
 
-steering! {
+operation_action_handlers! {
     /// Continue an operation
     ///
     /// Starts the step that is waiting for confirmation.

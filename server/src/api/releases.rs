@@ -10,7 +10,7 @@ use quorate_domain::etcd::version::VersionOffer;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// The download source to check.
+/// Query parameters for listing etcd releases.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ReleaseQuery {

@@ -142,8 +142,8 @@ pub async fn get_snapshot_bundle(
 
 /// Delete a snapshot
 ///
-/// Also deletes the files stored with it. If the backup storage is unavailable, the snapshot is kept unless `forget` is
-/// set.
+/// Also deletes the snapshot's related files, such as its manifest. If the backup storage is unavailable, the snapshot
+/// is kept unless `forget` is set.
 #[utoipa::path(delete, path = "/api/v1/snapshots/{id}", tag = "snapshots", params(("id" = SnapshotId, Path), DeleteSnapshotQuery),
     responses((status = 204)))]
 pub async fn delete_snapshot(

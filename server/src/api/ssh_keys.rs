@@ -81,7 +81,7 @@ pub async fn add_ssh_agent(
 
 /// Remove an SSH key or agent
 ///
-/// Fails if a host uses it. Nothing is changed on any host.
+/// Fails if a host uses the key or agent. Nothing is changed on any host.
 #[utoipa::path(delete, path = "/api/v1/ssh-keys/{id}", tag = "hosts", params(("id" = SshKeyId, Path)),
     responses((status = 204)))]
 pub async fn delete_ssh_key(

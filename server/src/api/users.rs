@@ -1,4 +1,4 @@
-//! `/api/v1/users`: users and service accounts. Only a token that was created on the command line can change them.
+//! `/api/v1/users`: users and service accounts. Changes require an API token that was created on the command line.
 
 use crate::api::caller::{Body, Caller, Id};
 use crate::api::problem::ApiProblem;
@@ -16,9 +16,9 @@ use utoipa::ToSchema;
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddServiceUser {
-    /// Name.
+    /// Name of the service account.
     pub name: String,
-    /// Role.
+    /// Console role of the service account.
     pub role: Role,
 }
 
@@ -28,7 +28,7 @@ pub struct AddServiceUser {
 pub struct InviteUser {
     /// Login name.
     pub name: String,
-    /// Role.
+    /// Console role of the user.
     pub role: Role,
 }
 

@@ -84,9 +84,9 @@ pub(super) enum UserCommand {
     },
     /// Suspend login throttling for a user after failed login attempts
     ///
-    /// Logins with this name are not throttled for ten minutes. The correct password and code are still required.
-    /// Failed attempts by other clients never throttle a browser in which the user has logged in since the account was
-    /// last changed.
+    /// Logins with this name are not throttled for ten minutes. The correct password and code are still required. A
+    /// browser that has logged in since the account last changed needs no unlock, because failed attempts by other
+    /// clients never throttle it.
     Unlock {
         /// Login name
         name: String,

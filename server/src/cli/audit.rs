@@ -13,8 +13,8 @@ use std::process::ExitCode;
 pub(super) enum AuditCommand {
     /// Verify the hash chain of the entire audit log
     ///
-    /// If an entry was modified or deleted, prints the first error and exits with status 1. Store the printed head on
-    /// another machine. Pass it to --from-anchor later to detect a truncated or rewritten log.
+    /// If an entry was modified or deleted, prints the first error and exits with status 1. Store the printed head of
+    /// the hash chain on another machine. Pass it to --from-anchor later to detect a truncated or rewritten log.
     Verify {
         /// A previously saved head (v1:<row>:<hash>) or entry hash
         #[arg(long, value_name = "HASH", default_value = "")]

@@ -54,7 +54,7 @@ pub(super) struct RestoreArgs {
 impl BackupArgs {
     pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
         let database = settings.data_dir.join(DATABASE_FILE);
-        // Opening would create an empty database, whose backup would look valid.
+        // Opening a missing database would create an empty database, whose backup would look valid.
         if !database.exists() {
             return Err(refusal(format!(
                 "database {} not found; specify the console's --data-dir",
@@ -128,7 +128,7 @@ fn write_backup(copy: &DatabaseBackup, target: &Path) -> Result<(), StartError> 
     temp_path.push(".part");
     let temp_path = PathBuf::from(temp_path);
     let written = write_temp_file(&mut from, &temp_path).and_then(|()| {
-        // A hard link never overwrites.
+        // Unlike a rename, a hard link fails if the target exists.
         fs::hard_link(&temp_path, target)
     });
     let _ = fs::remove_file(&temp_path);
@@ -152,7 +152,7 @@ fn sync_parent_dir(target: &Path) -> io::Result<()> {
 }
 
 impl RestoreArgs {
-    /// The caller holds the data directory's lock.
+    /// Restores the backup. The caller must hold the data directory's lock.
     pub(super) async fn run(self, settings: &Settings) -> Result<(), StartError> {
         let data_dir = settings.data_dir.clone();
         let now = SystemClock.now();

@@ -10,9 +10,9 @@ use clap::Subcommand;
 pub(super) enum ClusterCommand {
     /// Disable a cluster's two-person rule without approval
     ///
-    /// For emergencies: one user can then start operations that would need approval. The change is recorded in the
-    /// audit log and in the cluster's events. Pending approval requests become invalid. Enable the rule again
-    /// afterwards.
+    /// Use this in an emergency. A single user can then start operations that normally need approval. The change is
+    /// recorded in the audit log and in the cluster's events. Pending approval requests become invalid. Enable the rule
+    /// again afterwards.
     TwoPersonRuleOff {
         /// Cluster name or ID
         cluster: String,

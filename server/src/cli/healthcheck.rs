@@ -1,7 +1,7 @@
 //! `quorate healthcheck`: sends one request to `/readyz`, for containers and systemd units.
 //!
-//! It implements only the HTTP that this needs. It accepts any TLS certificate, because the request contains no secrets
-//! and readiness does not depend on trust.
+//! The command uses a minimal HTTP/1.1 client. It accepts any TLS certificate, because the request contains no secrets
+//! and a console with an untrusted certificate can still be ready.
 
 use crate::settings::{Settings, parse_listen};
 use clap::Args;

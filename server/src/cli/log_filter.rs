@@ -3,8 +3,8 @@
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-/// Accepts the level names of syslog and etcd too. Fails if the filter is only a word that looks like a misspelled
-/// level.
+/// Parses a `tracing` filter, and also accepts the level names of syslog and etcd. Fails if the filter consists only of
+/// words that look like misspelled levels.
 pub(super) fn parse(setting: &str) -> Result<EnvFilter, String> {
     let directives = setting.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let directives: Vec<String> = directives
@@ -38,7 +38,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn common_level_names_are_levels_and_typos_are_errors() {
+    fn accepts_level_aliases_and_rejects_misspelled_levels() {
         let parsed = |setting: &str| parse(setting).map(|filter| filter.to_string()).ok();
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases/log-warning.toml");
         let settings = Settings::load(Some(&file), &Overrides::default()).expect("settings");

@@ -11,7 +11,7 @@ pub(super) fn write(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(&man)?;
     fs::create_dir_all(&completions)?;
     let command = super::command();
-    // The completion generators would also offer hidden commands.
+    // Rebuild the command without its hidden subcommands, because the completion generators would include them.
     let mut visible = Command::new("quorate")
         .version(env!("CARGO_PKG_VERSION"))
         .args(command.get_arguments().cloned())

@@ -25,7 +25,7 @@ pub(super) enum TokenCommand {
         /// viewer, operator or admin; cannot exceed the owner's role
         #[arg(long)]
         role: Role,
-        /// Allow destructive operations (each still needs its `confirm`)
+        /// Allow destructive operations (each start request still needs the `confirm` field)
         #[arg(long)]
         destructive: bool,
         /// Limit the token to this cluster (name or ID); repeatable [default: all clusters visible to the owner]
@@ -34,8 +34,8 @@ pub(super) enum TokenCommand {
         /// Expiry: a number of days (90d), the last valid day (2027-02-28, UTC), or never
         #[arg(long, default_value = "90d", value_name = "END")]
         expires: TokenExpiry,
-        /// User or service account that owns the token; the token works only while the account does [default: the
-        /// oldest user with a sufficient role]
+        /// User or service account that owns the token; the token stops working if the account is disabled or deleted
+        /// [default: the oldest user with a sufficient role]
         #[arg(long)]
         user: Option<String>,
     },

@@ -27,10 +27,10 @@ pub async fn check(request: Request, next: Next) -> Response {
     }
 }
 
-/// Whether a request only displays a page.
+/// Whether a request only displays a page, and may therefore come from another site.
 ///
-/// Downloads do not count, because a link to a masked value would record a reveal in the name of the user who follows
-/// it. Reauthentication may also be started only from this site.
+/// A download is not a page load, because a cross-site link to a masked value would be audited as a reveal by the user
+/// who follows the link. Starting reauthentication is not a page load either.
 fn is_page_load(method: &Method, path: &str) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
         && !path.starts_with("/rpc/")
@@ -39,8 +39,8 @@ fn is_page_load(method: &Method, path: &str) -> bool {
         && path != sign_on::REAUTH
 }
 
-/// Whether the browser reports that the request is same-origin. Other clients send neither header, and they cannot be
-/// tricked into sending a cookie.
+/// Whether `Sec-Fetch-Site` and `Origin` show that the request is same-origin. Non-browser clients send neither header
+/// and are allowed, because they cannot be tricked into sending a cookie.
 fn is_same_origin(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let site_ok = text("sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));

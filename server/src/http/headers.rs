@@ -1,7 +1,7 @@
 //! Security headers for every response.
 //!
-//! Each request gets a new CSP nonce. Only the page renderer (through [`CspNonce`]) and the response header have it.
-//! The policy never allows `unsafe-inline`.
+//! Each request gets a new CSP nonce, which is passed only to the page renderer (through [`CspNonce`]) and the response
+//! header. The policy never allows `unsafe-inline`.
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -14,7 +14,7 @@ use http::{HeaderName, HeaderValue, header};
 #[derive(Clone, Debug)]
 pub struct CspNonce(pub String);
 
-/// Middleware that adds the headers. The state is whether users connect over HTTPS.
+/// Middleware that adds the security headers. `https` is true if users connect over HTTPS.
 pub async fn add(State(https): State<bool>, mut request: Request, next: Next) -> Response {
     let nonce = STANDARD.encode(rand::random::<[u8; 16]>());
     request.extensions_mut().insert(CspNonce(nonce.clone()));

@@ -19,7 +19,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddress(pub IpAddr);
 
-/// Returns the client's address as text, or an empty string if this layer did not run.
+/// Returns the client's address as text, or an empty string if the `check` middleware did not run.
 pub fn client_address(extensions: &Extensions) -> String {
     extensions.get::<ClientAddress>().map(|source| source.0.to_string()).unwrap_or_default()
 }
@@ -48,7 +48,7 @@ impl PeerPolicy {
         let hops: Vec<&str> = forwarded.flat_map(|value| value.split(',')).map(str::trim).collect();
         let mut client = peer;
         for hop in hops.into_iter().rev() {
-            // Entries to the left of an invalid one were not written by a trusted proxy.
+            // An invalid entry and all entries to its left were not written by a trusted proxy.
             let Ok(address) = hop.parse::<IpAddr>() else { break };
             client = address;
             if !self.trusts(address) {
@@ -67,7 +67,8 @@ pub async fn check(State(policy): State<PeerPolicy>, mut request: Request, next:
     let peer = peer.ip().to_canonical();
     let client = policy.client(peer, request.headers()).to_canonical();
     request.extensions_mut().insert(ClientAddress(client));
-    // A load balancer's probe knows only the IP address, and these responses reveal nothing.
+    // Skip the `Host` check for health probes. A load balancer knows only the IP address, and the responses reveal
+    // nothing.
     if matches!(request.uri().path(), "/healthz" | "/readyz") {
         return next.run(request).await;
     }

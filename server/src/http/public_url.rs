@@ -1,7 +1,7 @@
 //! The console's public URL.
 //!
-//! It is only an origin (scheme, host and port), in lowercase and without the default port, so equal strings mean equal
-//! origins.
+//! The URL is an origin (scheme, host and port). It is stored in lowercase and without the default port, so equal
+//! strings mean equal origins.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -49,8 +49,7 @@ impl PublicUrl {
         normalize(host, self.https) == self.authority
     }
 
-    /// Whether a `Host` header matches this URL or is a loopback name. Any other name is a foreign DNS record that
-    /// points to this console.
+    /// Whether a `Host` header matches this URL or is a loopback name. Any other name could be a DNS rebinding attack.
     pub fn accepts_host(&self, host: &str) -> bool {
         self.is_host(host) || is_loopback_name(host)
     }

@@ -1,8 +1,8 @@
 //! Signed cookies other than the session ID: the known-browser marker, the current single sign-on attempt and the last
 //! single sign-on error.
 //!
-//! They need no database row, so unauthenticated clients cannot write to the database. Every cookie is host-only and
-//! `HttpOnly`.
+//! This state is kept in cookies so that unauthenticated clients cannot cause database writes. Every cookie is
+//! host-only and `HttpOnly`.
 
 use super::cookie_name;
 use crate::http::public_url::PublicUrl;
@@ -19,7 +19,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tower_sessions::cookie::Cookie;
 use tower_sessions::session::Id;
 
-/// Browsers drop a cookie that is much larger than this, counting its name and attributes.
+/// The maximum size of a cookie value. Browsers drop a cookie that exceeds about 4 KiB, including its name and
+/// attributes.
 const MAX_VALUE_BYTES: usize = 3800;
 const CLEAR_SITE_DATA: HeaderName = HeaderName::from_static("clear-site-data");
 
@@ -34,7 +35,8 @@ pub(super) enum CookieKind {
 }
 
 impl CookieKind {
-    /// The suffix of the cookie's name. It is also the purpose that the value is signed for.
+    /// The suffix of the cookie's name. The signature covers it too, so that a value is valid for only one kind of
+    /// cookie.
     fn name(self) -> &'static str {
         match self {
             Self::KnownBrowser => "known",
@@ -159,8 +161,8 @@ impl Jar {
     }
 }
 
-/// Middleware that provides the `Jar` and applies its headers. It must be outside the session layer, so that its
-/// cookies come after that layer's.
+/// Middleware that provides the `Jar` and adds its headers to the response. It must wrap the session layer, so that the
+/// jar's cookies override the session layer's cookies.
 pub async fn apply_cookies(State(url): State<PublicUrl>, mut request: Request, next: Next) -> Response {
     let jar = Jar::new(&url, request.headers());
     request.extensions_mut().insert(jar.clone());

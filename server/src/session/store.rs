@@ -1,6 +1,6 @@
 //! Stores sessions in the database.
 //!
-//! All times come from the console's clock. Neither saving a session nor rotating its ID can revive one that has ended.
+//! All times come from the console's clock. Neither saving a session nor rotating its ID can revive an ended session.
 //! The store crate saves only a hash of the ID, so the database contains no usable cookie.
 
 use super::{IDLE_TIMEOUT_MILLIS, LOGIN_KEY, Login, MAX_LIFETIME_MILLIS};

@@ -21,9 +21,9 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Further connections wait to be accepted.
+/// The maximum number of concurrent TLS handshakes. Further connections wait to be accepted.
 const MAX_HANDSHAKES: usize = 1024;
-/// Further connections from the same address are closed.
+/// The maximum number of concurrent TLS handshakes per IP address. Further connections from that address are closed.
 const MAX_HANDSHAKES_PER_ADDRESS: usize = MAX_HANDSHAKES / 4;
 /// The capacity of the queue of connections that have completed the handshake.
 const READY_QUEUE_SIZE: usize = 64;
@@ -101,7 +101,7 @@ impl Connected<IncomingStream<'_, Listener>> for Peer {
 /// delayed ACK, which takes 40 ms on Linux.
 async fn accept(tcp: &mut TcpListener) -> (TcpStream, SocketAddr) {
     let (stream, peer) = axum::serve::Listener::accept(tcp).await;
-    // This fails only for a closed connection, which the first read reports.
+    // `set_nodelay` fails only for a closed connection, which the first read reports.
     let _ = stream.set_nodelay(true);
     (stream, peer)
 }

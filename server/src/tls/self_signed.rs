@@ -1,7 +1,8 @@
 //! Generates the console's self-signed certificate.
 //!
-//! The certificate and key share one private file. Users verify the fingerprint, so the certificate is replaced only
-//! when it nears expiry or the public host name changes. The key is reused; delete the file to get a new one.
+//! The certificate and key are stored in one file with mode 0600. Users verify the fingerprint, so the certificate is
+//! replaced only when it nears expiry or the public host name changes. The key is reused; delete the file to get a new
+//! key.
 
 use super::{TlsError, pair};
 use crate::http::public_url::PublicUrl;
@@ -16,20 +17,21 @@ use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 use zeroize::Zeroizing;
 
-/// The file's name in the data directory.
+/// The name of the certificate and key file in the data directory.
 const FILE: &str = "self-signed.pem";
-/// The longest validity that all browsers accept.
+/// The certificate's validity period: the longest that all browsers accept.
 const VALIDITY_DAYS: i64 = 825;
 /// The certificate is renewed this many days before it expires.
 const RENEW_BEFORE_DAYS: i64 = 30;
 const KEY_PEM_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// Returns the file's path, after creating or renewing the certificate if needed for `url` at `now`.
+/// Returns the path of the certificate file. First creates or renews the certificate if it is not valid for `url` at
+/// `now`.
 pub(super) fn ensure(data_dir: &Path, url: &PublicUrl, now: Timestamp) -> Result<PathBuf, TlsError> {
     let path = data_dir.join(FILE);
     let mut key = None;
     if path.exists() {
-        // The caller reports an unreadable file when it loads it.
+        // Keep an unreadable file. The caller reports the error when it loads the file.
         let Ok(served) = pair::read(&path, &path) else { return Ok(path) };
         let Some(reason) = renewal_reason(&served.info, url, now) else { return Ok(path) };
         tracing::warn!(

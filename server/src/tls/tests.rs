@@ -20,12 +20,12 @@ fn url() -> PublicUrl {
 }
 
 #[test]
-fn tls_rejects_a_mismatched_pair_and_keeps_the_previous_one() {
+fn reload_rejects_an_invalid_key_pair_and_keeps_the_previous_certificate() {
     let dir = tempfile::tempdir().expect("dir");
     let pki = Pki::new("test");
     let (valid, other) = (pki.member(&["quorate.example.net", "10.0.0.1"]), pki.member(&["other"]));
     let tls = write_pair(dir.path(), &valid.certificate, &other.key);
-    let error = Certificates::open(&tls, dir.path(), &url(), NOW).expect_err("another's key");
+    let error = Certificates::open(&tls, dir.path(), &url(), NOW).expect_err("the key of another certificate");
     assert!(matches!(error, TlsError::Pair(_)), "{error}");
     let tls = write_pair(dir.path(), &valid.certificate, &valid.key);
     let served = Certificates::open(&tls, dir.path(), &url(), NOW).expect("served");
@@ -75,10 +75,10 @@ fn self_signed_certificate_is_renewed_with_the_same_key() {
     };
     let first = open(&url(), 0);
     let secret = key();
-    assert_eq!(open(&url(), 790), first, "it is what people have compared");
+    assert_eq!(open(&url(), 790), first, "the fingerprint must not change before renewal is due");
     let second = open(&url(), 800);
     assert!(second.fingerprint != first.fingerprint && second.not_after.0 > NOW.0 + 1600 * DAY);
-    assert_eq!(key(), secret, "whoever compares the key finds the same");
+    assert_eq!(key(), secret, "renewal must keep the private key");
     let other: PublicUrl = "https://[2001:DB8::7]:8443".parse().expect("url");
     let third = open(&other, 801);
     assert_eq!(third.names, ["2001:db8::7", "localhost", "127.0.0.1", "::1"]);
@@ -92,7 +92,7 @@ fn logs_a_renewal_failure_only_once() {
     assert_eq!(renewals.record(Ok(())), None);
     let message = renewals.record(disk_full()).expect("a reason").to_owned();
     assert!(message.contains("self-signed.part"), "{message}");
-    assert_eq!(renewals.record(disk_full()), None, "it is known");
-    assert_eq!(renewals.record(Ok(())), None, "all is well again");
+    assert_eq!(renewals.record(disk_full()), None, "the same error is not logged twice");
+    assert_eq!(renewals.record(Ok(())), None);
     assert_eq!(renewals.record(disk_full()), Some(message.as_str()));
 }

@@ -1,7 +1,7 @@
 //! Uploads and downloads of key files.
 //!
-//! An error before the first byte is a problem response. A later error aborts the transfer, so that a partial file is
-//! never mistaken for a complete one.
+//! An error before the first byte is returned as a problem response. A later error aborts the transfer, so that a
+//! partial file is never mistaken for a complete file.
 
 use crate::api::caller::{Id, Ids, Params};
 use crate::api::keys::files::ExportParams;
@@ -22,11 +22,11 @@ use quorate_domain::{ClusterId, KeyFileId, Problem, Scope};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-/// The revision at which the keys were read.
+/// The response header with the revision at which the keys were read.
 const REVISION_HEADER: HeaderName = HeaderName::from_static("quorate-revision");
-/// The number of keys in the file.
+/// The response header with the number of keys in the file.
 const KEYS_HEADER: HeaderName = HeaderName::from_static("quorate-keys");
-/// The number of keys that were omitted because their values are masked.
+/// The response header with the number of keys that were omitted because their values are masked.
 const OMITTED_HEADER: HeaderName = HeaderName::from_static("quorate-left-out");
 
 /// The name and parsing options of an uploaded file.

@@ -20,7 +20,7 @@ const MAX_NAME_LENGTH: usize = 80;
 #[derive(Debug, Deserialize)]
 pub struct FileQuery {
     key: Key,
-    /// Defaults to the current revision.
+    /// The revision to read. Defaults to the current revision.
     revision: Option<JsonU64>,
     /// Download a masked value. This is recorded in the audit log.
     #[serde(default)]

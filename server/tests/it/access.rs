@@ -1,5 +1,5 @@
-//! The access table: every API operation × {unauthenticated, viewer, operator, admin}. One test checks that the table
-//! covers the OpenAPI document, and another sends each request to a running console.
+//! The minimum role of every API operation, tested as an unauthenticated client, viewer, operator and admin. One test
+//! checks that the table covers the OpenAPI document, and another sends each request to a running console.
 
 use crate::support::App;
 use quorate_domain::auth::tokens::CreateToken;
@@ -18,7 +18,7 @@ struct AccessRule {
     body: Option<Value>,
 }
 
-/// `route` is a method and a path, separated by a space.
+/// Creates a row of the access table. `route` is a method and a path, separated by a space.
 fn row(id: &'static str, route: &'static str, min_role: Role) -> AccessRule {
     let (method, path) = route.split_once(' ').expect(route);
     AccessRule { id, method: method.parse().expect(route), path, min_role, body: None }
@@ -41,7 +41,8 @@ impl AccessRule {
     }
 }
 
-/// IDs in paths are well-formed but do not exist, so an authorized caller gets 404 at worst.
+/// Returns the minimum role of every API operation. The IDs in the paths are well-formed but do not exist, so an
+/// authorized caller may get 404, but never 401 or 403.
 fn access_table() -> Vec<AccessRule> {
     use Role::{Admin, Operator, Viewer};
     let install = json!({"kind": "install_cluster", "params": {"name": "x", "members": []}});
@@ -327,7 +328,7 @@ async fn api_enforces_the_access_table_for_every_role() {
     assert_eq!(denied, expected, "each denial is an audit row");
 }
 
-/// Runs the table for every combination of console role and cluster role.
+/// Checks the access table for every combination of console role and cluster role.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
     let app = App::with_users().await;
@@ -349,11 +350,11 @@ async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
         let new_token = CreateToken { destructive: true, ..CreateToken::new(name, strongest) };
         let created = app.console.auth.create_token_for(Some(role.as_str()), new_token).await;
         let token = created.expect("token").1;
-        // The skipped operation involves both an opened snapshot and a cluster.
+        // Skip `take_keys_of_snapshot`, which needs permissions on both an opened snapshot and a cluster.
         for row in access_table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {
             let status = row.status(&client, &app, Some(token.expose_secret())).await;
             let (caller, is_cluster_path) =
-                (format!("{} as {role}, {cluster_role} there", row.id), row.path.starts_with("/clusters/c-none"));
+                (format!("{} as {role}, cluster role {cluster_role}", row.id), row.path.starts_with("/clusters/c-none"));
             let effective_role = if is_cluster_path { cluster_role.role() } else { Some(role) };
             match effective_role {
                 None if role < row.min_role => assert_eq!(status, StatusCode::FORBIDDEN, "{caller}"),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::process::Command;
 
 impl ClusterFixture {
-    /// Returns a fixture whose cluster has the rule enabled, and the API client of a second admin.
+    /// Returns a fixture whose cluster has the two-person rule enabled, and the API client of a second admin.
     async fn with_two_person_rule() -> (Self, Api) {
         let fixture = Self::new(1).await;
         let on = json!({"on": true, "reason": "it is prod"});
@@ -44,7 +44,7 @@ impl ClusterFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn request_is_visible_to_others_and_started_by_a_second_admin() {
+async fn approval_request_is_visible_to_viewers_and_approved_by_a_second_admin() {
     let (fixture, second) = ClusterFixture::with_two_person_rule().await;
     let (status, problem, _) = fixture.request_deletion(Value::Null).await;
     assert_eq!((status, error_field(&problem)), (StatusCode::UNPROCESSABLE_ENTITY, "reason"));
@@ -97,7 +97,7 @@ async fn request_is_visible_to_others_and_started_by_a_second_admin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_of_a_hidden_cluster_are_not_visible() {
+async fn approval_requests_of_a_hidden_cluster_are_not_visible() {
     let (fixture, second) = ClusterFixture::with_two_person_rule().await;
     let (_, response, _) = fixture.request_deletion(json!("old keys")).await;
     let id = response["request"].expect_str().to_owned();
@@ -130,7 +130,7 @@ async fn requests_of_a_hidden_cluster_are_not_visible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_is_disabled_by_two_admins_or_from_the_command_line() {
+async fn two_person_rule_is_disabled_by_two_admins_or_from_the_command_line() {
     let (fixture, second) = ClusterFixture::with_two_person_rule().await;
     let off = json!({"on": false, "reason": "nothing to lose"});
     let request = fixture.cluster_request(Role::Operator, Method::PUT, "/two-person-rule", &[]).json(&off);
@@ -146,7 +146,7 @@ async fn rule_is_disabled_by_two_admins_or_from_the_command_line() {
     fixture.send(Role::Admin, Method::PUT, "/two-person-rule", &on).await;
     until("the rule is on", async || fixture.get("", &[]).await["notes"]["two_persons"] == true).await;
     let (status, problem) = fixture.query(Role::Admin, Method::DELETE, "", &[]).await;
-    assert_eq!(status, StatusCode::CONFLICT, "forgetting would bypass the rule: {problem}");
+    assert_eq!(status, StatusCode::CONFLICT, "removing the cluster would bypass the rule: {problem}");
     let cli = |reason: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.args(["cluster", "two-person-rule-off", "orders", "--reason", reason]);

@@ -31,7 +31,7 @@ async fn page(app: &App) -> AuditPage {
     app.console.audit.audit_page(&permit, None, 200).await.expect("page")
 }
 
-/// Waits until the delivery problem contains all of `parts`.
+/// Waits until the first sink's delivery error contains all of `parts`.
 async fn wait_for_problem(app: &App, parts: &[&str]) {
     let matches = |page: AuditPage| parts.iter().all(|part| page.shipping[0].problem.contains(part));
     until(TIMEOUT, parts[0], async || matches(page(app).await)).await;

@@ -129,7 +129,7 @@ async fn certificate_list_shows_served_certificates_and_uploads_are_validated() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_from_plain_openssl_commands_work_or_are_explained() {
+async fn default_openssl_client_certificate_works_and_ca_server_certificate_error_has_advice() {
     let (etcd, dir) = (SecuredEtcd::start().await, tempfile::tempdir().unwrap());
     std::fs::write(dir.path().join("ca.pem"), etcd.pki().ca_pem() + &etcd.pki().ca_key_pem()).unwrap();
     let create = |sign: &str| {
@@ -140,7 +140,7 @@ async fn certificates_from_plain_openssl_commands_work_or_are_explained() {
         let key = std::fs::read_to_string(dir.path().join("key.pem")).unwrap();
         PemPair { certificate: String::from_utf8(output.stdout).unwrap(), key }
     };
-    // OpenSSL before 3.2 makes this one X.509 version 1.
+    // OpenSSL before 3.2 creates an X.509 version 1 certificate with this command.
     let PemPair { certificate, key } = create("| openssl x509 -req");
     let material = RawCredentials { certificate, key: key.into(), ..etcd.credentials() };
     etcd.client(&material).status(CALL_TIMEOUT).await.unwrap();

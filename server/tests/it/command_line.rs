@@ -91,7 +91,7 @@ impl ServeProcess {
     }
 
     fn start_with(dir: &Path, extra_args: &[&str]) -> Self {
-        // Another test may take the port that was free a moment ago.
+        // Retry, because another test may take the chosen port before the console binds it.
         (0..3).find_map(|_| Self::try_start(dir, extra_args)).expect("console start")
     }
 
@@ -259,7 +259,7 @@ async fn passwd_changes_the_password_of_a_running_console_and_ends_the_sessions(
 }
 
 #[test]
-fn healthcheck_uses_tls_when_the_console_does() {
+fn healthcheck_succeeds_against_a_console_that_serves_tls() {
     let dir = temp_dir();
     let mut serve = ServeProcess::start_with(dir.path(), &["--tls-self-signed"]);
     assert_ok(&run(dir.path(), &["healthcheck", "--listen", &serve.address]));
@@ -363,7 +363,7 @@ fn commands_accept_a_master_key_outside_the_data_directory() {
 }
 
 #[test]
-fn cli_creates_lists_and_revokes_expiring_tokens() {
+fn cli_creates_lists_and_revokes_tokens_with_an_expiry() {
     let dir = temp_dir();
     add_user(dir.path(), "anna", "admin");
     assert!(run(dir.path(), &["user", "add-service", "bot", "operator"]).status.success());
@@ -383,7 +383,7 @@ fn cli_creates_lists_and_revokes_expiring_tokens() {
     assert_eq!(
         anna[1..],
         ["ci", "anna", "admin,destructive", "all", "never", "never", "-", "cli"],
-        "the default owner is a person"
+        "the default owner is not a service account"
     );
 
     for (args, expected_error) in [

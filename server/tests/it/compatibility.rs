@@ -7,7 +7,7 @@ mod openapi;
 
 use std::path::{Path, PathBuf};
 
-/// One directory per release.
+/// Returns the directories under `tests/releases`, one per release, sorted by name.
 fn releases() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
     let mut releases: Vec<PathBuf> = root.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -138,7 +138,8 @@ async fn metrics_endpoint_exports_cluster_state() {
     };
     wait_for_metric("quorate_cluster_members{cluster=\"orders\",state=\"answering\"} 3").await;
     wait_for_metric("quorate_cluster_backup_missing{cluster=\"orders\"} 1").await;
-    // The view lags behind finished operations, and a slow member or an election changes it for a moment.
+    // Wait for each metric, because the cluster view lags behind finished operations, and a slow member or an election
+    // changes it briefly.
     for line in [
         "quorate_clusters 1",
         "quorate_operations_unfinished 0",

@@ -183,8 +183,8 @@ async fn host_ca_is_validated_unique_and_removable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_key_scan_result_is_not_applied_to_a_changed_address() {
-    /// A key scan probes the port and then requests three key types, so a fifth connection means that a second scan has
-    /// started.
+    /// The connection count that shows that a second key scan has started. One scan opens four connections: a port
+    /// probe and one request for each of three key types.
     const SECOND_SCAN_CONNECTIONS: usize = 5;
     let (_app, api) = App::with_api().await;
     let silent_listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("port");

@@ -1,5 +1,5 @@
 //! The key API over HTTP, on a real etcd cluster that is adopted without hosts. These tests cover encodings, large
-//! numbers and races end to end. Pure rules have unit tests next to their code.
+//! numbers and races end to end. Logic that needs no etcd has unit tests next to its code.
 
 mod crash;
 mod edge_cases;
@@ -52,7 +52,7 @@ impl ClusterFixture {
         Self { app, etcd, cluster, apis, admin, http: Client::new() }
     }
 
-    /// Waits until the operation that this response started is done.
+    /// Waits until the operation in the start response `started` is done.
     pub(crate) async fn wait_until_done(&self, started: &Value) {
         self.admin.wait_until_done(started["operation"].expect_str()).await;
     }

@@ -258,7 +258,7 @@ async fn last_admin_cannot_be_demoted_or_disabled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invited_user_chooses_a_password_once() {
+async fn invitation_code_sets_a_password_and_is_single_use() {
     let app = App::with_users().await;
     let admin = app.logged_in("admin").await;
     let code = admin.rpc_json("invite_user", json!({"name": "nora", "role": "operator"})).await;

@@ -85,8 +85,8 @@ async fn invalid_label_is_reported_on_its_host_entry() {
 async fn bulk_check_finishes_when_all_hosts_are_unreachable() {
     let hosts = HostsFixture::with_labels(&[&["env=prod"], &["env=prod"], &[]]).await;
     assert_eq!(hosts.api.get("/hosts/checks").await, json!({"done": 0, "of": 0, "failed": 0, "running": false}));
-    let wait_for_sweep = async |total: u32| {
-        until("the sweep ends", async || {
+    let wait_for_bulk_check = async |total: u32| {
+        until("the bulk check ends", async || {
             hosts.api.get("/hosts/checks").await
                 == json!({"done": total, "of": total, "failed": total, "running": false})
         })
@@ -94,9 +94,9 @@ async fn bulk_check_finishes_when_all_hosts_are_unreachable() {
     };
     let (status, started) = hosts.api.try_post("/hosts/checks", json!({})).await;
     assert_eq!((status, &started["running"]), (StatusCode::ACCEPTED, &json!(true)), "{started}");
-    wait_for_sweep(3).await;
+    wait_for_bulk_check(3).await;
     hosts.api.try_post("/hosts/checks", json!({"filter": "env=prod"})).await.assert_status(StatusCode::ACCEPTED);
-    wait_for_sweep(2).await;
+    wait_for_bulk_check(2).await;
     assert_eq!(hosts.matching_names("check=no_way_in").await, "h1 h2 h3");
     hosts.api.try_post("/hosts/checks", json!({"filter": "check=clock"})).await.assert_invalid("filter");
     let (status, sweep) = hosts.api.call(Method::DELETE, "/hosts/checks", Value::Null).await;

@@ -9,8 +9,8 @@ use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_is_promoted_when_etcd_authentication_is_enabled() {
-    // Use 3.5.30, because the default release (3.5.16) reports a member's status, including a learner's, without
-    // authentication.
+    // Use 3.5.30, which requires authentication for the Status RPC. The default release (3.5.16) reports a learner's
+    // status without it.
     let mut etcd = EtcdCluster::start_version("3.5.30", 1).await;
     let learner = etcd.add_learner(0).await;
     let name = etcd.member(learner).name().to_owned();

@@ -105,7 +105,7 @@ async fn notification_queue_survives_a_crash_key_rotation_and_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn channels_receive_their_matching_alerts_while_another_hangs() {
+async fn channels_receive_matching_alerts_while_another_channel_hangs() {
     let (app, api) = App::with_api().await;
     // The kernel accepts connections, and nothing ever responds.
     let silent_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -138,7 +138,7 @@ async fn channels_receive_their_matching_alerts_while_another_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edit_redirects_the_queue_and_notifications_expire_after_a_day() {
+async fn queued_notifications_use_the_edited_url_and_expire_after_a_day() {
     let (app, api) = App::with_api().await;
 
     let (broken, working) = (WebhookReceiver::start().await, WebhookReceiver::start().await);

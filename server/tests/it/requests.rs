@@ -27,13 +27,13 @@ async fn cross_site_requests_are_rejected() {
     let cases: [(&str, Option<&str>, Option<&str>, bool); 9] = [
         ("own page", Some("same-origin"), Some(&own_origin), true),
         ("own page without Sec-Fetch-Site", None, Some(&own_origin), true),
-        ("a program", None, None, true),
+        ("a non-browser client", None, None, true),
         ("another site", Some("cross-site"), Some(foreign_origin), false),
         ("another site without Origin", Some("cross-site"), None, false),
         ("another site in an old browser", None, Some(foreign_origin), false),
         ("a sibling host", Some("same-site"), Some("http://other.localhost"), false),
         ("a sandboxed frame", None, Some("null"), false),
-        ("two that disagree", Some("same-origin"), Some(foreign_origin), false),
+        ("conflicting headers", Some("same-origin"), Some(foreign_origin), false),
     ];
     let browser = app.logged_in("admin").await;
     for (case, fetch_site, origin, allowed) in cases {
@@ -120,7 +120,7 @@ async fn rejects_unauthenticated_rpc_calls_and_oversized_bodies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn merge_accepts_the_maximum_size_and_requires_read_access() {
+async fn value_merge_accepts_the_maximum_size_and_requires_read_access() {
     let app = App::with_users().await;
     let merge = async |name: &str, edited: &str| {
         let query = serde_json::json!({"base": "", "mine": edited, "theirs": "x".repeat(MAX_MERGE_BYTES)});
@@ -197,7 +197,7 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
         seen_tags.push(tag);
     }
     let precompressed = get("/favicon.svg.br", &[]).await;
-    assert_ne!(header(&precompressed, "content-type").as_deref(), Some("image/svg+xml"), "no direct URL");
+    assert_ne!(header(&precompressed, "content-type").as_deref(), Some("image/svg+xml"), "a precompressed file must not be served by its own path");
     let posted = Client::new().post(app.url(icon)).send().await.expect("response");
     assert_eq!(posted.status(), StatusCode::METHOD_NOT_ALLOWED);
 }

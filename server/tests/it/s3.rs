@@ -17,7 +17,7 @@ async fn with_allowed_buckets(buckets: &[String]) -> (App, Api) {
 }
 
 impl Api {
-    /// Returns the message with which creating the storage fails at `field`.
+    /// Asserts that creating the storage fails with an error on `field`, and returns the error message.
     async fn storage_error(&self, body: &Value, field: &str) -> String {
         let problem = self.try_post("/vaults", body.clone()).await.assert_invalid(field);
         text(&problem["fields"][0]["message"])
@@ -89,7 +89,7 @@ async fn a_bucket_with_object_lock_accepts_uploads_with_checksums() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_credential_chain_needs_the_configuration_and_replaces_the_stored_key() {
+async fn aws_credential_chain_requires_an_allowed_bucket_and_deletes_the_stored_key() {
     let server = Server::start().await;
     let (endpoint, with_key) = (format!("http://{}", server.address), storage_body("http", &server));
     let location = json!({"kind": "s3", "endpoint": endpoint, "bucket": BUCKET, "credentials": "aws_chain"});

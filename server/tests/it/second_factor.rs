@@ -99,7 +99,7 @@ async fn password_alone_grants_nothing_and_totp_codes_are_single_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recovery_codes_are_single_use_and_renewal_invalidates_old_ones() {
+async fn recovery_codes_are_single_use_and_renewal_invalidates_old_codes() {
     let app = App::with_users().await;
     let (key, recovery, enrolled_browser) = enrol(&app, "operator").await;
     let browser = pending_login(&app, "operator", "code").await;

@@ -77,7 +77,7 @@ async fn only_admins_create_tokens_for_others_and_only_for_service_users() {
         let body = json!({"name": "x", "role": "viewer", "owner": owner});
         assert_eq!(app.api(&operator, Method::POST, "/tokens", body).await.0, StatusCode::FORBIDDEN, "{owner}");
     }
-    // The same applies in the browser, where a destructive token also requires re-authentication.
+    // Admins can also create these tokens in the browser, where a destructive token requires re-authentication.
     let browser = app.logged_in("admin").await;
     let token_body = |destructive: bool| {
         let token = json!({"name": "b", "role": "viewer", "destructive": destructive, "clusters": [], "owner": bot,

@@ -139,7 +139,7 @@ async fn remove_admin(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_removal_of_two_admins_leaves_one() {
+async fn concurrent_removal_of_the_last_two_admins_leaves_one_admin() {
     for removal in [AdminRemoval::Disable, AdminRemoval::Demote, AdminRemoval::Delete, AdminRemoval::ResetPassword] {
         let app = App::start().await;
         app.add_user("anna", Role::Admin).await;
@@ -190,7 +190,7 @@ async fn login_flood_throttles_only_its_address_and_only_temporarily() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn login_flood_for_one_user_spares_other_users_and_known_browsers() {
+async fn login_flood_for_one_user_does_not_throttle_other_users_or_known_browsers() {
     let app = App::with_users().await;
     let known_browser = app.logged_in("admin").await;
     assert_eq!(known_browser.form("logout", &[]).await.status(), StatusCode::OK);
@@ -234,7 +234,7 @@ async fn known_browser_has_its_own_login_limit_for_its_own_user_only() {
     assert_eq!(
         known_browser.log_in("admin", PASSWORD).await.status(),
         StatusCode::TOO_MANY_REQUESTS,
-        "unknown for admin"
+        "the browser is not known for admin"
     );
     // A forged cookie is ignored.
     let forged = format!("quorate-{}-known=eyJ1c2VyIjoidS1hIn0.AAAA", app.address.port());

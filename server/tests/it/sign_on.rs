@@ -41,7 +41,7 @@ async fn save_oidc_secret(app: &App, settings: OidcSettings, secret: &str) {
     app.console.auth.set_oidc(&permit, settings, Some(SecretString::from(secret))).await.expect("set");
 }
 
-/// Returns provider settings that map the groups `dba` to admin, `ops` to operator and `users` to viewer.
+/// Returns provider settings that map the groups `dba` to admin, `ops` to operator and `people` to viewer.
 pub fn oidc_settings(issuer: &str) -> OidcSettings {
     let role = |group: &str, role| GroupRole { group: group.to_owned(), role };
     OidcSettings {
@@ -54,8 +54,8 @@ pub fn oidc_settings(issuer: &str) -> OidcSettings {
     }
 }
 
-/// Starts a provider and a console with a password admin. The console's clock is set to the real time, which the
-/// provider uses.
+/// Starts a provider, and a console with an admin who logs in by password. The console's clock is set to the real time,
+/// which the provider uses.
 pub async fn with_provider() -> (App, Provider) {
     let app = App::start().await;
     app.clock.advance(SystemClock.now().0 - app.console.now().0);
@@ -82,7 +82,7 @@ async fn session_count(app: &App) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unfinished_sign_ons_store_nothing_and_block_nobody() {
+async fn unfinished_sign_ons_create_no_sessions_and_do_not_block_logins() {
     let (app, mut provider) = with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     for n in 0..60 {
@@ -302,7 +302,8 @@ async fn provider_groups_cannot_demote_the_last_admin_with_a_password() {
     assert!(app.console.auth.set_disabled(&permit, &admin, true).await.is_err(), "anna has no password");
     assert!(app.console.auth.set_role(&permit, &admin, Role::Viewer).await.is_err());
 
-    // Once anna has a password, she counts as a password admin, and groups cannot demote the last such admin.
+    // Once anna has a password and the other admin is disabled, she is the last admin with a password, so her groups
+    // cannot demote her.
     app.console.auth.set_password("anna", SecretString::from(PASSWORD)).await.expect("set");
     app.console.auth.set_disabled(&permit, &admin, true).await.expect("disabled");
     provider.set_users(json!({"anna": {"groups": ["people"]}})).await;
@@ -334,7 +335,8 @@ async fn password_login_can_be_limited_to_admins_and_sso_skips_the_2fa_policy() 
     save_oidc_settings(&app, settings).await;
     assert_eq!(app.browser().log_in("local", PASSWORD).await.status(), StatusCode::FORBIDDEN);
 
-    // An unusable invitation is not created. An older invitation explains what to do, and is not consumed.
+    // With passwords limited to admins, a viewer cannot be invited. Redeeming an earlier invitation fails with advice
+    // and does not consume the code.
     let invited = app.console.auth.invite_user(&permit, "nora", Role::Viewer).await.err().expect("an error");
     assert!(Problem::from(invited).message_for("role").is_some_and(|reason| reason.contains("single sign-on")));
     app.console.auth.invite_user(&permit, "olga", Role::Admin).await.expect("admins have passwords");
@@ -399,7 +401,7 @@ async fn sso_settings_need_reauthentication_and_never_return_the_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sign_on_from_an_alias_redirects_to_the_callback_host_first() {
+async fn sign_on_from_another_host_name_redirects_to_the_public_url_first() {
     let (app, provider) = with_provider().await;
     let port = app.address.port();
     let request = app.browser().get("/login/oidc?next=/hosts").header("host", format!("localhost:{port}"));

@@ -1,5 +1,5 @@
-//! A fake OpenID Connect provider that misbehaves in ways that a real provider cannot be made to. No such response may
-//! log anyone in.
+//! Single sign-on against a fake OpenID Connect provider that sends invalid responses. No invalid response may result
+//! in a login.
 
 use crate::second_factor::totp_code;
 use crate::sign_on::{assert_sign_on_error, location, oidc_settings, save_oidc_settings, sign_on_error};

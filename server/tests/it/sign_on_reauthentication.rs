@@ -66,7 +66,7 @@ async fn fresh_login_at_the_provider_counts_as_reauthentication() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_factor_is_required_after_sso_and_reauthenticates_alone() {
+async fn second_factor_is_required_after_sso_and_suffices_for_reauthentication() {
     let (app, mut provider) = with_provider().await;
     provider.set_users(json!({"anna": {"groups": ["ops"]}})).await;
     let browser = app.browser();

@@ -30,7 +30,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// A password that passes every rule.
+/// A password that satisfies the password policy.
 pub const PASSWORD: &str = "tide lamp orbit fig";
 
 /// A running console.
@@ -77,7 +77,7 @@ impl App {
         // Tests must not download releases from the internet.
         config.etcd_download_url = "http://127.0.0.1:1".into();
         config.audit_sinks = settings.audit_sinks().expect("sinks");
-        // Only keys in the environment, so that no test contacts a metadata service.
+        // Provide static AWS keys and disable instance metadata, so that no test contacts a metadata service.
         let environment = [
             ("AWS_ACCESS_KEY_ID", s3::ACCESS_KEY_ID),
             ("AWS_SECRET_ACCESS_KEY", s3::SECRET_ACCESS_KEY),
@@ -366,7 +366,7 @@ pub async fn until<F: Future<Output = bool>>(description: &str, mut condition: i
             tick.tick().await;
         }
     };
-    assert!(tokio::time::timeout(SETTLE_TIMEOUT, wait).await.is_ok(), "not in time: {description}");
+    assert!(tokio::time::timeout(SETTLE_TIMEOUT, wait).await.is_ok(), "timed out waiting until: {description}");
 }
 
 /// Starts the real binary in a new temporary directory.

@@ -128,7 +128,7 @@ async fn plain_http_request_gets_the_https_url() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_certificate_is_reloaded_and_an_invalid_one_is_ignored() {
+async fn reload_serves_a_new_certificate_and_ignores_an_invalid_file() {
     let mut fixture = TlsFixture::start().await;
     fixture.app.add_user("viewer", Role::Viewer).await;
     let first = fixture.certificate().await;
@@ -201,7 +201,7 @@ async fn open_tls_streams_do_not_delay_shutdown() {
     fixture.app.stop.cancel();
     let shutdown = tokio::time::timeout(Duration::from_secs(5), async {
         (&mut fixture.app.server_task).await.expect("the server ended");
-        // The aborted accept task owns the socket, and another worker thread may drop it later.
+        // Poll, because the aborted accept task owns the socket, and another worker thread may drop it later.
         until(TIMEOUT, "the port is closed", async || TcpStream::connect(fixture.app.address).await.is_err()).await;
     });
     assert!(shutdown.await.is_ok(), "shutdown took over five seconds");

@@ -35,7 +35,7 @@ async fn denied_token_uses(app: &App) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn token_follows_its_owners_role_and_stops_when_the_owner_is_disabled() {
+async fn token_is_capped_by_its_owners_role_and_rejected_when_the_owner_is_disabled() {
     let app = App::with_users().await;
     app.add_user("second", Role::Admin).await;
     let token = app.token(Role::Admin, false).await;
@@ -163,7 +163,7 @@ async fn expired_token_is_rejected_and_its_use_is_audited_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disabled_owners_token_use_is_audited_once_per_disabling() {
+async fn token_use_is_audited_once_each_time_its_owner_is_disabled() {
     let app = App::with_users().await;
     let token = app.token(Role::Viewer, false).await;
     let permit = app.manage_users().await;

@@ -19,7 +19,7 @@ struct ReceiverState {
     accepted: Vec<(HeaderMap, String)>,
 }
 
-/// Records the requests that it accepts. The URL's path stands in for a secret.
+/// A webhook server that records the requests that it accepts. Its URL path is a marker that tests treat as a secret.
 pub struct WebhookReceiver {
     pub address: SocketAddr,
     pub url: String,

@@ -1,4 +1,4 @@
-//! The findings at the top of the cluster list, and the parts that a cluster's pages share with them.
+//! The findings panel at the top of the cluster list, and helpers that the cluster pages also use to show findings.
 
 use crate::components::display::{Tone, badge};
 use crate::data::{Boxed, memo, refresh_signal};
@@ -40,7 +40,8 @@ pub(crate) fn status_label(status: &FindingStatus) -> (Tone, &'static str) {
     }
 }
 
-/// Returns the title without an operation ID, because the evidence describes the operation better.
+/// Returns the finding's title. The ID of a paused operation is omitted, because the finding's evidence text describes
+/// the operation better.
 pub(crate) fn title(finding: &Finding) -> String {
     if finding.code == FindingCode::OperationPaused { finding.code.title().to_owned() } else { finding.title() }
 }
@@ -71,7 +72,7 @@ pub(crate) fn fleet_panel(initial: FleetFindings) -> AnyView {
     let sections = move || {
         let FleetFindings { findings, more } = fleet.get();
         let (silenced, urgent): (Vec<_>, Vec<_>) = findings.into_iter().partition(|status| status.silenced);
-        // Silenced findings come last, so the omitted ones continue the last list that is shown.
+        // Silenced findings sort last, so the count of omitted findings belongs to the last non-empty section.
         let (more_urgent, more_silenced) = if silenced.is_empty() { (more, 0) } else { (0, more) };
         view! {
             {section("attention", "Needs attention", &urgent, more_urgent)}

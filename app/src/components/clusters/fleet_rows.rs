@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn silenced_alarm_keeps_its_message_and_healthy_stays_ok() {
+    fn silenced_alarm_keeps_its_message_and_healthy_cluster_keeps_the_ok_tone() {
         let mut view = sample::view("demo", 3, 2);
         view.notes = sample::notes(NOW);
         let Cell::Badge { tone, text } = health_cell(&view, None, NOW) else { panic!("a badge") };

@@ -1,4 +1,4 @@
-//! A status label with an icon and a colour. The text must be understandable without either.
+//! A status label with an icon and a colour. The text must be understandable without the icon and the colour.
 
 use super::icon::Icon;
 use crate::data::Boxed;

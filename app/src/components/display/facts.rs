@@ -4,7 +4,7 @@ use super::table::Cell;
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// Values use the same `Cell` type as tables.
+/// Renders (label, value) pairs. Values use the same `Cell` type as tables.
 pub(crate) fn fact_list(facts: Vec<(&'static str, Cell)>) -> AnyView {
     let rows = facts
         .into_iter()

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// Sends labels to the console.
+/// An async callback that saves labels on the server.
 pub(crate) type SaveLabels =
     Arc<dyn Fn(Vec<String>) -> Pin<Box<dyn Future<Output = Result<(), AppError>>>> + Send + Sync>;
 

@@ -49,7 +49,7 @@ impl Column {
     }
 }
 
-/// `key` must be stable across updates.
+/// A table row. `key` must be stable across updates.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Row {
     pub(crate) key: String,
@@ -82,7 +82,7 @@ fn visible_keys(rows: &[Row], sort: Sort, filter: &str) -> Vec<String> {
     visible.into_iter().map(|row| row.key.clone()).collect()
 }
 
-/// Marks a group title in a list of row keys. No row key contains it.
+/// The prefix that marks a group title in a list of row keys. No row key contains this character.
 const GROUP_PREFIX: char = '\n';
 
 /// Group titles in display order, each with the keys of its rows.
@@ -109,8 +109,8 @@ fn next_sort(sort: Sort, column: usize) -> Sort {
     }
 }
 
-/// `on_action` receives the row key and the action ID. If there are `groups`, rows outside all groups are hidden. A
-/// paged table gets its `sort` from the page, which must also sort the other pages.
+/// A sortable table. `on_action` receives the row key and the action ID. If `groups` is set, rows outside all groups
+/// are hidden. For a paginated table, the caller passes `sort` and must apply the order across all pages.
 #[component]
 pub(crate) fn DataTable(
     caption: &'static str,

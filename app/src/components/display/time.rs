@@ -1,5 +1,5 @@
-//! Relative times, with the exact time in `datetime` and in the tooltip. They follow the console's clock, starting from
-//! the server-rendered value.
+//! Relative times, with the exact time in `datetime` and in the tooltip. The text starts at the server-rendered value
+//! and is updated from the console's clock.
 
 use crate::clock::Clock;
 use crate::data::{Boxed, memo};

@@ -11,8 +11,8 @@ use crate::components::layout::Dialog;
 use crate::data::Boxed;
 use leptos::prelude::*;
 
-/// `title` is the question, and the children describe the consequences. `task` tracks the request that confirming
-/// starts, if any. `on_confirm` must close the dialog when that request succeeds.
+/// A confirmation dialog. `title` is the question, and the children describe the consequences. `task` tracks the
+/// request that `on_confirm` starts, if any. `on_confirm` must close the dialog when that request succeeds.
 #[component]
 pub(crate) fn ConfirmDialog(
     open: RwSignal<bool>,

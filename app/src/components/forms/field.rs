@@ -158,7 +158,7 @@ pub(crate) fn Select(
     #[prop(into)] label: String,
     #[prop(into)] name: String,
     value: RwSignal<String>,
-    /// (value, label) pairs.
+    /// The options, as (value, label) pairs.
     options: Vec<(String, String)>,
     #[prop(optional, into)] error: Signal<Option<String>>,
     #[prop(optional)] hint: &'static str,

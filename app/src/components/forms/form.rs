@@ -1,6 +1,6 @@
 //! A form with fields, a general error and buttons.
 //!
-//! Enter and the submit button do the same thing, and native submission is always prevented. The function takes
+//! Enter and the submit button both call the `submit` callback, and native submission is always prevented. `form` takes
 //! `AnyView`s rather than generics so that it is compiled only once.
 
 use super::button::{Button, ButtonVariant};

@@ -12,7 +12,7 @@ pub(crate) struct RadioOption {
     pub(crate) disabled: bool,
 }
 
-/// `legend` labels the group for screen readers.
+/// Renders a group of radio buttons. `legend` labels the group for screen readers.
 pub(crate) fn radio_group(
     legend: &'static str,
     name: &'static str,

@@ -1,7 +1,7 @@
 //! File upload with a drop zone and a progress bar.
 //!
-//! The file itself is the body of one native request, so it is never loaded into the page's memory. The request is
-//! same-origin and carries the session cookie, which is all that the console requires.
+//! The file is sent as the body of one `XMLHttpRequest`, so it is never loaded into the page's memory. The request is
+//! same-origin and carries the session cookie, so it needs no other credentials.
 
 use super::button::Button;
 use crate::data::Boxed;
@@ -155,7 +155,8 @@ impl Upload {
     }
 }
 
-/// JavaScript reports sizes as floats, which are exact for any realistic file size.
+/// Converts a JavaScript size to bytes. JavaScript reports sizes as floats, which are exact for any realistic file
+/// size.
 fn bytes(number: f64) -> u64 {
     number as u64
 }

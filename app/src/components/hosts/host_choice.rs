@@ -25,7 +25,7 @@ pub(crate) struct HostPicker {
     pub(crate) hosts: RwSignal<Vec<HostSummary>>,
     /// The selected hosts, in selection order.
     pub(crate) members: RwSignal<Vec<InstallMember>>,
-    /// Selecting more hosts than this deselects the oldest selection.
+    /// The maximum number of selected hosts. Selecting another host deselects the host that was selected first.
     max_selected: usize,
     /// Hosts that can be selected although they belong to a cluster, because their member is removed first or is
     /// already gone.

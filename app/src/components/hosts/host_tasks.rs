@@ -1,7 +1,7 @@
 //! Pending cleanup tasks for hosts that were unreachable when their member was removed.
 //!
-//! They appear on the host page and the cluster page. Each note says what the console will do automatically and why it
-//! has not happened yet.
+//! The tasks appear as notes on the host page and the cluster page. Each note says what the console will do
+//! automatically and why the cleanup has not run yet.
 
 use crate::components::display::time::ago;
 use crate::components::display::{Note, Tone};

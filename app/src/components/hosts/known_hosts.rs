@@ -1,6 +1,6 @@
 //! Form fields for known_hosts entries. A host whose key matches an entry needs no manual verification.
 //!
-//! Only the server parses the entries. A certificate authority among them is trusted only if the user opts in.
+//! Only the server parses the entries. A `@cert-authority` entry is trusted only if the user opts in.
 
 use crate::components::Task;
 use crate::components::forms::{CheckBox, TextArea, dialog_buttons, form, open_button};

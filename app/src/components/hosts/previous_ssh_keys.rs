@@ -1,5 +1,5 @@
-//! A notice about hosts that still use the previous SSH key after a rotation. It shows the current state, not the state
-//! at the end of the operation.
+//! A notice about hosts that still use the previous SSH key after a rotation. The notice shows the current state, not
+//! the state when the rotation ended.
 
 use crate::components::display::{Note, Tone};
 use crate::components::forms::{ButtonVariant, link_button};

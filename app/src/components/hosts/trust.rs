@@ -18,7 +18,7 @@ pub(crate) fn needs_verification(host: &HostSummary) -> bool {
     !matches!(host.trust, Trust::Trusted { .. })
 }
 
-/// Describes the source of trust in a host.
+/// Describes how a host is trusted: by a host CA certificate, by a pinned key, or not at all.
 pub(crate) fn trust_label(host: &HostSummary) -> &'static str {
     match &host.trust {
         Trust::Trusted { ca: Some(_), .. } => "Host CA certificate",
@@ -72,7 +72,7 @@ fn refetch_keys(task: Task, id: HostId, on_done: Callback<()>) -> Callback<()> {
 
 fn verification_card(host: &HostSummary, offered: &[HostKey], pinned: &[HostKey], on_done: Callback<()>) -> AnyView {
     let changed = !pinned.is_empty();
-    // Trust that should have applied to this host, such as a host CA, did not.
+    // Warn if automatic verification, such as by a host CA, should have succeeded for this host but failed.
     let warning = match &host.contact {
         Contact::Failed { reason, .. } if !changed => Some(reason.clone()),
         _ => None,

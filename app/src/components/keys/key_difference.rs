@@ -26,7 +26,8 @@ where
     Arc::new(move |key| Box::pin(load_diff(key)))
 }
 
-/// Renders a key with its kind of difference and a note. With `load_diff`, its values can be compared on demand.
+/// Renders a key with a badge for the kind of difference, and a note. If `load_diff` is set, the user can compare the
+/// key's values on demand.
 pub(crate) fn key_difference_item(
     key: &Key,
     (tone, label): (Tone, &'static str),

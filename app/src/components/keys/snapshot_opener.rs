@@ -50,7 +50,8 @@ impl SnapshotOpener {
         });
     }
 
-    /// Polls an open snapshot, which keeps it open. Calls `on_closed` once if it was closed anyway.
+    /// Polls an opened snapshot so that the server keeps it open. Calls `on_closed` once if the snapshot is closed
+    /// anyway.
     pub(crate) fn keep_alive(self, opened: OpenedSnapshot, on_closed: Callback<()>) {
         spawn_local(async move {
             loop {

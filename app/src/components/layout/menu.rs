@@ -13,7 +13,8 @@ pub(crate) enum MenuAction {
     Link(Signal<String>),
     /// Runs a callback on the current page.
     Run(Callback<()>),
-    /// Navigates to this path, unless the second signal has a reason to disable the entry. The reason is then shown.
+    /// A link path and an optional reason why the entry is disabled. If there is a reason, it is shown instead of a
+    /// link.
     ConditionalLink(Signal<String>, Signal<Option<String>>),
 }
 

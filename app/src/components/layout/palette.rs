@@ -25,7 +25,7 @@ pub(crate) struct PaletteEntry {
 }
 
 /// Returns up to 12 entries that contain every word of `query`. Entries that start with the query come first.
-fn matching(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> {
+fn matching_entries(entries: &[PaletteEntry], query: &str) -> Vec<PaletteEntry> {
     let query = query.to_lowercase();
     let mut results: Vec<&PaletteEntry> = entries
         .iter()
@@ -130,7 +130,7 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
     let session = Session::get();
     let query = RwSignal::new(String::new());
     let selected = RwSignal::new(0usize);
-    // Track only the names. A cluster's view changes on every poll and would render all entries again.
+    // Track only the cluster names. A `ClusterView` changes on every poll, which would re-render all entries.
     let clusters = memo(move || if palette.open.get() { live.names() } else { Vec::new() });
     let results = memo(move || {
         if !palette.open.get() {
@@ -147,7 +147,7 @@ pub(crate) fn PaletteDialog(palette: Palette) -> AnyView {
                 clusters.iter().for_each(|(id, name)| candidates.extend(cluster_entries(&rights, id, name)));
             }
         }
-        matching(&candidates, &query)
+        matching_entries(&candidates, &query)
     });
     let navigator = Navigator::get();
     let navigate = move |entry: PaletteEntry| {
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn offers_settings_pages_according_to_role() {
         let offered =
-            |role, query| matching(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next();
+            |role, query| matching_entries(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next();
         assert_eq!(offered(Role::Admin, "single sign").as_deref(), Some(routes::SIGN_ON));
         assert_eq!(offered(Role::Viewer, "single sign"), None);
         let entries = page_entries(&Rights::from_role(Role::Admin));
@@ -242,7 +242,7 @@ mod tests {
             palette_entry("Hosts", "Page", "/h"),
             palette_entry("lab1", "Host", "/l"),
         ];
-        let labels = |query| matching(&entries, query).into_iter().map(|p| p.label).collect::<Vec<_>>();
+        let labels = |query| matching_entries(&entries, query).into_iter().map(|p| p.label).collect::<Vec<_>>();
         assert_eq!(labels("host"), ["Hosts", "Add hosts", "lab1"]);
         assert_eq!(labels("lab host"), ["lab1"]);
         assert!(labels("zzz").is_empty());

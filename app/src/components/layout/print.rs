@@ -1,6 +1,6 @@
 //! Printing of plans. Collapsed sections are expanded for printing and restored afterwards.
 //!
-//! The layout is in `style/_print.scss`. The header appears only on paper, because the screen shows the same
+//! The layout is in `style/_print.scss`. The print header appears only on paper, because the screen shows the same
 //! information elsewhere.
 
 use crate::clock::Clock;
@@ -26,7 +26,7 @@ pub(crate) fn expand_details_on_print() {
 }
 
 fn expand_all() {
-    // Each match is opened and stops matching, so the loop ends.
+    // An opened element no longer matches the selector, so the loop terminates.
     while let Ok(Some(details)) = document().query_selector(COLLAPSED_SELECTOR) {
         let _ = details.set_attribute("data-printed", "");
         if details.set_attribute("open", "").is_err() {

@@ -1,4 +1,4 @@
-//! Short success notifications. They are announced politely and disappear automatically, so a toast must never be the
+//! Short success notifications. They use `aria-live="polite"` and disappear automatically, so a toast must never be the
 //! only report of an error.
 
 use crate::data::Boxed;

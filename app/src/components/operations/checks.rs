@@ -26,7 +26,7 @@ pub(crate) fn worst_verdict(checks: &[Check]) -> Verdict {
     checks.iter().map(|c| c.verdict).max().unwrap_or(Verdict::Pass)
 }
 
-/// Up to this many passed checks are shown expanded.
+/// The maximum number of passed checks for which the list starts expanded.
 const MAX_EXPANDED_PASSES: usize = 3;
 
 /// Renders warnings and failures, followed by a collapsible list of passed checks.

@@ -37,7 +37,7 @@ fn cluster_name(plan: &PlanView) -> String {
     name.unwrap_or_else(|| if param("name").is_empty() { param("cluster") } else { param("name") }.to_owned())
 }
 
-/// Whether `plan` removes a member and the cluster can still lose another one afterwards.
+/// Whether `plan` removes a member and the cluster can still tolerate a member failure afterwards.
 fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
     let member = plan.params.get("member").and_then(|value| value.as_str()).and_then(|id| id.parse::<MemberId>().ok());
     // The view can be stale, so the plan's own quorum check must agree.
@@ -48,7 +48,8 @@ fn is_safe_removal(plan: &PlanView, view: &ClusterView) -> bool {
         && verdict.is_some_and(|verdict| verdict.refused.is_none() && verdict.after.can_lose() > 0)
 }
 
-/// The name that the user must type before `plan` starts. A safe removal needs none.
+/// The name that the user must type before `plan` starts. `None` if no confirmation is needed, as for a safe member
+/// removal.
 fn name_to_type(plan: &PlanView, live: Live) -> Option<String> {
     let name = plan.confirm.clone()?;
     let id = plan.params.get("cluster").and_then(|value| value.as_str()).and_then(|id| id.parse::<ClusterId>().ok());
@@ -68,7 +69,7 @@ fn start_request(plan: &PlanView, confirmation: &str, reason: &str) -> StartRequ
     }
 }
 
-/// `run_label` is the start button's label, such as "Install". `back` returns to the form.
+/// Shows a plan for review. `run_label` is the start button's label, such as "Install". `back` returns to the form.
 #[component]
 pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback<()>) -> AnyView {
     let plan = RwSignal::new(plan);
@@ -85,7 +86,7 @@ pub(crate) fn PlanReview(plan: PlanView, run_label: &'static str, back: Callback
         navigator.go(routes::approval(&id));
     });
     let start = Callback::new(move |()| {
-        // The API always expects the confirmation, so send it for the user if none has to be typed.
+        // The API always expects the confirmation name, so fill it in if the user does not have to type it.
         let name = if required.with_untracked(Option::is_some) {
             confirmation.get_untracked()
         } else {

@@ -1,7 +1,7 @@
 //! The steps of a plan, before and during execution.
 //!
-//! `LiveOperation` merges the initial response with stream messages, which may be reordered or duplicated. It is tested
-//! without a browser.
+//! `LiveOperation` merges the initial response with stream messages, which may be reordered or duplicated. The merging
+//! is tested without a browser.
 
 mod list;
 
@@ -23,7 +23,7 @@ const MAX_OUTPUT_LINES: usize = 500;
 /// How many of the latest output lines are searched for a progress report.
 const PROGRESS_LOOKBACK: usize = 5;
 
-/// This tab's copy of an operation's state.
+/// This browser tab's copy of an operation's state.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LiveOperation {
     pub(crate) detail: OperationDetail,
@@ -60,8 +60,8 @@ impl LiveOperation {
         newest(self) > newest(other)
     }
 
-    /// Whether log entries are missing before this message's entry. That happens if they were sent while the page was
-    /// loading.
+    /// Whether log entries are missing before this message's entry. Entries are missed if they are sent while the page
+    /// is loading.
     pub(crate) fn has_gap_before(&self, message: &LiveMessage) -> bool {
         let LiveMessage::Operation { summary, entry: Some(entry), .. } = message else { return false };
         let next = self.detail.log.last().map_or(1, |last| last.seq + 1);
@@ -106,7 +106,7 @@ pub(crate) fn required_permission(choice: OperationAction) -> Action {
     }
 }
 
-/// Appends the lines that are not present yet and drops the oldest ones beyond the limit.
+/// Appends the lines that are not present yet, and drops the oldest lines beyond `MAX_OUTPUT_LINES`.
 pub(crate) fn add_lines(lines: &mut Vec<OutputLine>, new_lines: impl IntoIterator<Item = OutputLine>) {
     for line in new_lines {
         if lines.last().is_none_or(|last| last.seq < line.seq) {
@@ -125,8 +125,8 @@ pub(crate) fn latest_progress(lines: &[OutputLine]) -> Option<StepProgress> {
 
 /// Returns when `step` last started and, unless it is still running, when it ended.
 ///
-/// This tab may have missed log entries while loading. Steps run sequentially, so the start of another step also counts
-/// as the end.
+/// The browser may have missed log entries while the page was loading. Steps run sequentially, so the start of another
+/// step also counts as the end of `step`.
 pub(crate) fn step_times(log: &[LogEntry], step: u32) -> Option<(Timestamp, Option<Timestamp>)> {
     let mut times = None;
     // Whether the last start was a forward run or a rollback.
@@ -175,7 +175,7 @@ pub(crate) fn step_label(state: StepState) -> (Tone, &'static str) {
 #[derive(Clone)]
 pub(crate) struct OperationSignals {
     pub(crate) run: RwSignal<LiveOperation>,
-    /// Indexed by step.
+    /// The output lines of each step, by step index.
     pub(crate) output: Vec<RwSignal<Vec<OutputLine>>>,
 }
 
@@ -289,12 +289,12 @@ mod tests {
         );
         assert!(
             !run.has_gap_before(&update_message(O::Running, 20, [S::Done, S::Running], None)),
-            "the picture as it is"
+            "a message without a log entry is not a gap"
         );
     }
 
     #[test]
-    fn detects_a_paused_operation_once() {
+    fn reports_the_transition_to_paused_only_once() {
         let mut run = live_operation(Role::Admin);
         let failed = update_message(O::Stuck, 20, [S::Done, S::Failed], Some(entry(2, 1, K::Failed)));
         assert!(
@@ -351,7 +351,7 @@ mod tests {
         let mut lines = vec![line(1, put_progress(100)), line(2, put_progress(200)), line(3, None)];
         assert_eq!(latest_progress(&lines), put_progress(200));
         lines.extend((4..9).map(|seq| line(seq, None)));
-        assert_eq!(latest_progress(&lines), None, "that was long ago");
+        assert_eq!(latest_progress(&lines), None, "the report is older than PROGRESS_LOOKBACK lines");
     }
 
     #[test]
@@ -364,13 +364,13 @@ mod tests {
     }
 
     #[test]
-    fn times_a_step_with_a_missed_end_and_its_rollback_separately() {
+    fn step_times_infer_a_missed_end_and_restart_on_rollback() {
         let forward = [entry(1, 0, K::Started), entry(4, 1, K::Started), entry(5, 1, K::Failed)];
         assert_eq!(step_times(&forward, 0), Some((Timestamp(1000), Some(Timestamp(4000)))));
         let rollback = [entry(8, 0, K::UndoStarted), entry(9, 0, K::UndoFinished)];
         let log = [&forward[..], &rollback].concat();
         assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
-        // In a single-step operation, only the rollback shows that the step had ended.
+        // In a single-step operation, only the rollback entry shows that the forward run has ended.
         let log = [&forward[..1], &rollback].concat();
         assert_eq!(step_times(&log, 0), Some((Timestamp(8000), Some(Timestamp(9000)))));
         // The console crashed during the rollback.

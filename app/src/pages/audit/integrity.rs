@@ -10,7 +10,7 @@ use crate::rpc;
 use leptos::prelude::*;
 use quorate_domain::audit::AuditVerdict;
 
-/// `head` is the hash chain's current head. It is empty if the user is not allowed to see it.
+/// Renders the integrity panel. `head` is the hash chain's current head, or empty if the user is not allowed to see it.
 pub(super) fn panel(head: &str) -> AnyView {
     let (anchor, verdict) = (RwSignal::new(String::new()), RwSignal::new(None::<AuditVerdict>));
     let task = Task::new();

@@ -1,7 +1,7 @@
 //! The setup, login and invitation pages.
 //!
-//! Their forms work without WebAssembly. A one-time code is typed or passed in the URL fragment, which is never sent to
-//! a server and is removed from the address bar immediately. Two-factor authentication is in `second_factor`.
+//! The forms work without WebAssembly. A one-time code is either typed or passed in the URL fragment, which is never
+//! sent to a server and is removed from the address bar immediately. Two-factor authentication is in `second_factor`.
 
 mod second_factor;
 
@@ -49,7 +49,7 @@ pub(crate) fn Login() -> AnyView {
 }
 
 /// The single sign-on button, and the error of the last failed single sign-on attempt.
-fn sso_option(login_options: rpc::access::LoginOffer, next: Memo<String>) -> AnyView {
+fn sso_option(login_options: rpc::access::SsoLoginOptions, next: Memo<String>) -> AnyView {
     let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
     let error = login_options
         .sso_error
@@ -80,7 +80,7 @@ fn sso_option(login_options: rpc::access::LoginOffer, next: Memo<String>) -> Any
 pub(crate) fn Reauthentication() -> AnyView {
     let login_options = PageData::new(rpc::access::login_options);
     let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
-    let content = move |login_options: rpc::access::LoginOffer| match login_options.sso_error.filter(|_| show_error) {
+    let content = move |login_options: rpc::access::SsoLoginOptions| match login_options.sso_error.filter(|_| show_error) {
         Some(problem) => {
             let retry_link = view! { <p><a href=routes::SSO_REAUTH rel="external">"Retry"</a></p> };
             view! { {problem_view(&problem)} {retry_link.boxed()} }.into_any()

@@ -1,5 +1,5 @@
-//! The Settings tabs, and the account page with the user's password, second factor and sessions and the console's URL
-//! and certificate.
+//! The Settings tabs and the account page. The account page shows the user's password form, second factor and sessions,
+//! and the console's URL and certificate.
 
 mod second_factor;
 pub(crate) mod sessions;

@@ -139,7 +139,7 @@ pub(super) fn shortcuts(
     actions
 }
 
-/// The wizard for an in-place restore, or for a new cluster if the snapshot belongs to none.
+/// The path of the in-place restore wizard, or of the restore-to-new-cluster wizard if the snapshot has no cluster.
 pub(super) fn restore_path(snapshot: &Snapshot) -> String {
     match &snapshot.cluster {
         Some(cluster) => routes::restore_in_place(cluster, &snapshot.id),
@@ -162,7 +162,7 @@ pub(super) struct SnapshotDialogs {
     pub(super) selected: RwSignal<Option<SnapshotId>>,
     /// The snapshot whose deletion awaits confirmation.
     deleting: RwSignal<Option<Snapshot>>,
-    /// Removes only the console's record, because the backup storage is permanently lost.
+    /// Whether deletion removes only the console's record of the snapshot, for backup storage that is permanently lost.
     record_only: RwSignal<bool>,
     drill_host: DrillHostSelect,
     snapshots: RwSignal<Vec<Snapshot>>,
@@ -233,11 +233,11 @@ impl SnapshotDialogs {
     }
 
     fn button(self, item: &ActionItem, snapshot: &Snapshot) -> AnyView {
-        let (label, look) = (item.label, ButtonVariant::Plain);
+        let (label, button_variant) = (item.label, ButtonVariant::Plain);
         match item.action.clone() {
-            SnapshotAction::Navigate(href) => view! { <a class=look.class() href=href>{label}</a> }.boxed(),
+            SnapshotAction::Navigate(href) => view! { <a class=button_variant.class() href=href>{label}</a> }.boxed(),
             SnapshotAction::Download(href) => {
-                view! { <a class=look.class() href=href rel="external" download=snapshot.name.clone()>{label}</a> }
+                view! { <a class=button_variant.class() href=href rel="external" download=snapshot.name.clone()>{label}</a> }
                     .boxed()
             }
             SnapshotAction::Unavailable => view! { <span class="offer-not">{Icon::Info.view()}{label}</span> }.boxed(),
@@ -341,7 +341,7 @@ mod tests {
         snapshot.protected = false;
         assert_eq!(labels(&snapshot, None)[5..], [("Protect", true), ("Delete…", true)]);
         snapshot.cluster = None;
-        assert!(!labels(&snapshot, None).contains(&("Restore…", true)), "of no cluster that is here");
+        assert!(!labels(&snapshot, None).contains(&("Restore…", true)), "in-place restore needs a known cluster");
     }
 
     #[test]
@@ -373,13 +373,13 @@ mod tests {
     }
 
     #[test]
-    fn failed_snapshot_offers_verify_and_delete_and_running_offers_none() {
+    fn failed_snapshot_offers_verify_and_delete_and_running_snapshot_has_no_actions() {
         let mut snapshot = sample::snapshot();
         snapshot.protected = false;
         snapshot.state = SnapshotState::Failed;
         assert_eq!(labels(&snapshot, None), [("Verify again", true), ("Delete…", true)]);
         snapshot.encrypted = true;
-        assert_eq!(labels(&snapshot, None)[0], ("Verify again", false), "nobody can read it");
+        assert_eq!(labels(&snapshot, None)[0], ("Verify again", false), "the console cannot decrypt the snapshot");
         snapshot.state = SnapshotState::Taking;
         assert_eq!(labels(&snapshot, None), []);
     }

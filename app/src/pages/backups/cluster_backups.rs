@@ -57,7 +57,7 @@ fn reload_on_snapshot_change(cluster: ClusterId, drill_list: RwSignal<Vec<Drill>
             if let Ok(loaded) = rpc::opened_snapshots::drills(Some(cluster.clone())).await {
                 let _ = drill_list.try_set(loaded);
             }
-            // A schedule that is saved or deleted during the request is newer than the response.
+            // Discard the response if a schedule is saved or deleted during the request, because that change is newer.
             let before = schedules.try_get_untracked();
             if before.is_some()
                 && let Ok(page) = rpc::snapshots::backups(cluster).await

@@ -111,7 +111,7 @@ mod tests {
     fn drill_row_shows_the_result_and_recovery_time() {
         let mut drill = Drill { ..quorate_domain::fixtures::drill() };
         assert_eq!(result_cell(&drill).search_text(), "running");
-        assert!(matches!(row(&drill, true).cells.last(), Some(Cell::Actions(_))), "it can be cancelled");
+        assert!(matches!(row(&drill, true).cells.last(), Some(Cell::Actions(_))), "a running drill can be cancelled");
         assert_eq!(row(&drill, false).cells.last(), Some(&Cell::Empty));
         drill.ended_at = Some(Timestamp(9000));
         drill.recovered_millis = Some(JsonU64(1500));
@@ -127,6 +127,6 @@ mod tests {
         (drill.host, drill.host_name, drill.needs_cleanup) = (Some(HostId::from_random([3; 10])), "lab3".into(), true);
         assert!(matches!(host_cell(&drill), Cell::LinkNote { text, .. } if text == "lab3"));
         drill.host = None;
-        assert_eq!(host_cell(&drill), Cell::Text("lab3".into()), "its name outlives it");
+        assert_eq!(host_cell(&drill), Cell::Text("lab3".into()), "the name of a removed host is still shown");
     }
 }

@@ -26,7 +26,7 @@ const SINGLE_CLUSTER_COLUMNS: [Column; 8] = [
     Column::actions(),
 ];
 
-/// Adds the cluster and backup storage columns.
+/// The columns of the table for all clusters, which also shows each snapshot's cluster and backup storage.
 const ALL_CLUSTERS_COLUMNS: [Column; 10] = [
     Column::text("Name"),
     Column::text("Cluster"),
@@ -137,8 +137,8 @@ impl SnapshotFilter {
     }
 }
 
-/// Inserts, updates or removes a snapshot in the sorted list. Unless the list is `fully_loaded`, a snapshot that sorts
-/// after its end is left for a later page.
+/// Inserts, updates or removes a snapshot in the sorted list. Unless the list is `fully_loaded`, a snapshot that is
+/// older than all loaded snapshots is skipped, because it belongs to a later page.
 fn merge(snapshots: &mut Vec<Snapshot>, snapshot: Snapshot, filter: &SnapshotFilter, fully_loaded: bool) {
     let existing = snapshots.iter().position(|existing| existing.id == snapshot.id);
     let is_finished =
@@ -339,11 +339,11 @@ mod tests {
     fn every_row_has_every_column() {
         let (snapshot, vaults) = (sample::snapshot(), [sample::vault()]);
         assert_eq!(row(&snapshot, None, Cell::Empty).cells.len(), SINGLE_CLUSTER_COLUMNS.len());
-        let of_all = row(&snapshot, Some(&vaults), Cell::Empty);
-        assert_eq!(of_all.cells.len(), ALL_CLUSTERS_COLUMNS.len());
-        assert_eq!(of_all.cells[8], Cell::Text("local".into()));
-        assert_eq!(of_all.cells[1].search_text(), "demo");
-        assert!(of_all.cells[0].search_text().ends_with("protected"), "{:?}", of_all.cells[0]);
+        let all_clusters_row = row(&snapshot, Some(&vaults), Cell::Empty);
+        assert_eq!(all_clusters_row.cells.len(), ALL_CLUSTERS_COLUMNS.len());
+        assert_eq!(all_clusters_row.cells[8], Cell::Text("local".into()));
+        assert_eq!(all_clusters_row.cells[1].search_text(), "demo");
+        assert!(all_clusters_row.cells[0].search_text().ends_with("protected"), "{:?}", all_clusters_row.cells[0]);
     }
 
     #[test]
@@ -357,7 +357,7 @@ mod tests {
         merge(&mut snapshots, Snapshot { protected: false, ..snapshot_at(2, 20) }, &no_filter, true);
         assert_eq!((times(&snapshots), snapshots[2].protected), (vec![40, 30, 20, 10], false));
         merge(&mut snapshots, snapshot_at(5, 5), &no_filter, false);
-        assert_eq!(times(&snapshots).len(), 4, "others may stand between it and the end of what was read");
+        assert_eq!(times(&snapshots).len(), 4, "a snapshot beyond the loaded range is skipped");
     }
 
     #[test]
@@ -371,7 +371,7 @@ mod tests {
         assert!(!other_cluster.matches(&snapshot_at(1, 10)));
         assert!(
             !other_cluster.matches(&Snapshot { cluster: None, ..snapshot_at(1, 10) }),
-            "one of no cluster is of none"
+            "a snapshot without a cluster matches no cluster filter"
         );
     }
 

@@ -1,7 +1,7 @@
 //! The dialog that creates or edits a snapshot schedule.
 //!
-//! The server calculates the upcoming runs, so the preview matches the scheduler. Numbers that the user does not edit
-//! are saved unchanged.
+//! The server calculates the upcoming runs, so the preview matches the scheduler. Retention and jitter values that the
+//! user does not edit are saved unchanged.
 
 use super::cron;
 use super::drill_host::DrillHostSelect;
@@ -26,7 +26,7 @@ pub(super) struct EditedSchedule(pub(super) Option<Schedule>);
 /// How long to wait after the last keystroke before requesting the next runs.
 const DEBOUNCE: Duration = Duration::from_millis(300);
 /// The select value for a custom cron expression.
-const CUSTOM: &str = "own";
+const CUSTOM_CRON: &str = "own";
 
 /// Renders the dialog. `on_saved` receives the schedule as the server stored it.
 pub(super) fn dialog(
@@ -59,7 +59,7 @@ const NUMBER_FIELDS: [(&str, &str); 7] = [
     ("jitter_seconds", "Maximum jitter (seconds)"),
 ];
 
-/// Formats a schedule's numbers in the order of `NUMBER_FIELDS`.
+/// Formats a schedule's retention and jitter values in the order of `NUMBER_FIELDS`.
 fn format_numbers(retention: Retention, jitter_seconds: u32) -> [String; 7] {
     let Retention { last, hourly, daily, weekly, monthly, max_age_days } = retention;
     let age = max_age_days.map_or_else(String::new, |days| days.to_string());
@@ -273,21 +273,21 @@ pub(super) fn cron_field(
 ) -> AnyView {
     let is_preset = |expression: &str| presets.iter().any(|(preset, _)| *preset == expression.trim());
     let choice = RwSignal::new(
-        value.with_untracked(|expression| if is_preset(expression) { expression.trim() } else { CUSTOM }.to_owned()),
+        value.with_untracked(|expression| if is_preset(expression) { expression.trim() } else { CUSTOM_CRON }.to_owned()),
     );
     let mut options: Vec<(String, String)> =
         presets.iter().map(|(expression, description)| ((*expression).to_owned(), (*description).to_owned())).collect();
-    options.push((CUSTOM.to_owned(), "Custom cron expression".to_owned()));
+    options.push((CUSTOM_CRON.to_owned(), "Custom cron expression".to_owned()));
     Effect::new(move |previous: Option<String>| {
         let selected = choice.get();
-        if previous.is_some_and(|previous| previous != selected) && selected != CUSTOM {
+        if previous.is_some_and(|previous| previous != selected) && selected != CUSTOM_CRON {
             value.set(selected.clone());
         }
         selected
     });
-    let preset_error = Signal::derive(move || error.get().filter(|_| choice.with(|choice| choice != CUSTOM)));
+    let preset_error = Signal::derive(move || error.get().filter(|_| choice.with(|choice| choice != CUSTOM_CRON)));
     let custom_field = move || {
-        choice.with(|choice| choice == CUSTOM).then(|| {
+        choice.with(|choice| choice == CUSTOM_CRON).then(|| {
             let hint = "Minute, hour, day of month, month, day of week: 0 */6 * * *";
             view! { <Field label="Cron expression" name=format!("{name}_cron") value=value mono=true hint=hint error=error/> }
         })
@@ -326,7 +326,7 @@ mod tests {
         let (retention, _) = parse_numbers(&inputs).expect("numbers");
         assert_eq!((retention.hourly, retention.max_age_days), (0, None));
         (inputs[2], inputs[6]) = ("x".into(), "-1".into());
-        let errors = parse_numbers(&inputs).expect_err("wrong");
+        let errors = parse_numbers(&inputs).expect_err("invalid numbers");
         assert_eq!(errors.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["daily", "jitter_seconds"]);
     }
 }

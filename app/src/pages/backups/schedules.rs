@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn describes_retention() {
         let no_rules = Retention { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0, max_age_days: None };
-        assert_eq!(describe_retention(&no_rules), "the newest", "it stays whatever the rules say");
+        assert_eq!(describe_retention(&no_rules), "the newest", "the newest snapshot is always kept");
         assert_eq!(
             describe_retention(&Retention { last: 3, max_age_days: Some(30), ..no_rules }),
             "the newest 3; none older than 30 d"

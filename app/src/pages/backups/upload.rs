@@ -1,7 +1,7 @@
 //! The dialog for uploading a snapshot.
 //!
-//! The snapshot becomes good only if the upload completes and the database is intact. An interrupted or cancelled
-//! upload leaves nothing behind.
+//! The snapshot is marked as good only if the upload completes and the database is intact. An interrupted or cancelled
+//! upload is discarded.
 
 use crate::components::Task;
 use crate::components::display::ProblemBox;
@@ -16,7 +16,7 @@ use quorate_domain::backups::snapshots::{Snapshot, Vault};
 /// The clusters that the uploaded snapshot can be assigned to.
 #[derive(Clone)]
 pub(crate) enum UploadTarget {
-    /// The cluster is fixed.
+    /// The snapshot is assigned to this cluster.
     Fixed(ClusterId),
     /// The user selects one of these clusters (ID and name), or none.
     Selectable(Vec<(ClusterId, String)>),

@@ -1,4 +1,4 @@
-//! The dialog that creates or edits a vault.
+//! The dialog that creates or edits a backup storage location (vault).
 //!
 //! Secrets are write-only: an empty secret field keeps the stored value. The server tests the storage before it saves
 //! the vault.
@@ -85,7 +85,7 @@ impl VaultInput {
     /// Validates the input and reports all invalid fields at once.
     fn to_request(&self) -> Result<NewVault, Problem> {
         let text = |input: &str| input.trim().to_owned();
-        let place = if self.s3 {
+        let vault_location = if self.s3 {
             VaultLocation::S3 {
                 endpoint: text(&self.endpoint),
                 region: text(&self.region),
@@ -103,7 +103,7 @@ impl VaultInput {
         let budget = parse_budget(&self.budget);
         let vault = NewVault {
             name: text(&self.name),
-            location: place,
+            location: vault_location,
             budget: budget.as_ref().ok().copied().flatten(),
             recipient,
         };
@@ -221,7 +221,7 @@ impl VaultForm {
     fn save(self, editing: RwSignal<Option<EditedVault>>, on_saved: Callback<()>) {
         self.task.run(move || async move {
             let vault = self.input().to_request().map_err(AppError)?;
-            // Hidden fields can still hold text from an earlier choice.
+            // Hidden credential fields can still hold text from a previously selected storage or credential type.
             let uses_key = matches!(vault.location, VaultLocation::S3 { credentials: S3Credentials::AccessKey, .. });
             let [secret, token] =
                 [self.secret, self.session_token].map(|field| Self::secret(field, false).filter(|_| uses_key));
@@ -364,7 +364,7 @@ mod tests {
             assert!(parse_budget(bad).is_err(), "{bad}");
         }
         for tenths in ["0.1", "1.5", "7", "12.9"] {
-            let bytes = parse_budget(tenths).expect("a budget").expect("a bound");
+            let bytes = parse_budget(tenths).expect("a budget").expect("a limit");
             assert_eq!(gib_text(bytes.0), tenths);
         }
     }
@@ -372,7 +372,7 @@ mod tests {
     #[test]
     fn reports_all_invalid_fields_at_once() {
         let input = VaultInput { s3: true, budget: "much".into(), ..VaultInput::default() };
-        let problem = input.to_request().expect_err("wrong");
+        let problem = input.to_request().expect_err("invalid input");
         for field in ["name", "bucket", "access_key_id", "budget"] {
             assert!(problem.message_for(field).is_some(), "{field}");
         }

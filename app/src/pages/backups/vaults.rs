@@ -1,4 +1,4 @@
-//! The table of vaults, with location, usage and availability. The editor is in `vault_form`.
+//! The table of backup storage locations (vaults), with their usage and availability. The editor is in `vault_form`.
 //!
 //! The panel warns that a vault holds all secrets of the clusters whose snapshots it stores.
 
@@ -28,8 +28,8 @@ const COLUMNS: [Column; 7] = [
 ];
 
 /// Formats a vault's location as a directory, or as a bucket and endpoint.
-pub(crate) fn location_text(place: &VaultLocation) -> String {
-    match place {
+pub(crate) fn location_text(vault_location: &VaultLocation) -> String {
+    match vault_location {
         VaultLocation::Local { directory } => directory.clone(),
         VaultLocation::S3 { endpoint, bucket, prefix, .. } => {
             let endpoint = if endpoint.is_empty() { "AWS" } else { endpoint };

@@ -85,16 +85,16 @@ pub(super) fn member_buttons(view: ClusterSignal) -> AnyView {
     let capabilities = Capabilities::get();
     let buttons = move || {
         let mut last_refusal = None;
-        let mut button = |look: ButtonVariant, kind, label: &'static str| match reason
+        let mut button = |button_variant: ButtonVariant, kind, label: &'static str| match reason
             .get()
             .map(str::to_owned)
             .or_else(|| capabilities.refusal(kind))
         {
             Some(refusal) => {
                 last_refusal = Some(refusal);
-                view! { <Button label=label variant=look disabled=true/> }.boxed()
+                view! { <Button label=label variant=button_variant disabled=true/> }.boxed()
             }
-            None => link_button(look, kinds::path(&id, kind, None), label),
+            None => link_button(button_variant, kinds::path(&id, kind, None), label),
         };
         let restart = button(ButtonVariant::Plain, OperationKind::RollingRestart, "Rolling restart");
         let shrink = button(ButtonVariant::Plain, OperationKind::ShrinkCluster, "Shrink…");
@@ -110,7 +110,7 @@ fn is_ready(host: &HostSummary) -> bool {
     unavailable_reason(host, false).is_none() && matches!(host_state(host).0, Tone::Ok | Tone::Risk)
 }
 
-/// A link for each ready host, which opens the plan that adds it with the default options.
+/// Renders a link for each ready host. The link opens the plan that adds the host as a member with the default options.
 pub(super) fn ready_hosts(view: ClusterSignal) -> AnyView {
     let wizard = view.with_untracked(|v| routes::add_member(&v.id));
     let capabilities = Capabilities::get();

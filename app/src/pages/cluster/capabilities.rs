@@ -1,4 +1,4 @@
-//! The operations that the cluster on the current page allows, as the server's capability function reports them.
+//! The operations that are possible on the current page's cluster, as reported by the server.
 
 use crate::data::{Boxed, memo, refresh_signal};
 use crate::live::{ClusterSignal, Live};

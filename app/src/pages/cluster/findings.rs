@@ -45,7 +45,7 @@ fn key(status: &FindingStatus) -> String {
     format!("{}{}{}{:?}", status.finding.title(), status.finding.evidence, status_label(status).1, status.finding.fix)
 }
 
-/// Links to the findings that neither the header's health nor the page at `path` shows.
+/// Renders links to urgent findings that are shown neither by the header's health badge nor by the page at `path`.
 pub(super) fn notices(id: &ClusterId, path: Memo<String>) -> AnyView {
     use FindingCode as C;
     let (Findings(findings), overview) = (Findings::get(), routes::cluster(id));
@@ -150,7 +150,7 @@ fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     .boxed()
 }
 
-/// Advice to try before the fixing operation, or instead of it if there is none.
+/// Returns troubleshooting advice for a finding, to try before running any operation that fixes it.
 fn hint(code: FindingCode) -> Option<&'static str> {
     use FindingCode as C;
     Some(match code {
@@ -187,7 +187,7 @@ impl FindingActions {
             };
             self.tasks.with(|tasks| tasks.iter().find_map(path))?
         } else {
-            // The subject is a member's name, or its ID if it has never started.
+            // The finding's subject is a member's name, or the member's ID if the member has never started.
             let member = self.view.get_value().with_untracked(|view| {
                 let mut members = view.members.iter().filter(|_| !finding.subject.is_empty());
                 members.find(|m| m.name == finding.subject || m.id.to_string() == finding.subject).map(|m| m.id)
@@ -200,8 +200,8 @@ impl FindingActions {
             OperationKind::FinishRemoval => "Fence the host",
             kind => kind.label(),
         };
-        let look = if finding.code == FindingCode::NoQuorum { ButtonVariant::Danger } else { ButtonVariant::Plain };
-        Some(view! { <a class=look.class() href=href>{format!("{label}…")}</a> }.boxed())
+        let button_variant = if finding.code == FindingCode::NoQuorum { ButtonVariant::Danger } else { ButtonVariant::Plain };
+        Some(view! { <a class=button_variant.class() href=href>{format!("{label}…")}</a> }.boxed())
     }
 
     fn dismiss_button(self, status: &FindingStatus) -> Option<AnyView> {

@@ -1,7 +1,7 @@
 //! The Logs tab: the members' journals, followed live.
 //!
-//! Lines arrive on the browser tab's event stream and are sorted newest first. They come from the hosts and are
-//! rendered as plain text only. No journal is read during server-side rendering.
+//! Lines arrive on the browser tab's event stream and are sorted newest first. They are untrusted text from the hosts
+//! and are rendered as plain text only. No journal is read during server-side rendering.
 
 use super::tab_page;
 use crate::components::display::{Tone, badge, text_note, time};
@@ -56,8 +56,8 @@ impl LogBuffer {
         let member: Arc<str> = journal.member.into();
         if !journal.lines.is_empty() && self.reconnected.remove(&member) {
             let overlaps = |entry: &LogEntry| entry.member == member && journal.lines.contains(&entry.line);
-            // The new lines do not overlap the buffered ones. Drop the buffered lines, because an invisible gap would
-            // mislead the reader.
+            // If the new lines do not overlap this member's buffered lines, drop the buffered lines, because an
+            // invisible gap would mislead the reader.
             if !self.lines.iter().any(overlaps) {
                 self.lines.retain(|entry| entry.member != member);
             }
@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(timestamps(&buffer), [40, 30, 30, 20, 10]);
         assert_eq!(buffer.count, 5);
         buffer.merge(sample::journal("lab3", &(1000..4000).collect::<Vec<_>>()));
-        assert_eq!((buffer.lines.len(), timestamps(&buffer)[0]), (MAX_BUFFERED_LINES, 3999), "the oldest go");
+        assert_eq!((buffer.lines.len(), timestamps(&buffer)[0]), (MAX_BUFFERED_LINES, 3999), "the oldest lines are dropped");
     }
 
     #[test]
@@ -318,10 +318,10 @@ mod tests {
         buffer.merge(sample::journal("lab2", &[15]));
         buffer.mark_reconnected();
         buffer.merge(sample::journal("lab1", &[20, 30]));
-        assert_eq!(timestamps(&buffer), [30, 20, 15, 10], "both ends meet");
+        assert_eq!(timestamps(&buffer), [30, 20, 15, 10], "overlapping lines leave no gap");
         buffer.mark_reconnected();
         buffer.merge(sample::journal("lab1", &[80, 90]));
-        assert_eq!(timestamps(&buffer), [90, 80, 15], "what came between is not known");
+        assert_eq!(timestamps(&buffer), [90, 80, 15], "lines before the gap are dropped");
         buffer.merge(sample::journal("lab1", &[95]));
         assert_eq!(timestamps(&buffer), [95, 90, 80, 15]);
     }

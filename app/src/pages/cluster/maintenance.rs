@@ -1,4 +1,4 @@
-//! The Maintenance tab: database space, the prefixes that use it, scheduled defragmentation and the consistency check.
+//! The Maintenance tab: database size, space usage by prefix, scheduled defragmentation and the consistency check.
 
 mod consistency;
 mod prefixes;
@@ -38,15 +38,16 @@ fn panels(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-/// A link to the plan of `kind`, or a disabled button with the reason. Empty for a user who may not start it.
-fn start_button(id: &ClusterId, kind: OperationKind, look: ButtonVariant, label: &'static str) -> AnyView {
+/// A link to the plan of `kind`, or a disabled button with the reason. Renders nothing if the user may not start the
+/// operation.
+fn start_button(id: &ClusterId, kind: OperationKind, button_variant: ButtonVariant, label: &'static str) -> AnyView {
     if !Session::get().can_in(Some(id), kinds::permission(kind)) {
         return ().into_any();
     }
     let (capabilities, path) = (Capabilities::get(), kinds::path(id, kind, None));
     let button = move || match capabilities.refusal(kind) {
         Some(reason) => view! { <Button label=label disabled=true/><p class="muted">{reason}</p> }.boxed(),
-        None => link_button(look, path.clone(), label),
+        None => link_button(button_variant, path.clone(), label),
     };
     view! { {move || button()} }.into_any()
 }

@@ -1,7 +1,7 @@
 //! The dialog of actions for one member, with each action's effect on quorum.
 //!
-//! The verdicts come from `domain::quorum`, applied to the displayed view. The plan and the executing step check quorum
-//! again.
+//! The quorum verdicts are calculated by `domain::quorum` from the displayed cluster view. Quorum is checked again
+//! during planning and when the step runs.
 
 use super::capabilities::Capabilities;
 use crate::components::display::Icon;

@@ -36,7 +36,8 @@ pub(super) const COLUMNS_WITH_ACTIONS: [Column; 14] = {
 /// The ID of the Remove button in a row.
 pub(super) const REMOVE: &str = "remove";
 
-/// One row per member, in the view's order, with the buttons that the user may use. Remove needs quorum.
+/// One row per member, in the view's order, with the buttons that the user may use. The Remove button is shown only
+/// while the cluster has quorum.
 pub(super) fn rows(view: &ClusterView, may_change: bool, may_remove: bool) -> Vec<Row> {
     let mut buttons = vec![RowAction { id: "change", label: "Actions…" }];
     if may_remove && blocked_reason(view).is_none() {
@@ -96,7 +97,7 @@ fn name_cell(view: &ClusterView, member: &MemberView) -> Cell {
     }
 }
 
-/// The latency of the last response. An unreachable member has none.
+/// The latency of the member's last response. Empty for an unreachable member.
 fn latency_cell(member: &MemberView) -> Cell {
     match (&member.reachability, &member.status) {
         (Reachability::Answering, Some(s)) => {
@@ -125,7 +126,7 @@ fn state_cell(view: &ClusterView, member: &MemberView) -> Cell {
 
 fn unit_cell(member: &MemberView) -> Cell {
     let Some(unit) = &member.unit else { return Cell::Empty };
-    // A unit state that was read before the member became unreachable is stale, so never show it as healthy.
+    // A systemd unit state that was read before the member became unreachable is stale, so never show it as healthy.
     if matches!(&member.reachability, Reachability::Unreachable { since, .. } if unit.taken_at <= *since) {
         return Cell::Muted(format!("was {}", unit.active));
     }
@@ -173,23 +174,23 @@ mod tests {
         };
         assert_eq!(*text, format!("Unreachable since 22:13:20 UTC: {reason}"));
         assert_eq!(rows[2].cells[10], Cell::Empty);
-        assert!(matches!(rows[2].cells[6], Cell::Number { value: 18_874_368, .. }), "db size of its last answer");
-        assert_eq!(rows[2].cells[9], Cell::Empty, "no lag of a silent member");
+        assert!(matches!(rows[2].cells[6], Cell::Number { value: 18_874_368, .. }), "DB size from the last response");
+        assert_eq!(rows[2].cells[9], Cell::Empty, "an unreachable member has no lag");
     }
 
     #[test]
-    fn stale_unit_state_of_an_unreachable_member_is_not_green() {
+    fn stale_unit_state_of_an_unreachable_member_is_not_shown_as_healthy() {
         let mut member = sample::view("demo", 3, 2).members.remove(2);
-        let Reachability::Unreachable { since, .. } = member.reachability.clone() else { panic!("a silent member") };
+        let Reachability::Unreachable { since, .. } = member.reachability.clone() else { panic!("an unreachable member") };
         let active = |taken_at| Some(UnitState { active: "active".into(), enabled: true, taken_at });
         member.unit = active(since);
         assert_eq!(unit_cell(&member), Cell::Muted("was active".into()));
         member.unit = active(since.plus_millis(1));
-        assert_eq!(unit_cell(&member), Cell::badge(Tone::Ok, "active"), "asked since: etcd hangs");
+        assert_eq!(unit_cell(&member), Cell::badge(Tone::Ok, "active"), "the unit state was read after the failure");
     }
 
     #[test]
-    fn unit_that_is_not_enabled_at_boot_is_a_risk() {
+    fn unit_that_is_not_enabled_at_boot_shows_a_warning() {
         let mut member = sample::view("demo", 3, 3).members.remove(0);
         member.unit = Some(UnitState { active: "active".into(), enabled: false, taken_at: Timestamp(0) });
         assert_eq!(unit_cell(&member), Cell::badge(Tone::Risk, "active, not enabled"));

@@ -83,7 +83,8 @@ fn mark(mark: &MetricMark) -> AnyView {
     timeline_item(Tone::Info, text, mark.at)
 }
 
-/// Only this page needs the chart library. A browser evaluates a module once, however often its script is added.
+/// Loads `charts.js`, which only this page needs. Repeated calls are harmless, because a browser evaluates a module
+/// only once.
 fn load_script() {
     let (Ok(script), Some(body)) = (document().create_element("script"), document().body()) else { return };
     let _ = script.set_attribute("type", "module").and(script.set_attribute("src", "/charts.js"));

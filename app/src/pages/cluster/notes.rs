@@ -1,6 +1,7 @@
 //! A cluster's labels and maintenance window.
 //!
-//! The banner tells blocked users who set the window, why and until when, and that alerts are silenced.
+//! The banner shows who scheduled the maintenance window, the reason and the end time. It also states that alerts are
+//! silenced and that other users cannot start operations.
 
 use crate::clock::Clock;
 use crate::components::Task;

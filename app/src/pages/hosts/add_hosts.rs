@@ -27,7 +27,8 @@ fn parse_errors(list: &HostList) -> Option<String> {
     (!messages.is_empty()).then(|| messages.join("\n"))
 }
 
-/// The server's errors (`hosts.1.target`), with the numbers of the pasted lines.
+/// Formats the server's field errors, replacing field paths such as `hosts.1.target` with the number of the pasted
+/// line.
 fn server_errors(list: &HostList, problem: &Problem) -> Option<String> {
     let line_of = |field: &str| {
         let index: usize = field.strip_prefix("hosts.")?.split('.').next()?.parse().ok()?;

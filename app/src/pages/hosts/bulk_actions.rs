@@ -1,7 +1,7 @@
 //! Bulk actions on the listed hosts: checking and labelling.
 //!
-//! The actions apply to the hosts that match the filter, and the buttons show how many these are. The server publishes
-//! a check's progress to all browser tabs.
+//! The actions apply to the hosts that match the filter, and the buttons show the number of those hosts. The server
+//! publishes a check's progress to all browser tabs.
 
 use super::filter::HostListParams;
 use super::rows::EvaluatedHost;

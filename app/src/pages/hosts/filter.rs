@@ -1,7 +1,7 @@
 //! Filtering the host list by text and failed check, and grouping it by a label.
 //!
-//! All state is in the URL and all controls are links, so they work without WebAssembly. Each link refines the current
-//! filter instead of replacing it.
+//! All state is in the URL and all controls are links, so the controls work without WebAssembly. Each link refines the
+//! current filter instead of replacing it.
 
 use super::rows::EvaluatedHost;
 use crate::components::display::{Cell, Groups};

@@ -110,7 +110,8 @@ fn connection_error(host: &HostSummary) -> Option<AnyView> {
     Some(view! { <Note tone=Tone::Bad title=reason.clone() role="alert"><p>"Last attempt "{when}"."{stale_note}</p></Note> }.boxed())
 }
 
-/// `cluster` is the name of the cluster that has a member on this host, once the live store knows it.
+/// Renders the host's facts. `cluster` is the name of the cluster that has a member on this host, or `None` if there is
+/// none in the live store.
 fn facts(host: &HostSummary, (jump_hosts, keys): &ConnectionOptions, cluster: Option<String>) -> AnyView {
     let elevation = match host.elevation {
         Elevation::Root => "logs in as root".to_owned(),

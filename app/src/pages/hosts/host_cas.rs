@@ -1,5 +1,5 @@
-//! The host certificate authorities on the SSH keys page. Before a CA is removed, the dialog explains the effect on the
-//! hosts that it signed.
+//! The host certificate authorities on the SSH keys page. Before a CA is removed, a dialog explains the effect on the
+//! hosts whose certificates the CA signed.
 
 use crate::components::display::{CopyBox, narrow_panel, titled_panel};
 use crate::components::forms::{Button, ButtonVariant, ConfirmDialog, Field, TextArea, form, submit_button};

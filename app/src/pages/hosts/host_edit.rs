@@ -1,5 +1,5 @@
 //! The dialog that edits a host's connection settings. A stored sudo password is never shown, and an empty field keeps
-//! it.
+//! the stored password.
 
 use crate::components::Task;
 use crate::components::forms::{Field, Select, dialog_buttons, form};
@@ -28,7 +28,7 @@ pub(crate) fn elevation_value(elevation: Elevation) -> &'static str {
     }
 }
 
-/// Parses a select value. Returns `None` for "guess".
+/// Parses the value of the root access selector. Returns `None` for "guess", which means automatic detection.
 pub(crate) fn parse_elevation(value: &str) -> Option<Elevation> {
     [Elevation::Root, Elevation::Sudo, Elevation::SudoPassword].into_iter().find(|e| elevation_value(*e) == value)
 }
@@ -45,7 +45,7 @@ pub(crate) fn key_options(keys: Vec<(SshKeyId, String)>) -> Vec<(String, String)
     std::iter::once(console_key).chain(keys.into_iter().map(|(id, name)| (id.to_string(), name))).collect()
 }
 
-/// `choices` lists the IDs and names of all hosts and all SSH keys.
+/// The dialog that edits a host. `choices` lists the IDs and names of all hosts and all SSH keys.
 #[component]
 pub(crate) fn EditDialog(
     open: RwSignal<bool>,

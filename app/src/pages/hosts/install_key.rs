@@ -1,5 +1,5 @@
-//! The dialog that installs a host's SSH key by logging in with a password. The password field is cleared when the
-//! request is sent, and the password is never stored.
+//! The dialog that adds the console's SSH key to a host's `authorized_keys` by logging in with a password. The password
+//! field is cleared when the request is sent, and the password is never stored.
 
 use crate::components::Task;
 use crate::components::forms::{Field, dialog_buttons, form};

@@ -11,7 +11,7 @@ use quorate_domain::hosts::{HostSummary, Trust};
 use quorate_domain::{Action, HostId};
 use std::time::Duration;
 
-/// How long changes are collected before they are loaded.
+/// How long host changes are batched before the changed hosts are reloaded.
 const BATCH_DELAY: Duration = Duration::from_millis(300);
 
 /// The hosts that must be reloaded.
@@ -33,7 +33,7 @@ pub(crate) fn live_hosts(hosts: Vec<HostSummary>) -> RwSignal<Vec<HostSummary>> 
     host_list
 }
 
-/// The hosts that match `include` and respond over SSH. They are tested again after each host change.
+/// The hosts that match `include` and respond over SSH. Reachability is checked again after each host change.
 pub(crate) fn reachable_hosts(include: fn(&HostSummary) -> bool) -> Signal<Vec<HostSummary>> {
     if !Session::get().can(Action::CheckHosts) {
         return Signal::stored(Vec::new());
@@ -154,7 +154,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn replace_updates_reloaded_hosts_and_drops_deleted_ones() {
+    fn replace_updates_reloaded_hosts_and_drops_deleted_hosts() {
         let mut host_list = vec![sample::host(1), sample::host(2), sample::host(3)];
         let ids = [sample::host(1).id, sample::host(2).id, sample::host(4).id];
         let renamed = HostSummary { name: "LAB9".into(), ..sample::host(1) };

@@ -83,7 +83,7 @@ fn target_of(host: &HostSummary, all_hosts: &[HostSummary]) -> String {
     }
 }
 
-/// `clusters` maps the cluster IDs in the live store to their names.
+/// Builds a host's table row. `clusters` maps the cluster IDs in the live store to their names.
 pub(super) fn row(evaluated: &EvaluatedHost, all_hosts: &[HostSummary], clusters: &[(ClusterId, String)]) -> Row {
     let EvaluatedHost { host, tone, text, .. } = evaluated;
     let facts = host.facts.as_ref();

@@ -93,10 +93,10 @@ fn card(key: SshKey, reload: Callback<()>) -> AnyView {
     .boxed()
 }
 
-fn public_key_box(half: SshPublicKey) -> AnyView {
+fn public_key_box(ssh_public_key: SshPublicKey) -> AnyView {
     view! {
-        <CopyBox text=half.line label="Key"/>
-        <p class="muted">"Fingerprint "<code>{half.fingerprint}</code></p>
+        <CopyBox text=ssh_public_key.line label="Key"/>
+        <p class="muted">"Fingerprint "<code>{ssh_public_key.fingerprint}</code></p>
     }
     .boxed()
 }

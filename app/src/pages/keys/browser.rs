@@ -1,7 +1,7 @@
 //! The key browser's state and requests.
 //!
-//! The whole page shares one state through a `Copy` handle. Obsolete responses, such as those for another separator or
-//! a closed page, are discarded.
+//! The whole page shares one state through a `Copy` handle. Obsolete responses, such as those that arrive after the
+//! separator changed or the page closed, are discarded.
 
 use super::location::{self, BrowserLocation, ancestor_folders, folder_of};
 use super::permissions::KeyPermissions;
@@ -19,7 +19,7 @@ use std::time::Duration;
 const PAGE_SIZE: u32 = 500;
 /// The number of entries to reload around a changed key, if more than one page has been loaded.
 const RELOAD_WINDOW: u32 = 20;
-/// The poll interval for an index that is up to date, in seconds. Polling also tells the server that the index is in
+/// The poll interval for a key index that is up to date, in seconds. Polling also tells the server that the index is in
 /// use.
 const INDEX_POLL_SECONDS: u32 = 10;
 
@@ -291,7 +291,8 @@ impl KeyBrowser {
 
     /// Reloads the entries around a key. A long list keeps its length and scroll position.
     pub(crate) fn reload_around(self, key: &Key) {
-        // An edit's response may arrive after the page has closed. The same applies to `select` and `force_select`.
+        // Return early if an edit's response arrives after the page has closed. `select` and `force_select` do the
+        // same.
         let Some(descending) = self.location.try_with_untracked(|location| location.descending) else { return };
         let range = |tree: &Tree, prefix: &Key| match tree.loaded_count(prefix) > PAGE_SIZE as usize {
             true => LoadRange::After(tree.entry_before(prefix, key, descending)),
@@ -334,7 +335,8 @@ impl KeyBrowser {
                     });
                     self.problem.set(None);
                 }
-                // Only the index supports this order. Fall back to loading the level from its start.
+                // Only the key index supports this partial reload in the requested order. Fall back to loading the
+                // level from its start.
                 (Err(_), LoadRange::After(_)) => self.load(prefix, LoadRange::First),
                 (Err(error), range) => {
                     self.tree.update(|tree| tree.fail(&prefix, &error.0));
@@ -401,7 +403,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flat_query_has_no_separator_and_next_page_pins_the_revision() {
+    fn flat_query_has_no_separator_and_next_page_uses_the_same_revision() {
         let location = BrowserLocation { flat: true, ..BrowserLocation::default() };
         assert!(query(Key::default(), &location, None).separator.is_empty());
         let next = query(Key::raw("/a/"), &BrowserLocation::default(), Some((Key::raw("/a/b"), Some(JsonU64(7)))));

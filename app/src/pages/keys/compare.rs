@@ -1,7 +1,7 @@
 //! Compares the keys of two clusters, or of two revisions of one cluster.
 //!
-//! Both sides stay at the revisions of the first response. The counts are complete even if the list is truncated.
-//! Values are loaded one key at a time.
+//! All pages are read at the source and target revisions of the first response. The counts are complete even if the
+//! list is truncated. Values are loaded one key at a time.
 
 mod results;
 
@@ -92,7 +92,7 @@ pub(super) struct CompareState {
     visible_count: RwSignal<usize>,
     can_write: bool,
     task: Task,
-    /// Opens the target first, if it is a snapshot.
+    /// The task that opens the target before the comparison, if the target is a snapshot.
     opening: Task,
     opening_status: RwSignal<Option<OpenedSnapshot>>,
     /// The snapshot keys to restore to a cluster: a key or prefix, and whether it is an exact key.

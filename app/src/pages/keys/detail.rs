@@ -62,7 +62,7 @@ pub(super) fn detail(browser: KeyBrowser, key: Key) -> AnyView {
         KeyTab::Watch => key_watch::tab(selected),
         KeyTab::AllMembers => all_members::tab(selected),
     };
-    // While a draft is open, saving it reports the deletion instead.
+    // Hide the deleted-key banner while a draft is open, because saving the draft reports the deletion.
     let missing = memo(move || selected.is_missing.get() && selected.draft.with(Option::is_none));
     let back = Callback::new(move |()| browser.select(None));
     view! {

@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn parses_escaped_keys_and_explains_errors() {
         assert_eq!(parse_key("key", "a\\x00\\n"), Ok(Key(b"a\0\n".to_vec())));
-        let error_for = |text: &str| parse_key("to", text).expect_err("wrong").fields[0].clone();
+        let error_for = |text: &str| parse_key("to", text).expect_err("invalid key").fields[0].clone();
         assert_eq!(error_for("").field, "to");
         assert!(error_for("a\\q").message.contains("invalid escape sequence at byte offset 1"));
         assert!(error_for(&"x".repeat(MAX_KEY_BYTES + 1)).message.contains("too long"));

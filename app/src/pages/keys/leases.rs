@@ -246,9 +246,9 @@ mod tests {
     fn parses_ttls_and_lease_ids() {
         assert_eq!(parse_ttl(" 60 "), Ok(60));
         for invalid in ["", "0", "-1", "9000000001", "1 min"] {
-            assert_eq!(parse_ttl(invalid).expect_err("wrong").fields[0].field, "ttl", "{invalid:?}");
+            assert_eq!(parse_ttl(invalid).expect_err("invalid TTL").fields[0].field, "ttl", "{invalid:?}");
         }
         assert_eq!(parse_lease_id(" 694d "), Ok(LeaseId(0x694d)));
-        assert_eq!(parse_lease_id("none").expect_err("wrong").fields[0].field, "lease");
+        assert_eq!(parse_lease_id("none").expect_err("invalid lease ID").fields[0].field, "lease");
     }
 }

@@ -1,6 +1,6 @@
 //! The key browser's location, as stored in the URL and in session storage.
 //!
-//! It contains key names only, never values. Invalid parameters are ignored, so that old links still open.
+//! The location contains key names only, never values. Invalid parameters are ignored, so that old links still open.
 
 use crate::routes;
 use leptos::prelude::window;
@@ -8,7 +8,7 @@ use quorate_domain::keys::Key;
 
 /// The maximum number of open folders in a URL. More would make links too long to share.
 const MAX_OPEN_FOLDERS: usize = 20;
-/// A query length, in bytes, that all browsers and proxies accept.
+/// The maximum query string length in bytes, low enough for all browsers and proxies.
 const MAX_QUERY_BYTES: usize = 6000;
 
 /// The selection, open folders and listing options of the key browser.
@@ -169,7 +169,7 @@ mod tests {
     fn folder_ends_at_the_last_separator() {
         let folder = |key, separator| folder_of(&Key::raw(key), &Key::raw(separator)).to_string();
         assert_eq!(folder("/service/pg/leader", "/"), "/service/pg/");
-        assert_eq!(folder("/service//", "/"), "/service/", "the key that ends with a separator lies in the one before");
+        assert_eq!(folder("/service//", "/"), "/service/", "a trailing separator is ignored");
         assert_eq!(folder("a::b::c", "::"), "a::b::");
         assert_eq!(folder("lonely", "/"), "");
         assert_eq!(folder("a/b", ""), "");
@@ -182,7 +182,7 @@ mod tests {
         };
         assert_eq!(ancestors("/service/pg/leader", "/"), ["/service/", "/service/pg/"]);
         assert_eq!(ancestors("//double", "/"), ["//"]);
-        assert_eq!(ancestors("/a/", "/"), ["/a/"], "a key that is spelt like a folder lies in it");
+        assert_eq!(ancestors("/a/", "/"), ["/a/"], "a key equal to a folder prefix is in that folder");
         assert_eq!(ancestors("/", "/"), Vec::<String>::new());
         assert_eq!(ancestors("a::b::c", "::"), ["a::", "a::b::"]);
         assert_eq!(ancestors("a/b", ""), Vec::<String>::new());

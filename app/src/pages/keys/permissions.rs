@@ -1,4 +1,4 @@
-//! The user's key permissions, as the page sees them.
+//! The user's key permissions, evaluated in the UI.
 //!
 //! The page evaluates the same `Rights` as the server, so it offers nothing that would be denied. The server still
 //! checks every request.
@@ -14,8 +14,8 @@ const MAX_LISTED_PREFIXES: usize = 5;
 /// The user's permissions on the keys of one cluster or opened snapshot.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyPermissions {
-    /// Whether any values may be read. For a specific key, use [`KeyPermissions::may`], which also applies to
-    /// `can_write`.
+    /// Whether the user may read at least some values. Like `can_write`, this is not specific to a key; use
+    /// [`KeyPermissions::may`] to check one key.
     pub(crate) can_read_values: bool,
     pub(crate) can_write: bool,
     pub(crate) can_manage: bool,
@@ -135,11 +135,11 @@ mod tests {
             assert!(
                 scoped.may(Action::WriteKeys, &Key::raw("/app/a")) && !scoped.may(Action::ReadValues, &Key::raw("/b"))
             );
-            assert!(!scoped.may(Action::ReadValues, &Key::default()), "not all of them");
+            assert!(!scoped.may(Action::ReadValues, &Key::default()), "the rule does not cover all keys");
             assert_eq!(
                 scoped.allows_anywhere(Action::RunGuarded),
                 role == Role::Operator,
-                "rules for keys start no operations"
+                "key rules do not permit operations"
             );
         }
         let plain = scoped_rights(Role::Viewer, &[]);

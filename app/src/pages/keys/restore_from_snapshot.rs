@@ -1,7 +1,7 @@
 //! The dialog that restores keys from an opened snapshot to a cluster.
 //!
-//! It writes no keys. It copies them into a saved key file of the cluster, and the import wizard then previews the
-//! changes.
+//! The dialog writes nothing to etcd. It copies the keys into a saved key file of the target cluster, and the import
+//! wizard then previews the changes.
 
 use crate::components::Task;
 use crate::components::display::ProblemBox;
@@ -103,14 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn describes_the_selection_and_preselects_the_own_cluster() {
+    fn describes_the_selection_and_preselects_the_source_cluster() {
         assert_eq!(describe_selection(&Key::raw("/a"), true), "The key /a");
         assert_eq!(describe_selection(&Key::raw("/a/"), false), "All keys with prefix /a/");
         assert_eq!(describe_selection(&Key::default(), false), "All keys in the snapshot");
         let id = |n| ClusterId::from_random([n; 10]);
         let targets = [(id(1), "a".to_owned()), (id(2), "b".to_owned())];
         assert_eq!(default_target(Some(&id(2)), &targets), id(2).to_string());
-        assert_eq!(default_target(Some(&id(9)), &targets), id(1).to_string(), "its own is gone");
+        assert_eq!(default_target(Some(&id(9)), &targets), id(1).to_string(), "the snapshot's cluster is not a target");
         assert_eq!(default_target(None, &[]), "");
     }
 }

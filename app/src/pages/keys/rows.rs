@@ -1,7 +1,7 @@
 //! A virtualized list that renders only the visible rows.
 //!
-//! All rows have the same height, so two spacers stand in for the rest. The spacers are SVG elements with a height
-//! attribute, because the content security policy forbids inline styles. Focus stays on the list
+//! All rows have the same height, so two spacers replace the rows that are not rendered. The spacers are SVG elements
+//! with a height attribute, because the content security policy forbids inline styles. Focus stays on the list
 //! (`aria-activedescendant`), because the active row may not be rendered.
 
 use super::tree::{NavKey, Row, RowKind};
@@ -261,11 +261,11 @@ mod tests {
         assert_eq!(rendered_range(28 * 1000, 280, 100_000), 984..1032);
         assert_eq!(rendered_range(28 * 99_990, 280, 100_000), 99_968..100_000);
         assert_eq!(rendered_range(0, 280, 3), 0..3);
-        assert_eq!(rendered_range(28 * 500, 280, 3), 3..3, "the list became shorter than the place in it");
+        assert_eq!(rendered_range(28 * 500, 280, 3), 3..3, "the scroll offset is past the end of the list");
         assert_eq!(
             rendered_range(28 * 1001, 280, 100_000),
             rendered_range(28 * 1000, 280, 100_000),
-            "a notch renders nothing"
+            "scrolling by one row keeps the rendered range"
         );
     }
 

@@ -77,6 +77,6 @@ mod tests {
         progress.resume();
         assert!(!progress.is_budget_spent());
         progress.add_page(&page(1000, 0, None));
-        assert!(!progress.is_budget_spent(), "what the index tells costs etcd nothing");
+        assert!(!progress.is_budget_spent(), "results from the key index do not use the read budget");
     }
 }

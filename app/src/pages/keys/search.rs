@@ -29,7 +29,7 @@ use std::time::Duration;
 
 /// The search pauses after this many new hits, until the user continues it.
 const PAUSE_AFTER_HITS: usize = 5000;
-/// A folder label shows this many characters of the name, plus one.
+/// The number of trailing characters that a shortened folder label keeps, minus one.
 const LABEL_CHARS: usize = 39;
 /// The delay after the last keystroke before an index-only search starts automatically.
 const DEBOUNCE: Duration = Duration::from_millis(250);
@@ -42,7 +42,8 @@ pub(super) struct SearchState {
     match_mode: RwSignal<String>,
     ignore_case: RwSignal<bool>,
     in_values: RwSignal<bool>,
-    /// Restricts the search to `folder`: the current folder at the time this was checked or a search started.
+    /// Whether the search is restricted to `folder`, which is the folder that was current when this option was checked
+    /// or a search started.
     in_folder: RwSignal<bool>,
     folder: RwSignal<Key>,
     modified_within: RwSignal<String>,
@@ -182,14 +183,14 @@ impl SearchState {
             *n
         });
         let live = self.browser.index.with_untracked(|index| index.phase == IndexPhase::Live);
-        let cheap = live
+        let is_index_only = live
             && !self.in_values.get_untracked()
             && self.match_mode.with_untracked(|match_mode| match_mode != MatchMode::Regex.as_str());
         if self.pattern.with_untracked(String::is_empty) {
             return self.clear();
         }
         self.busy.set(false);
-        if cheap {
+        if is_index_only {
             set_timeout(
                 move || {
                     if self.generation.try_get_untracked() == generation {
@@ -206,7 +207,8 @@ impl SearchState {
         let input = text_ref(self.pattern);
         let submit = prevent_default(move || {
             self.start();
-            // The submit button is disabled while busy and receives no keys, so move the focus to keep Esc working.
+            // The submit button is disabled while busy and receives no key events, so focus the input to keep Esc
+            // working.
             if let Some(input) = input.get_untracked() {
                 let _ = input.focus();
             }
@@ -391,10 +393,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn search_folder_follows_the_current_folder_until_pinned() {
+    fn search_folder_tracks_the_current_folder_until_checked() {
         let (a, b) = (Key::raw("/a/"), Key::raw("/b/"));
         assert!(should_follow(&a, &b, false) && should_follow(&Key::default(), &a, false));
-        assert!(!should_follow(&a, &b, true), "it is the one that was ticked");
+        assert!(!should_follow(&a, &b, true), "a checked folder stays selected");
         assert!(!should_follow(&a, &Key::default(), false) && !should_follow(&a, &a, false));
     }
 

@@ -152,7 +152,7 @@ impl Tree {
         *self = Self { generation, ..Self::default() };
     }
 
-    /// A response is valid only while this number is unchanged.
+    /// The number of resets so far. A response is valid only if this number has not changed since the request.
     pub(crate) fn generation(&self) -> u32 {
         self.generation
     }

@@ -9,7 +9,7 @@ fn labels(tree: &Tree) -> Vec<(usize, String)> {
 
 fn sample() -> Tree {
     let mut tree = Tree::from_root_page(page(vec![folder("/service/", 3), key("/service"), key("/x")], None));
-    assert!(tree.open(&Key::raw("/service/")), "it has to be read");
+    assert!(tree.open(&Key::raw("/service/")), "a newly opened folder must be loaded");
     tree.add_page(&Key::raw("/service/"), page(vec![key("/service/a"), folder("/service/b/", 2)], None), false);
     tree
 }
@@ -21,7 +21,7 @@ fn open_folder_lists_its_keys_by_relative_name() {
     assert_eq!(labels(&tree), rows.map(|(depth, label)| (depth, label.to_owned())));
     tree.close(&Key::raw("/service/"));
     assert_eq!(tree.len(), 3);
-    assert!(!tree.open(&Key::raw("/service/")), "what was read is kept");
+    assert!(!tree.open(&Key::raw("/service/")), "a closed folder keeps its entries");
     assert_eq!(tree.open_folders(), [Key::raw("/service/")]);
 }
 
@@ -30,9 +30,9 @@ fn next_page_is_requested_once_and_appended() {
     let root = Key::default();
     let mut tree = Tree::from_root_page(page(vec![key("a")], Some("a")));
     assert_eq!(tree.row(1).map(|row| row.kind), Some(RowKind::More));
-    assert_eq!(tree.row(0).map(|row| row.position), Some((1, None)), "nobody knows how many there are");
+    assert_eq!(tree.row(0).map(|row| row.position), Some((1, None)), "the sibling count is unknown");
     assert_eq!(tree.start_next_page(&root), Some((Key::raw("a"), Some(JsonU64(9)))));
-    assert_eq!(tree.start_next_page(&root), None, "the answer is on its way");
+    assert_eq!(tree.start_next_page(&root), None, "a request is in flight");
     tree.add_page(&root, page(vec![key("b")], None), true);
     assert_eq!(labels(&tree), [(1, "a".to_owned()), (1, "b".to_owned())]);
     assert_eq!(tree.row(1).map(|row| row.position), Some((2, Some(2))));
@@ -56,10 +56,10 @@ fn arrow_keys_move_open_close_and_select() {
     assert_eq!(tree.navigate(0, NavKey::Left), NavAction::Close(service));
     assert_eq!(tree.navigate(1, NavKey::Enter), NavAction::Select(Key::raw("/service/a")));
     assert_eq!(tree.navigate(2, NavKey::Right), NavAction::Open(Key::raw("/service/b/")));
-    assert_eq!(tree.navigate(2, NavKey::Left), NavAction::Focus(0), "to its folder");
+    assert_eq!(tree.navigate(2, NavKey::Left), NavAction::Focus(0), "Left focuses the parent folder");
     assert_eq!(tree.navigate(1, NavKey::Last), NavAction::Focus(4));
     assert_eq!(tree.navigate(4, NavKey::Down), NavAction::Focus(4));
-    assert_eq!(tree.navigate(99, NavKey::First), NavAction::Focus(0), "rows that went away are no trap");
+    assert_eq!(tree.navigate(99, NavKey::First), NavAction::Focus(0), "an out-of-range index is clamped");
     assert_eq!(Tree::default().navigate(0, NavKey::Down), NavAction::Stay);
 }
 
@@ -72,7 +72,7 @@ fn distinguishes_a_key_from_a_folder_with_the_same_name() {
     let mut tree = Tree::from_root_page(page(vec![folder("/b/", 1)], None));
     tree.open(&Key::raw("/b/"));
     tree.add_page(&Key::raw("/b/"), page(vec![key("/b/")], None), false);
-    assert_eq!(tree.row(1).map(|row| row.label).as_deref(), Some("/b/"), "a key that is spelt like its folder");
+    assert_eq!(tree.row(1).map(|row| row.label).as_deref(), Some("/b/"), "a key equal to its folder prefix shows its full name");
 }
 
 #[test]

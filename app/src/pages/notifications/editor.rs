@@ -135,7 +135,8 @@ fn editor(channel: Option<Channel>, open: RwSignal<bool>, on_change: Callback<()
             .then(|| signing_secret.view("Signing secret", "signing_secret", signing_hint, task));
         (password.view("Password", "password", hint, task), signing).into_any()
     };
-    // The section opens when one of its fields has an error. Only the user closes it.
+    // The "Authentication and TLS" section expands when one of its fields has an error. It never collapses
+    // automatically.
     let expanded = RwSignal::new(false);
     let hidden_errors = ["password", "signing_secret", "ca_certificate"].map(|name| task.field_error(name));
     Effect::new(move |_| {

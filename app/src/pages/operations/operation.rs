@@ -70,13 +70,14 @@ fn printed_summary(run: &LiveOperation) -> AnyView {
     print_header(cluster, digest, ("Started by", summary.actor.clone()), Some(summary.started_at))
 }
 
-/// Reloads the operation, because log entries may have been missed while disconnected, or its runbook has become
-/// shorter. The page is updated in place, because rendering it again would open another stream.
+/// Reloads the operation after log entries may have been missed, or after it became inactive and its runbook lists only
+/// the remaining steps. The page is updated in place, because rendering it again would open another stream.
 fn reload_operation(run: RwSignal<LiveOperation>, id: OperationId, role: Role) {
     spawn_local(async move {
         while let Ok(detail) = rpc::operations::operation(id.clone()).await {
             let loaded = LiveOperation::new(detail, role);
-            // Updates that arrived on the stream during the request are newer but may follow a gap, so request again.
+            // If the stream delivered newer log entries during the request, reload again, because there may be a gap
+            // before them.
             if run.try_with_untracked(|current| current.is_ahead_of(&loaded)) != Some(true) {
                 let _ = run.try_set(loaded);
                 break;
@@ -156,7 +157,7 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
         })
     });
     let view = move || {
-        let (state, reason, cluster, soaked) = result.get();
+        let (state, reason, cluster, recheck_result) = result.get();
         match state {
             OperationState::Waiting => Some(view! {
                 <Note tone=Tone::Risk title="Confirmation required" role="alert"><p>{reason}</p></Note>
@@ -186,16 +187,16 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
             OperationState::Done => {
                 let revert = restore_token.as_ref().zip(cluster.as_ref()).map(|(token, id)| revert_restore_link(id, token));
                 let link = cluster.map(|id| link_button(ButtonVariant::Primary, routes::cluster(&id), "View cluster"));
-                let soak = match soaked {
+                let health_message = match recheck_result {
                     Some(true) => "The cluster was still healthy 30 s after completion.",
                     Some(false) => "Within 30 s of completion, a member stopped responding or following the leader. Check the \
                      cluster.",
                     None => "All members responded, the cluster has a leader, and a test key was read through each \
                      member.",
                 };
-                let title = if soaked == Some(false) { "Done, but the cluster is unstable" } else { "Done and verified" };
-                let tone = if soaked == Some(false) { Tone::Risk } else { Tone::Ok };
-                Some(view! { <Note tone=tone title=title><p>{soak}</p>{link}{revert}</Note> }.boxed())
+                let title = if recheck_result == Some(false) { "Done, but the cluster is unstable" } else { "Done and verified" };
+                let tone = if recheck_result == Some(false) { Tone::Risk } else { Tone::Ok };
+                Some(view! { <Note tone=tone title=title><p>{health_message}</p>{link}{revert}</Note> }.boxed())
             }
             _ => None,
         }
@@ -203,7 +204,7 @@ fn outcome(run: RwSignal<LiveOperation>) -> AnyView {
     view! { <div aria-live="polite">{move || view()}</div> }.boxed()
 }
 
-/// The token that identifies the data that an in-place restore set aside.
+/// Returns the token of an in-place restore, which identifies the pre-restore data kept on each host.
 fn in_place_restore_token(plan: &PlanView) -> Option<String> {
     let token = plan.params.get("token")?.as_str()?;
     (plan.kind == OperationKind::RestoreInPlace.name()).then(|| token.to_owned())
@@ -268,7 +269,7 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
         open.set(false);
         task.run(move || async move {
             let summary = rpc::operations::apply_action(id, choice).await?;
-            // The event stream also reports the change. Refetch so that the page is correct without it.
+            // The event stream also reports the change. Refetch so that the page is correct even without the stream.
             if !summary.state.is_active() || live.is_offline() {
                 refetch.try_run(());
             }
@@ -285,19 +286,19 @@ fn OperationActions(run: RwSignal<LiveOperation>, id: OperationId, refetch: Call
             }
         })
     };
-    // The waiting step provides the label of the Continue button.
+    // The step that awaits confirmation provides the label of the Continue button.
     let label = move |choice: OperationAction| {
         let question_label = || run.with(|r| r.pending_confirmation().map(|question| question.label.clone()));
         let custom = if choice == OperationAction::Proceed { question_label() } else { None };
         custom.unwrap_or_else(|| choice_texts(choice).0.to_owned())
     };
     let button = move |choice: OperationAction| {
-        let look = if matches!(choice, OperationAction::Retry | OperationAction::Proceed) {
+        let button_variant = if matches!(choice, OperationAction::Retry | OperationAction::Proceed) {
             ButtonVariant::Primary
         } else {
             ButtonVariant::Plain
         };
-        view! { <Button label=Signal::derive(move || label(choice)) variant=look busy=task.busy on_press=on_press_for(choice)/> }
+        view! { <Button label=Signal::derive(move || label(choice)) variant=button_variant busy=task.busy on_press=on_press_for(choice)/> }
             .boxed()
     };
     let title = Signal::derive(move || match confirming.get() {

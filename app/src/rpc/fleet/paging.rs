@@ -19,7 +19,7 @@ pub(crate) fn select_page(
     page: usize,
     now: Timestamp,
 ) -> (usize, Vec<ClusterView>) {
-    // Worst first. A silenced cluster ranks with those that were not polled yet.
+    // Sort by health, worst first. A silenced cluster ranks no worse than a cluster that was not polled yet.
     views.sort_by_cached_key(|view| {
         let level = view.health().level;
         Reverse(if view.is_health_silenced(now) { level.min(HealthLevel::Unknown) } else { level })
@@ -43,7 +43,7 @@ mod tests {
 
     const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-    fn names(views: &[ClusterView], sort: Sort, page: usize) -> (usize, Vec<String>) {
+    fn page_names(views: &[ClusterView], sort: Sort, page: usize) -> (usize, Vec<String>) {
         let (page, views) =
             select_page(views.iter().cloned().map(Arc::new).collect(), &HashMap::new(), sort, page, NOW);
         (page, views.into_iter().map(|view| view.name).collect())
@@ -59,14 +59,14 @@ mod tests {
             sample::view("risk", 3, 2),
             sample::view("z", 3, 1),
         ];
-        assert_eq!(names(&views, None, 1).1, ["z", "risk", "quiet", "a", "b"]);
+        assert_eq!(page_names(&views, None, 1).1, ["z", "risk", "quiet", "a", "b"]);
     }
 
     #[test]
     fn sorts_across_pages_and_clamps_the_page_number() {
         let views: Vec<_> = (0..=PAGE_SIZE).map(|n| sample::view(&format!("c{n:03}"), 3, 3)).collect();
-        assert_eq!(names(&views, Some((0, true)), 2), (2, vec!["c000".to_owned()]));
-        assert_eq!(names(&views, Some((99, true)), 99), (2, vec![format!("c{PAGE_SIZE:03}")]));
-        assert_eq!((names(&views, None, 0).1.len(), names(&[], None, 3)), (PAGE_SIZE, (1, Vec::new())));
+        assert_eq!(page_names(&views, Some((0, true)), 2), (2, vec!["c000".to_owned()]));
+        assert_eq!(page_names(&views, Some((99, true)), 99), (2, vec![format!("c{PAGE_SIZE:03}")]));
+        assert_eq!((page_names(&views, None, 0).1.len(), page_names(&[], None, 3)), (PAGE_SIZE, (1, Vec::new())));
     }
 }

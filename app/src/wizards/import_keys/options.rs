@@ -56,7 +56,7 @@ impl OptionFields {
     }
 }
 
-/// The format of a file, and its warnings.
+/// Renders a file's format and its parse warnings.
 pub(super) fn report(report: &ParseReport) -> AnyView {
     let warnings = (!report.warnings.is_empty()).then(|| {
         let items = report.warnings.iter().map(|warning| view! { <li>{warning.message.clone()}</li> }).collect_view();

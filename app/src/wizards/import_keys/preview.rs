@@ -1,7 +1,7 @@
 //! The import preview, shown before planning: counts, errors by line and the keys that differ.
 //!
-//! It always reflects the current file and mode; stale responses are discarded. The file is checked in chunks, so the
-//! user can stop the preview. The import does not depend on it.
+//! The preview always reflects the current file and mode; stale responses are discarded. The file is checked in chunks,
+//! so the user can stop the preview. The import can start without a complete preview.
 
 use super::ImportWizard;
 use crate::components::display::{Note, ProblemBox, Tone, empty_state};
@@ -172,7 +172,7 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
         skipped,
         problems,
         sample,
-        first_unlisted: unnamed,
+        first_unlisted: first_unlisted_key,
         next,
         parsed: _,
     } = next;
@@ -187,10 +187,10 @@ fn merge_chunk(result: &mut ImportPreview, next: ImportPreview) {
     }
     result.problems.extend(problems);
     result.problems.truncate(MAX_PROBLEMS);
-    // Once some names were omitted, appending later ones would hide the gap.
+    // If an earlier chunk omitted key names, do not append later names: the list would have a hidden gap.
     if result.first_unlisted.is_none() {
         result.sample.extend(sample);
-        result.first_unlisted = unnamed;
+        result.first_unlisted = first_unlisted_key;
     }
     (result.total, result.next) = (total, next);
 }
@@ -256,7 +256,7 @@ mod tests {
         Some(FileCursor { skip, ..FileCursor::default() })
     }
 
-    fn preview_chunk(names: &[&str], unnamed: Option<FileCursor>, next: Option<FileCursor>) -> ImportPreview {
+    fn preview_chunk(names: &[&str], first_unlisted_key: Option<FileCursor>, next: Option<FileCursor>) -> ImportPreview {
         let change = |name: &&str| ImportChange { key: Key::raw(name), action: ImportAction::Add, line: JsonU64(1) };
         let sample = names.iter().map(change).collect();
         let (checked, total) = (JsonU64(1000), JsonU64(3000));
@@ -265,7 +265,7 @@ mod tests {
             total,
             adds: JsonU64(300),
             sample,
-            first_unlisted: unnamed,
+            first_unlisted: first_unlisted_key,
             next,
             ..ImportPreview::default()
         }
@@ -281,7 +281,7 @@ mod tests {
             (result.scanned, result.adds, result.next, result.first_unlisted),
             (JsonU64(3000), JsonU64(900), None, position(7))
         );
-        assert_eq!(result.sample.len(), 2, "between b and z there are others");
+        assert_eq!(result.sample.len(), 2, "z is not listed after omitted keys");
         append_names(&mut result, preview_chunk(&["c", "d"], None, position(9)));
         assert_eq!((result.sample.len(), result.first_unlisted, result.adds), (4, position(9), JsonU64(900)));
         append_names(&mut result, preview_chunk(&["z"], None, None));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn distinguishes_an_import_without_changes_from_an_invalid_one() {
+    fn import_with_problems_is_not_reported_as_unchanged() {
         let mut result = ImportPreview { skipped: JsonU64(3), ..ImportPreview::default() };
         assert!(changes_nothing(&result));
         result.problems.push((JsonU64(17), "the key is empty".into()));

@@ -1,4 +1,4 @@
-//! Tracks the versions that the selected source provides, and recommends one.
+//! Tracks the etcd versions that the selected binary source provides, and recommends a version.
 //!
 //! A version that the user selected stays selected. Responses for an earlier source are discarded.
 
@@ -14,7 +14,7 @@ use quorate_domain::hosts::packages::shared_releases;
 use quorate_domain::operations::install::{BinarySource, check_download_url};
 use std::time::Duration;
 
-/// The delay after the last edit of the URL before its server is queried.
+/// The delay between the last edit of the download URL and the query for available versions.
 const DEBOUNCE: Duration = Duration::from_millis(600);
 
 #[derive(Clone, Copy)]

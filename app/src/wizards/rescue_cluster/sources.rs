@@ -1,7 +1,8 @@
-//! The choice of a recovery source: surviving data, the cluster's snapshots, or an uploaded or foreign snapshot.
+//! The choice of a recovery source: surviving data, the cluster's snapshots, an uploaded snapshot or another cluster's
+//! snapshot.
 //!
-//! Each option states its data loss, and an unavailable one states the reason. The list is rendered again only when its
-//! options change, not on every inspection.
+//! Each option shows its data loss, and an unavailable option shows the reason. The list is rendered again only when
+//! its options change, not on every inspection.
 
 use super::RecoveryWizard;
 use crate::components::Task;
@@ -16,7 +17,7 @@ use leptos::task::spawn_local;
 use quorate_domain::Action;
 use quorate_domain::backups::snapshots::{RecoveryOption, RecoverySource, Snapshot, SnapshotState, Vault};
 
-/// Older snapshots beyond this number are in a collapsed section.
+/// The number of snapshots that are listed directly. Older snapshots are in a collapsed section.
 const MAX_VISIBLE_SNAPSHOTS: usize = 3;
 
 /// Encodes a recovery source as the value of a radio button.
@@ -63,7 +64,7 @@ impl OptionsUpdate<'_> {
     }
 }
 
-/// The properties of an option whose change renders the list again.
+/// A recovery option as a list row. The list is rendered again only if one of these fields changes.
 #[derive(Clone, Debug, PartialEq)]
 struct OptionRow {
     value: String,
@@ -206,7 +207,7 @@ impl SnapshotUpload {
     }
 }
 
-/// The sources from outside this cluster: an upload and other clusters' snapshots.
+/// Renders the controls for uploading a snapshot or selecting another cluster's snapshot.
 fn external_sources(wizard: RecoveryWizard) -> AnyView {
     let (candidates, value) = (RwSignal::new(Vec::new()), RwSignal::new(String::new()));
     Effect::new(move |previous_run: Option<()>| {
@@ -276,11 +277,11 @@ mod tests {
             requested: requested.as_ref().map(source_value),
         };
         assert_eq!(update(None, &[]).next_selection(""), Some(source_value(&host(2))));
-        assert_eq!(update(None, &options).next_selection(&source_value(&snapshot(3))), None, "it stays");
+        assert_eq!(update(None, &options).next_selection(&source_value(&snapshot(3))), None, "a valid selection is kept");
         assert_eq!(
             update(None, &options).next_selection(&source_value(&host(1))),
             Some(source_value(&host(2))),
-            "not open any more"
+            "an unavailable selection is replaced"
         );
         // An uploaded snapshot is selected when it appears, but not again after the user selects another source.
         assert_eq!(

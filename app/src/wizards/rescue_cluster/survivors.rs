@@ -1,4 +1,5 @@
-//! The table of surviving members, in the console's ranking order. Unreadable data is shown with the reason.
+//! The table of surviving members, most recent data first. If a member's data is unreadable, the table shows the
+//! reason.
 
 use crate::components::display::{Cell, Column, Row, Tone};
 use crate::{format, routes};
@@ -125,8 +126,8 @@ pub(super) mod tests {
     fn status_includes_problems_with_the_data() {
         let mut member = survivor(1, SurvivorState::Running);
         assert_eq!(member_status(&member, true), (Tone::Ok, "Running, no quorum".to_owned()));
-        assert_eq!(member_status(&member, false).1, "Running", "nobody waits where a majority is there");
-        let data = member.data.as_mut().expect("read");
+        assert_eq!(member_status(&member, false).1, "Running", "no suffix while the cluster has quorum");
+        let data = member.data.as_mut().expect("member has data");
         assert_eq!(last_wal_entry(data).replace('\u{202f}', " "), "term 5, index 1 300");
         (data.log_end, data.log_problem) = (WalState::Damaged, "a checksum is wrong".into());
         assert!(last_wal_entry(data).ends_with("corrupt"));

@@ -193,15 +193,15 @@ mod tests {
             survivor(2, SurvivorState::Unreachable),
             survivor(3, SurvivorState::Stopped),
         ];
-        let error = confirmed_unfenced(&members, &[]).expect_err("nobody said so");
+        let error = confirmed_unfenced(&members, &[]).expect_err("lab2 is not confirmed");
         assert!(
             error.field == "unfenced" && error.message.starts_with("Confirm that each unreachable host"),
             "{error:?}"
         );
-        assert_eq!(confirmed_unfenced(&members, &[host(3), host(2)]), Ok(vec![host(2)]), "lab3 is reached again");
+        assert_eq!(confirmed_unfenced(&members, &[host(3), host(2)]), Ok(vec![host(2)]), "lab3 is reachable again");
         let unregistered = Survivor { host: None, ..survivor(4, SurvivorState::Unknown) };
         let members = [members[0].clone(), members[1].clone(), unregistered];
-        let error = confirmed_unfenced(&members, &[host(2)]).expect_err("nobody knows it");
+        let error = confirmed_unfenced(&members, &[host(2)]).expect_err("lab4 has no registered host");
         assert!(error.message.starts_with("Add the hosts of lab4 first"), "{error:?}");
     }
 

@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 
 /// The length of the SHA-256 that etcd appends to a snapshot.
 const CHECKSUM_BYTES: usize = 32;
-/// bbolt's page size is a multiple of this. etcd uses the same test to detect a trailing checksum.
+/// A bbolt file's size is a multiple of this many bytes. Like etcd, this module detects a trailing checksum from the
+/// remainder.
 const BLOCK_BYTES: u64 = 512;
 
 /// The kind of content that a file must have to be accepted.
@@ -31,7 +32,7 @@ pub struct StreamSummary {
     pub sha256: String,
     /// Whether etcd's trailing checksum matched. `None` if there is none.
     pub etcd_checksum_valid: Option<bool>,
-    /// `None` if the content is not a database.
+    /// The newest revision in the database. `None` if the content is not a database.
     pub revision: Option<u64>,
     /// The etcd minor version that the database records, such as `3.6.0`, if any.
     pub storage_version: Option<Version>,
@@ -98,7 +99,7 @@ impl InvalidDatabase {
 pub struct StreamVerifier {
     kind: ContentKind,
     bytes: u64,
-    /// Covers all bytes except those in `tail`.
+    /// The hash of all bytes received so far, except those in `tail`.
     hash: Sha256,
     /// The last bytes, which may be etcd's checksum.
     tail: Vec<u8>,
@@ -138,7 +139,7 @@ impl StreamVerifier {
         self.hash.update(self.tail.drain(..excess).as_slice());
     }
 
-    /// The number of bytes so far.
+    /// The number of bytes received so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -259,7 +260,7 @@ mod tests {
                 rest = after;
             }
             verifier.update(rest);
-            let summary = verifier.finish().expect("anything is well");
+            let summary = verifier.finish().expect("any content is accepted");
             prop_assert_eq!(summary.bytes, bytes.len() as u64);
             prop_assert_eq!(summary.sha256, hex::encode(Sha256::digest(&bytes)));
         }

@@ -17,7 +17,7 @@ use tokio_util::io::ReaderStream;
 
 /// The first bytes of every age file.
 const MAGIC: &[u8] = b"age-encryption.org/v1\n";
-/// age encrypts in chunks of 64 KiB.
+/// The size of age's encryption chunks.
 const CHUNK_BYTES: usize = 64 * 1024;
 const TRUNCATED: &str = "the file is truncated and cannot be decrypted";
 

@@ -112,7 +112,7 @@ impl VaultError {
         matches!(self, Self::Unreachable { .. } | Self::Remote { .. } | Self::Chain { transient: true, .. })
     }
 
-    /// Classifies a local file system error. `action` completes "cannot …".
+    /// Classifies a local file system error. `action` is a verb phrase that follows "cannot" in the message.
     pub(crate) fn from_io(path: &std::path::Path, action: &str, error: &io::Error) -> Self {
         let location = path.display().to_string();
         match error.kind() {
@@ -137,8 +137,7 @@ impl VaultError {
         }
     }
 
-    /// The error for a closed channel to one of this crate's threads, which exit early only after a failure or at
-    /// shutdown.
+    /// The error for a closed channel to a worker thread. Those threads exit early only after a failure or at shutdown.
     pub(crate) fn aborted(name: &str) -> Self {
         Self::Source { message: format!("Writing {name} was aborted because the console is shutting down") }
     }

@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 
 /// A background flush starts after this many bytes, so that the final sync is short.
 const FLUSH_BYTES: u64 = 32 * 1024 * 1024;
-/// Two chunks of this size are read ahead.
+/// The size of each read. Two chunks are read ahead.
 const READ_CHUNK_BYTES: u64 = 512 * 1024;
 /// The space that must stay free for manifests, and for a console database on the same disk.
 const RESERVED_BYTES: u64 = 32 * 1024 * 1024;
@@ -90,7 +90,8 @@ impl LocalDir {
             }
         }
         let sink = Box::new(PartialFile::new(self, name)?);
-        // Check only now: an earlier writer of this name may have committed until the `.part` file was created.
+        // Check after creating the `.part` file: until then, an earlier writer could still commit a file with this
+        // name.
         if sink.path.exists() { Err(VaultError::AlreadyExists { name: name.to_owned() }) } else { Ok(sink) }
     }
 
@@ -175,8 +176,8 @@ pub(crate) fn remove_if_exists(path: &Path) -> Result<(), VaultError> {
     }
 }
 
-/// A chunk buffer that returns to the reader on drop. Fresh memory causes a page fault for every 4 KiB, which costs
-/// more than reading and sending the data.
+/// A chunk buffer that returns to its pool on drop. Newly allocated memory causes a page fault for every 4 KiB, which
+/// costs more than reading and sending the data.
 struct PooledBuffer {
     bytes: Vec<u8>,
     pool: mpsc::Sender<Vec<u8>>,
@@ -273,7 +274,8 @@ impl PartialFile {
         Ok(())
     }
 
-    /// The kernel reports a write-back error only once, so the result of a flush must not be discarded.
+    /// Waits for the background flush. Its result must not be discarded, because the kernel reports a write-back error
+    /// only once.
     fn wait_for_flush(&mut self) -> io::Result<()> {
         let Some(flushing) = self.flushing.take() else { return Ok(()) };
         flushing.join().unwrap_or_else(|_| Err(io::Error::other("the flush thread failed")))

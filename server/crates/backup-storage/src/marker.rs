@@ -1,7 +1,7 @@
 //! The marker file that identifies a directory or bucket as a specific vault.
 //!
-//! If the marker is present, a missing file is really lost. Without it, the disk may be unmounted or the bucket may be
-//! a different one. Each vault's marker has its own name, so that two consoles can share a location.
+//! If the marker is present, a missing file is really lost. Without the marker, the disk may be unmounted or the bucket
+//! may be wrong. Each vault's marker has its own name, so that two consoles can share a location.
 
 use crate::error::VaultError;
 use crate::names::MARKER_PREFIX;

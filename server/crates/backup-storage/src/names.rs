@@ -26,8 +26,8 @@ pub fn snapshot(at: Timestamp, cluster: &str, encrypted: bool) -> String {
     format!("{}-{safe}-etcd-backup.db{}", at.to_compact(), if encrypted { AGE_SUFFIX } else { "" })
 }
 
-/// The name of a console backup, such as `console-20261123-181702-k3ja….db`. The prefix distinguishes it from
-/// snapshots, and the unique `id` from other consoles' backups.
+/// The name of a console backup, such as `console-20261123-181702-k3ja….db`. The prefix distinguishes console backups
+/// from snapshots. The unique `id` prevents collisions with other consoles' backups.
 pub fn console_backup(at: Timestamp, id: &str, encrypted: bool) -> String {
     format!("console-{}-{id}.db{}", at.to_compact(), if encrypted { AGE_SUFFIX } else { "" })
 }

@@ -60,7 +60,7 @@ impl std::fmt::Debug for Bucket {
 impl Bucket {
     /// Creates the clients without sending a request.
     pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, VaultError> {
-        // reqwest has no default crypto provider. If one is already installed, it is this one.
+        // reqwest has no default crypto provider. An error means that ring is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let endpoint = settings.endpoint;
         let endpoint_label = if endpoint.is_empty() { "AWS" } else { endpoint };
@@ -106,7 +106,7 @@ impl Bucket {
             match put {
                 Ok(()) => upload.complete().await.map(drop),
                 Err(error) => {
-                    // Best effort. The error to report is the upload's.
+                    // The abort is best effort. Report the upload error instead.
                     let _ = upload.abort().await;
                     Err(error)
                 }
@@ -121,8 +121,8 @@ impl Bucket {
         put.map(drop).map_err(|error| self.to_error(name, "write", &error))
     }
 
-    /// Uses a one-byte GET. A HEAD response has no body, so it cannot distinguish a missing bucket from a missing
-    /// object, or a wrong key from a denied request.
+    /// Returns an object's size, using a one-byte GET. A HEAD response has no body, so it cannot distinguish a missing
+    /// bucket from a missing object, or a wrong key from a denied request.
     pub(crate) async fn size(&self, name: &str) -> Result<u64, VaultError> {
         match self.store.get_opts(&self.path_of(name), GetOptions::new().with_range(Some(0..1_u64))).await {
             Ok(object) => Ok(object.meta.size),
@@ -172,7 +172,7 @@ pub(crate) struct ObjectStream {
     pub(crate) stream: ByteStream,
 }
 
-/// The stored access key.
+/// Creates a credential provider for the stored access key.
 pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredentialProvider, VaultError> {
     let missing = || VaultError::Setting { field: "secret_access_key", message: "Enter the secret access key".into() };
     let secret_key = secrets.secret_access_key.as_ref().ok_or_else(missing)?.expose_secret().to_owned();
@@ -186,7 +186,7 @@ pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredenti
     Ok(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id: id.to_owned(), secret_key, token })))
 }
 
-/// The client cannot sign a request with any other key ID or token.
+/// Whether `value` is valid in an HTTP header. Otherwise the client cannot sign requests with this key ID or token.
 fn fits_header(value: &str) -> bool {
     value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }

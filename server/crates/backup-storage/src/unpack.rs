@@ -18,16 +18,16 @@ type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
 /// The database in an upload.
 pub struct Unpacked {
-    /// Its content. The stream ends without an error only if the whole archive is valid.
+    /// The database's content. The stream ends without an error only if the whole archive is valid.
     pub chunks: Chunks,
-    /// The minimum size according to its header; `None` if the upload is not an archive.
+    /// The minimum size according to the database's header. `None` if the upload is not an archive.
     pub size: Option<u64>,
 }
 
 /// Reads `upload` up to the start of the database. Anything other than an archive passes through unchanged.
 ///
-/// # Errors
-/// An error of `upload`, or an archive that is invalid, too large or has no database. The message is for the user.
+/// Fails if reading `upload` fails, or if the archive is invalid, too large or has no database. The error message is
+/// meant for the user.
 pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
     let mut head = Vec::new();
     while head.len() < Format::HEAD_BYTES
@@ -58,7 +58,8 @@ pub async fn unpack(mut upload: Chunks) -> io::Result<Unpacked> {
     Ok(Unpacked { chunks: chunks.map(Ok).chain(failure).boxed(), size: Some(size) })
 }
 
-/// The upload as a blocking reader. It fails as soon as the output is dropped, which ends the thread.
+/// The upload as a blocking reader. Reads fail as soon as the output channel is closed, which ends the extraction
+/// thread.
 struct BlockingUpload {
     upload: StreamReader<stream::Fuse<Chunks>, Bytes>,
     runtime: Handle,

@@ -30,7 +30,7 @@ const MAX_JSON_BYTES: u64 = 64 * 1024 * 1024;
 /// The credentials and keys that a vault is opened with.
 #[derive(Clone, Default)]
 pub struct VaultSecrets {
-    /// Required for a bucket with an access key.
+    /// The S3 secret access key. Required if the bucket is accessed with an access key.
     pub secret_access_key: Option<SecretString>,
     /// The session token of a temporary access key.
     pub session_token: Option<SecretString>,
@@ -80,8 +80,8 @@ impl std::fmt::Debug for Vault {
 impl Vault {
     /// Creates the handle without any I/O. New snapshots are encrypted for `recipient`, if given. The error for an
     /// invalid setting names its field.
-    pub fn open(place: &VaultLocation, recipient: Option<&str>, secrets: &VaultSecrets) -> Result<Self, VaultError> {
-        let place = match place {
+    pub fn open(location: &VaultLocation, recipient: Option<&str>, secrets: &VaultSecrets) -> Result<Self, VaultError> {
+        let backend = match location {
             VaultLocation::Local { directory } => Backend::Local(LocalDir(Path::new(directory).into())),
             VaultLocation::S3 {
                 endpoint,
@@ -99,7 +99,7 @@ impl Vault {
                     S3Credentials::AwsChain => secrets.aws_chain.provider_for(endpoint, region, bucket)?,
                 };
                 // Some S3-compatible stores reject checksum headers, so only AWS gets them by default.
-                let (checksums, credentials) = (*checksums || place.is_aws(), *credentials);
+                let (checksums, credentials) = (*checksums || location.is_aws(), *credentials);
                 let settings =
                     s3::Settings { endpoint, region, bucket, prefix, credentials, provider, ca_certificate, checksums };
                 Backend::S3(Bucket::new(&settings)?)
@@ -107,7 +107,7 @@ impl Vault {
         };
         let recipient = recipient.map(encryption::parse_recipient).transpose()?;
         let identity = secrets.identity.as_ref().map(encryption::parse_identity).transpose()?.map(Arc::new);
-        Ok(Self { backend: place, recipient, identity })
+        Ok(Self { backend, recipient, identity })
     }
 
     /// Whether new snapshots are encrypted. Their names must then end in `.age`.

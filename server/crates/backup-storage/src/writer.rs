@@ -1,5 +1,5 @@
-//! Writes a file to a vault. The file gets its name only after all checksums are verified, and only a few batches are
-//! in memory. Receiving, hashing and writing overlap on three threads, whereas etcdctl does them in sequence.
+//! Writes a file to a vault. The file gets its final name only after all checksums are verified, and only a few batches
+//! are in memory. Receiving, hashing and writing overlap on three threads, whereas etcdctl does them in sequence.
 
 use crate::checksums::{ContentKind, StreamSummary, StreamVerifier};
 use crate::encryption::EncryptingWriter;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// The threads wake once per batch. etcd's chunks are only 32 KiB.
+/// Chunks are collected into batches of this size, so that the threads do not wake for each of etcd's 32 KiB chunks.
 const BATCH_BYTES: usize = 1024 * 1024;
 /// The number of batches that can queue for each thread.
 const QUEUE_DEPTH: usize = 4;
@@ -59,7 +59,7 @@ pub struct Writer {
     batch_bytes: usize,
     bytes: u64,
     commands: mpsc::Sender<WriteCommand>,
-    /// `None` after the thread has failed. Its error is then in `failure`.
+    /// The writing thread. `None` after it has failed; the error is then in `failure`.
     writing: Option<JoinHandle<Result<u64, VaultError>>>,
     failure: Option<VaultError>,
     to_hash: mpsc::Sender<Batch>,
@@ -120,7 +120,8 @@ impl Writer {
         if self.batch_bytes >= BATCH_BYTES { self.send().await } else { Ok(()) }
     }
 
-    /// Cancel-safe: either both threads get the batch or neither does.
+    /// Sends the current batch to the writing and hashing threads. Cancel-safe: either both get the batch or neither
+    /// does.
     async fn send(&mut self) -> Result<(), VaultError> {
         let (Ok(write_permit), Ok(hash_permit)) = (self.commands.reserve().await, self.to_hash.reserve().await) else {
             return Err(self.thread_error().await);

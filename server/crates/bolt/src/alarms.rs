@@ -11,7 +11,8 @@ pub struct Alarms {
 }
 
 impl Alarms {
-    /// Each key is an `AlarmMember` message, which ends with the alarm type as field 2.
+    /// Parses a page of the `alarm` bucket. Each key is a protobuf `AlarmMember`, which ends with the alarm type as
+    /// field 2.
     pub(crate) fn read(page: Page<'_>) -> Self {
         let raised =
             |kind: u8| (0..page.count()).filter_map(|i| page.leaf(i)).any(|(key, ..)| key.ends_with(&[0x10, kind]));

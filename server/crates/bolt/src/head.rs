@@ -27,7 +27,7 @@ pub fn min_file_size(head: &[u8]) -> Option<u64> {
 #[cfg(any(test, feature = "sample"))]
 pub fn sample_database(pages: u64) -> Vec<u8> {
     const PAGE: usize = 4096;
-    let mut bytes = vec![0; PAGE * usize::try_from(pages).expect("few")];
+    let mut bytes = vec![0; PAGE * usize::try_from(pages).expect("page count fits in usize")];
     for number in 0..2_usize {
         let page = &mut bytes[number * PAGE..];
         page[16..20].copy_from_slice(&MAGIC.to_le_bytes());
@@ -51,7 +51,7 @@ mod tests {
         let mut bytes = sample_database(5);
         assert_eq!(min_file_size(&bytes), Some(5 * 4096));
         bytes[30] ^= 1;
-        assert_eq!(min_file_size(&bytes), Some(5 * 4096), "the second page tells it");
+        assert_eq!(min_file_size(&bytes), Some(5 * 4096), "the second meta page is still valid");
         bytes[4096 + 30] ^= 1;
         assert_eq!(min_file_size(&bytes), None);
     }

@@ -15,13 +15,14 @@ use crate::page::{
 use crate::tree::MAX_DEPTH;
 use std::collections::BTreeMap;
 
-/// A page with more overflow pages was not written by etcd, whose values are at most a few megabytes.
+/// The maximum number of overflow pages per page. etcd never writes more, because its values are at most a few
+/// megabytes.
 const MAX_OVERFLOW_PAGES: usize = (32 << 20) / 4096;
 /// Maximum distance in bytes from an element header to its key.
 const MAX_KEY_OFFSET: u64 = 32 << 20;
-/// The key prefix that is read: a main revision and an underscore.
+/// The number of bytes that are read from a key: the main revision and an underscore.
 const KEY_PREFIX_BYTES: usize = 9;
-/// The first keys by which pages of the `meta` and `cluster` buckets are recognized. Freed pages match too.
+/// A page of the `meta` or `cluster` bucket is recognized by starting with one of these keys. Freed pages match too.
 const METADATA_FIRST_KEYS: [&[u8]; 3] = [b"confState", b"consistent_index", b"clusterVersion"];
 
 /// The metadata of a streamed database.
@@ -35,7 +36,7 @@ pub struct StreamMetadata {
     pub alarms: Option<Alarms>,
 }
 
-/// The part of a page that the walk to the newest key needs.
+/// The data from a page that is needed to walk the tree to the newest key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum PageSummary {
     #[default]
@@ -96,13 +97,13 @@ pub struct StreamScanner {
     buckets: Option<RootBuckets>,
     /// The content of `meta` and `cluster` bucket pages, by page ID.
     metadata_pages: BTreeMap<u64, BucketMetadata>,
-    /// Keyed by file offset and the ID of the page that needs the bytes.
+    /// Deferred reads, keyed by file offset and the ID of the page that needs the bytes.
     pending_reads: BTreeMap<(u64, usize), PendingRead>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct RootBuckets {
-    /// For an inline bucket, holds the newest revision.
+    /// The `key` bucket. If it is inline, the value is its newest revision.
     keys: Option<BucketLocation<Option<u64>>>,
     meta: Option<BucketLocation<BucketMetadata>>,
     cluster: Option<BucketLocation<BucketMetadata>>,
@@ -328,7 +329,7 @@ fn root_buckets(page: Page<'_>) -> RootBuckets {
         Bucket::Root(root) => BucketLocation::Page(root),
         Bucket::Inline(bytes) => BucketLocation::Inline(Page(bytes).last_key().and_then(parse_revision)),
     });
-    // The bucket stays inline up to about 35 alarms.
+    // bbolt stores the alarm bucket inline up to about 35 alarms. A larger bucket is not read.
     let alarms = bucket(ALARM_BUCKET).and_then(|bucket| match bucket {
         Bucket::Root(_) => None,
         Bucket::Inline(bytes) => Some(Alarms::read(Page(bytes))),

@@ -11,11 +11,11 @@ use crate::page::{
 const PAGE_SIZES: [u64; 7] = [4096, 1024, 2048, 8192, 16384, 32768, 65536];
 /// Read limit for a page together with its overflow pages.
 const MAX_PAGE_BYTES: usize = 32 << 20;
-/// Bounds the walk of a damaged tree. Real etcd trees are about four levels deep.
+/// The maximum tree depth, which bounds the walk of a damaged tree. Real etcd trees are about four levels deep.
 pub(crate) const MAX_DEPTH: usize = 24;
 
 const MEMBERS_BUCKET: &[u8] = b"members";
-/// Bounds the walk of a damaged `members` bucket.
+/// The maximum number of pages read from the `members` bucket, in case it is damaged.
 const MAX_MEMBER_PAGES: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,8 +82,8 @@ impl<'a, P: ReadAt> Tree<'a, P> {
         let default_page_size = usize::try_from(PAGE_SIZES[0]).unwrap_or_default();
         let first = parse_meta(&file.read_at(0, default_page_size).await?);
         let mut newest: Option<Meta> = first;
-        // Transactions alternate between the two meta pages, so the second can be newer. It can also be the only valid
-        // one.
+        // Transactions alternate between the two meta pages, so the second page can be newer, or the only valid meta
+        // page.
         for size in newest.as_ref().map_or(PAGE_SIZES.to_vec(), |meta| vec![meta.page_size]) {
             let second = parse_meta(&file.read_at(size, HEADER_BYTES + META_BYTES).await?);
             let second = second.filter(|second| second.page_size == size);

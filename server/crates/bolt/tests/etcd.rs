@@ -1,4 +1,5 @@
-//! Tests on databases written by real etcd 3.4 and 3.5 members. Both readers must agree with etcd's own status.
+//! Tests on databases written by real etcd 3.4 and 3.5 members. The streaming and random-access readers must agree with
+//! etcd's own status.
 
 use quorate_bolt::{DatabaseMetadata, ReadAt, StreamMetadata, StreamScanner, read_metadata};
 use quorate_etcd::etcd_client::{self, CompactionOptions};
@@ -124,7 +125,7 @@ fn replace_cluster_version(mut bytes: Vec<u8>, old: &[u8], new: &[u8]) -> Vec<u8
 }
 
 #[tokio::test]
-async fn damaged_database_gives_no_revision_or_the_correct_one() {
+async fn damaged_database_never_gives_a_wrong_revision() {
     let cluster = EtcdCluster::start(1).await;
     for n in 0..300 {
         put(&cluster, &format!("key/{n:04}"), 500).await;

@@ -24,7 +24,7 @@ pub enum AuthMethod {
 /// The user, API token or CLI invocation that makes the current request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Actor {
-    /// For a token, its owner.
+    /// The user's ID. For a token, the ID of the token's owner.
     pub user: UserId,
     pub name: String,
     /// For a token, the owner's rights limited by the token's role.

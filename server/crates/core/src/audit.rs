@@ -1,4 +1,5 @@
-//! The audit log. A record commits with the change that it describes, and contains no secret, key value or line break.
+//! The audit log. A record is committed in the same transaction as the change that it describes. It never contains a
+//! secret, a key's value or a line break.
 
 mod export;
 mod object_names;
@@ -145,8 +146,8 @@ impl Audit {
         Ok(AuditPage { events, next, head, shipping: self.shipping_status(newest).await? })
     }
 
-    /// Verifies the hash chain of the entire audit log. `anchor` is a head or hash that was saved outside the console,
-    /// or empty. If it is given, the record that it identifies must still exist.
+    /// Verifies the hash chain of the entire audit log. `anchor` is empty, or a chain head or record hash that was
+    /// saved outside the console. The record that the anchor identifies must still exist.
     pub async fn verify_audit(&self, permit: &Permit<act::ViewAudit>, anchor: &str) -> Result<AuditVerdict, CoreError> {
         let anchor = Some(anchor.trim()).filter(|anchor| !anchor.is_empty()).map(str::parse::<AuditAnchor>).transpose();
         let anchor = anchor.map_err(|reason| Problem::field("anchor", reason))?;

@@ -16,7 +16,7 @@ pub const REBOOT_WAIT_SECONDS: u32 = 60;
 
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The database, keys and caches of this console.
+    /// The directory for the console's database, keys and caches.
     pub data_dir: PathBuf,
     /// The URL at which users reach the console, for links in notifications.
     pub public_url: String,
@@ -35,11 +35,11 @@ pub struct Config {
     pub key_index_bytes: usize,
     /// The memory limit for all key indexes together.
     pub key_indexes_bytes: usize,
-    /// The limit for stored key files per cluster. An operation's own file may exceed it, and then no other file is
-    /// accepted.
+    /// The size limit for stored key files per cluster. A file that an operation writes may exceed the limit; no other
+    /// file is accepted while the limit is exceeded.
     pub key_files_bytes: u64,
-    /// How long etcd may search for a key's history from before it was last created, unless the user asks to wait
-    /// longer.
+    /// The timeout for searching a key's history from before the key was deleted and recreated. The user can ask to
+    /// wait longer.
     pub key_history_wait: Duration,
     /// The destinations to which audit records are forwarded.
     pub audit_sinks: Vec<AuditSink>,

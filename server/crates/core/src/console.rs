@@ -1,4 +1,5 @@
-//! `Console` wires the areas together and starts and stops them. No area depends on it.
+//! `Console` creates, connects, starts and stops the service areas (`Auth`, `Hosts` and so on). No area depends on
+//! `Console`.
 
 mod fleet;
 mod metrics;

@@ -1,4 +1,4 @@
-//! State that all areas share: the database, the clock, the configuration and live status.
+//! State that all service areas share: the database, the clock, the configuration and live status.
 
 use crate::clock::Clock;
 use crate::config::Config;
@@ -42,7 +42,7 @@ impl Context {
         started(&self.live)
     }
 
-    /// False for command-line tools, which only use the database.
+    /// Whether the console has been started. False for CLI commands, which only use the database.
     pub(crate) fn is_running(&self) -> bool {
         self.live.get().is_some()
     }
@@ -65,8 +65,8 @@ pub(crate) fn start_once<T>(part: &OnceLock<T>, value: T) -> Result<(), CoreErro
     part.set(value).map_err(|_| CoreError::internal("the console was started twice"))
 }
 
-/// The snapshots that are open for browsing. Each has its own cluster ID, which authorization and the audit log
-/// resolve.
+/// The snapshots that are open for browsing. Each has a synthetic cluster ID, which authorization and the audit log map
+/// to the source cluster.
 pub(crate) trait OpenedSnapshots: Send + Sync {
     /// Returns the name of an opened snapshot and the cluster that it was taken from, or `None` for any other ID.
     fn source(&self, id: &ClusterId) -> Option<(String, Option<ClusterId>)>;
@@ -75,8 +75,8 @@ pub(crate) trait OpenedSnapshots: Send + Sync {
     fn touch(&self, id: &ClusterId);
 }
 
-/// Defines an area: a cheap handle to its state, which is private to the area's module. `self.store` and the other
-/// fields of [`Context`] are available through `Deref`.
+/// Defines a service area, such as `Auth`: a cheaply cloned handle to state that is private to the area's module.
+/// `self.store` and the other fields of [`Context`] are available through `Deref`.
 macro_rules! area {
     ($(#[$doc:meta])* $name:ident { $($dependency:ident: $of:ty),* $(,)? } state { $($field:ident: $type:ty),* $(,)? }) => {
         $(#[$doc])*

@@ -11,7 +11,8 @@ use quorate_store::MetricStore;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// A crash loses at most this much history. Each save rewrites a few pages per cluster, however few samples it has.
+/// How often samples are saved; a crash loses at most this much history. Each save rewrites a few database pages per
+/// cluster, regardless of the number of samples.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -60,7 +61,7 @@ impl History {
         }
     }
 
-    /// Continues after an error, so that samples never accumulate in memory.
+    /// Saves the samples of all clusters. Continues after an error, so that samples never accumulate in memory.
     async fn save_all(&self) -> Result<(), CoreError> {
         let mut result = Ok(());
         for view in self.live()?.views() {
@@ -75,7 +76,8 @@ impl History {
         Ok(self.database().await?.save(cluster, &samples).await?)
     }
 
-    /// Opened on first use: a damaged history file must not keep the console from starting.
+    /// Returns the history database. It is opened on first use, so that a damaged file cannot prevent the console from
+    /// starting.
     async fn database(&self) -> Result<&MetricStore, CoreError> {
         Ok(self.file.get_or_try_init(|| MetricStore::open(&self.config.data_dir)).await?)
     }

@@ -46,7 +46,7 @@ pub struct HostEdit {
     /// The SSH key for the login. `None` uses the console's key.
     pub key: Option<SshKeyId>,
     pub elevation: Elevation,
-    /// `None` keeps the stored password.
+    /// The new sudo password. `None` keeps the stored password.
     pub sudo_password: Option<SecretString>,
 }
 
@@ -64,7 +64,7 @@ impl Hosts {
         started(&self.pool)
     }
 
-    /// Lists all hosts by name, each with its cluster and the operation that claims it.
+    /// Lists all hosts, sorted by name, each with its cluster and the operation that is using it.
     pub async fn hosts(&self, permit: &Permit<act::ViewHosts>) -> Result<Vec<HostSummary>, CoreError> {
         let hosts = self.store.hosts().await?;
         self.redact_hosts(permit.actor(), hosts).await
@@ -75,7 +75,7 @@ impl Hosts {
         self.redact_host(permit.actor(), host).await
     }
 
-    /// Redacts one host for `actor`.
+    /// Removes information about clusters that are hidden from `actor` from one host.
     async fn redact_host(&self, actor: &Actor, host: HostSummary) -> Result<HostSummary, CoreError> {
         let id = host.id.clone();
         let mut hosts = self.redact_hosts(actor, vec![host]).await?;
@@ -105,7 +105,7 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// Evaluates a host's latest facts. Empty before the first inspection.
+    /// Runs the host checks on a host's latest facts. Returns no checks before the first inspection.
     pub async fn host_checks(&self, _permit: &Permit<act::ViewHosts>, id: &HostId) -> Result<Vec<Check>, CoreError> {
         // Use the unredacted host, so that a host with a member of a hidden cluster is not checked as if etcd were to
         // be installed on it.
@@ -120,8 +120,8 @@ impl Hosts {
 
     /// Updates a host's settings. A new address or port counts as a different machine, so trust and facts are reset.
     ///
-    /// Returns `Conflict` while an operation uses this host or a host behind it, and for an address change on a host
-    /// with a cluster member.
+    /// Returns `Conflict` while an operation uses this host, directly or as a jump host. Also returns `Conflict` for an
+    /// address change on a host with a cluster member.
     pub async fn edit_host(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -152,7 +152,7 @@ impl Hosts {
         let now = self.clock.now();
         let SshTarget { user, address, port } = target;
         let HostEdit { name, jump, key, elevation, .. } = edit;
-        // Do this even if the address changed, because it may still be the same machine.
+        // Keep a previous console key even if the address changed, because the host may still be the same machine.
         let key = self.effective_host_key(&row, key).await?;
         let changed = HostAddress { name, address, port, user, jump, key, elevation };
         let mut tx = self.store.begin().await?;

@@ -156,7 +156,7 @@ mod tests {
         let first = cache.get_or_create(&cluster(1), at(0), || 1).expect("open");
         cache.get_or_create(&cluster(2), at(500), || 2).expect("open");
         cache.evict_idle(at(599));
-        assert_eq!(cache.get_or_create(&cluster(1), at(599), || 3).expect("open"), first, "kept and looked at again");
+        assert_eq!(cache.get_or_create(&cluster(1), at(599), || 3).expect("open"), first, "the entry is still cached");
         cache.evict_idle(at(1100));
         assert!(cache.peek(&cluster(1)).is_some() && cache.peek(&cluster(2)).is_none());
         assert_eq!(*cache.get_or_create(&cluster(2), at(1100), || 4).expect("open"), 4);

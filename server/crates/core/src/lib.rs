@@ -1,8 +1,8 @@
 //! The service layer behind the pages, the API and the command line. Every user action needs a [`Permit`].
 //!
-//! [`Console`] holds the areas. Each owns its state and uses only the areas before it: [`audit`], [`auth`], [`hosts`],
-//! [`clusters`], [`history`], [`pki`], [`backups`], [`keys`], [`operations`], [`monitoring`], [`notifications`].
-//! The other modules are shared and use no area.
+//! [`Console`] holds one service per area. Each service owns its state and depends only on those listed before it:
+//! [`audit`], [`auth`], [`hosts`], [`clusters`], [`history`], [`pki`], [`backups`], [`keys`], [`operations`],
+//! [`monitoring`], [`notifications`]. The other modules are shared and depend on no service.
 
 pub mod actor;
 pub mod audit;

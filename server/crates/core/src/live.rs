@@ -175,8 +175,8 @@ impl Live {
         self.inner.hub.views()
     }
 
-    /// Returns a channel that holds the cluster's latest view, or `None` before the first. It closes when the cluster
-    /// is removed.
+    /// Returns a channel that holds the cluster's latest view, or `None` until the first view is published. The channel
+    /// closes when the cluster is removed.
     pub fn watch_view(&self, cluster: &ClusterId) -> Option<watch::Receiver<Option<Arc<ClusterView>>>> {
         self.inner.hub.watch_view(cluster)
     }

@@ -59,7 +59,7 @@ impl Monitoring {
         self.jobs.every("findings", EVALUATE_INTERVAL, self, |service| async move { service.evaluate().await });
     }
 
-    /// The backup status of all clusters, a few seconds old.
+    /// Returns the cached backup status of all clusters, which can be a few seconds old.
     pub(crate) fn backup_status(&self) -> Arc<BTreeMap<ClusterId, BackupHealth>> {
         self.backup_status.borrow().clone()
     }

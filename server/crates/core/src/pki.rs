@@ -35,7 +35,8 @@ impl From<PkiError> for CoreError {
 }
 
 impl Pki {
-    /// The public parts of everything that is stored for a cluster, which need not be registered yet.
+    /// Returns the stored CAs and certificates of a cluster, without private keys. The cluster need not be registered
+    /// yet.
     pub(crate) async fn stored(&self, cluster: &ClusterId) -> Result<ClusterPki, CoreError> {
         let mut pki = ClusterPki { auto_renew: self.store.auto_renew(cluster).await?, ..ClusterPki::default() };
         for (name, pem) in self.store.certificates(cluster).await? {
@@ -197,7 +198,8 @@ impl Pki {
         Ok((record, audit))
     }
 
-    /// A plan names a CA by its slot, so the slots must not change between the steps of an operation.
+    /// Begins a transaction, or fails if the cluster has an unfinished operation. A plan refers to a CA by its slot, so
+    /// the slots must not change between the steps of an operation.
     async fn begin_when_idle(&self, record: &ClusterRecord) -> Result<Tx, CoreError> {
         let mut tx = self.store.begin().await?;
         match tx.unfinished_operation_on(&record.id).await?.map(|operation| operation.id) {

@@ -77,8 +77,8 @@ pub enum Trust {
     },
 }
 
-/// A flat form for deserialization. serde buffers the input of tagged enums and compiles that code again for each inner
-/// type, which adds 8 KiB of WebAssembly each time.
+/// A flat form of `Trust` for deserialization. serde buffers the input of tagged enums and compiles that code again for
+/// each inner type, which adds 8 KiB of WebAssembly each time.
 #[derive(Deserialize)]
 struct FlatTrust {
     state: TrustState,
@@ -131,7 +131,7 @@ pub enum Contact {
     },
 }
 
-/// A flat form for deserialization; see `FlatTrust`.
+/// A flat form of `Contact` for deserialization, which keeps the WebAssembly small (see `FlatTrust`).
 #[derive(Deserialize)]
 struct FlatContact {
     state: ContactState,
@@ -244,7 +244,7 @@ pub struct HostFacts {
     pub root: bool,
     /// Free bytes in the data directory's file system.
     pub data_free: JsonU64,
-    /// Size of that file system in bytes; 0 in older facts that did not record it.
+    /// Size of the data directory's file system in bytes; 0 in older facts that did not record the size.
     #[serde(default)]
     pub data_size: JsonU64,
     /// Free bytes in the file system of /usr/bin.
@@ -315,8 +315,8 @@ pub struct EtcdFacts {
 }
 
 impl EtcdFacts {
-    /// Returns the path for the console's unit and that file's current content. The path is [`UNIT_PATH`], unless a
-    /// unit in /etc would override it or a package has its own unit there.
+    /// Returns the path for the console's unit and that file's current content. The path is [`LOCAL_UNIT_PATH`] if that
+    /// file exists or if a package has its own unit at [`UNIT_PATH`]; otherwise it is [`UNIT_PATH`].
     pub fn unit_file(&self) -> (&'static str, Option<&str>) {
         let is_console_unit = self.unit.as_deref() == Some(UNIT);
         if self.local_unit.is_some() || (self.packaged && !is_console_unit) {

@@ -106,16 +106,17 @@ fn parse_etcd_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).or_else(|_| text.parse()).ok()
 }
 
-/// Also reads a JSON number, as decimal. For API requests only: in a YAML file, an unquoted `1234` is hexadecimal.
+/// Deserializes an optional lease ID from a string or from a decimal JSON number. Use only for API requests: in a YAML
+/// file, an unquoted `1234` is a hexadecimal ID.
 pub(crate) fn lease_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<LeaseId>, D::Error> {
-    struct Lenient(u64);
-    impl<'de> Deserialize<'de> for Lenient {
+    struct LenientLeaseId(u64);
+    impl<'de> Deserialize<'de> for LenientLeaseId {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let visitor = TextOrNumber { text: parse_etcd_id, max_number: u64::MAX, expected: "a lease ID" };
             deserializer.deserialize_any(visitor).map(Self)
         }
     }
-    Ok(Option::<Lenient>::deserialize(deserializer)?.map(|id| LeaseId(id.0)))
+    Ok(Option::<LenientLeaseId>::deserialize(deserializer)?.map(|id| LeaseId(id.0)))
 }
 
 /// Defines a 64-bit etcd ID, written in hexadecimal without a prefix, as etcdctl prints it.

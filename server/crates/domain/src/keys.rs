@@ -120,7 +120,7 @@ pub struct KeyMeta {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IndexPhase {
-    /// There is no index. `reason` can give the reason.
+    /// There is no index. The `why` field of the index state may give the reason.
     #[default]
     Off,
     /// The index is being built.

@@ -6,11 +6,7 @@ use std::net::IpAddr;
 /// Maximum length of a cluster or member name.
 pub const MAX_NAME_CHARS: usize = 63;
 
-/// Checks a cluster's, member's or host's name: 1–63 of `a-z A-Z 0-9 . _ -`, starting and ending with a letter or
-/// digit.
-///
-/// # Errors
-/// A sentence for the field.
+/// Checks a cluster, member or host name: 1–63 of `a-z A-Z 0-9 . _ -`, starting and ending with a letter or digit.
 pub fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("Enter a name".into());
@@ -61,9 +57,6 @@ pub fn check_data_dir(path: &str) -> Result<(), String> {
 }
 
 /// Checks a DNS name or IP address (without port, without brackets).
-///
-/// # Errors
-/// A sentence for the field.
 pub fn check_address(address: &str) -> Result<(), String> {
     if address.parse::<IpAddr>().is_ok() {
         return Ok(());
@@ -83,9 +76,6 @@ pub fn check_address(address: &str) -> Result<(), String> {
 }
 
 /// Checks a login name on a host: up to 64 characters of the POSIX portable set.
-///
-/// # Errors
-/// A sentence for the field.
 pub fn check_login(user: &str) -> Result<(), String> {
     let ok = (1..=64).contains(&user.len())
         && !user.starts_with(['-', '.'])
@@ -105,10 +95,7 @@ pub struct SshTarget {
 }
 
 impl SshTarget {
-    /// Parses one pasted line: `[ssh://][user@]address[:port]`, IPv6 in brackets when a port follows.
-    ///
-    /// # Errors
-    /// A sentence for the line.
+    /// Parses one pasted line: `[ssh://][user@]address[:port]`. An IPv6 address needs brackets if a port follows.
     pub fn parse(line: &str) -> Result<Self, String> {
         let line = line.trim();
         let line = match line.split_once("://") {

@@ -43,7 +43,7 @@ pub enum OperationState {
     /// Rolled back.
     #[serde(rename = "unwound")]
     RolledBack,
-    /// Ended by Finish manually: the remaining steps are available as a runbook.
+    /// Ended by the "Finish manually" action. The remaining steps are available as a runbook.
     #[serde(rename = "handed_over")]
     FinishedManually,
 }
@@ -282,7 +282,7 @@ impl OperationAction {
 pub struct OperationSummary {
     /// ID.
     pub id: OperationId,
-    /// Kind.
+    /// Operation kind, such as `install_cluster`.
     pub kind: String,
     /// Title of the plan.
     pub title: String,

@@ -69,7 +69,6 @@ pub struct CertificateInfo {
 }
 
 impl CertificateInfo {
-    /// The validity at `now`.
     pub fn validity(&self, now: Timestamp) -> Validity {
         if now > self.not_after {
             Validity::Expired
@@ -150,17 +149,17 @@ pub enum CertificateUse {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CertificateStatus {
-    /// Where it is used.
+    /// Where the certificate is used.
     pub usage: CertificateUse,
-    /// The member that serves it; empty for the console and for CAs.
+    /// The member that serves the certificate; empty for the console and for CAs.
     pub member: String,
-    /// The URL that it was read from; empty for the console and for CAs.
+    /// The URL that the certificate was read from; empty for the console and for CAs.
     pub url: String,
     /// The certificate; absent if it could not be read.
     pub certificate: Option<CertificateInfo>,
-    /// Its validity now; absent if it could not be read.
+    /// The certificate's current validity; absent if the certificate could not be read.
     pub validity: Option<Validity>,
-    /// Why it could not be read; otherwise empty.
+    /// Why the certificate could not be read; otherwise empty.
     pub problem: String,
 }
 
@@ -171,9 +170,9 @@ pub struct CertificateStatus {
 pub struct ImportCa {
     /// The CA certificate in PEM. For an intermediate CA, include its chain.
     pub certificate: String,
-    /// Its unencrypted RSA or ECDSA private key in PEM.
+    /// The CA's unencrypted RSA or ECDSA private key in PEM.
     pub key: String,
-    /// Store it as the next CA, for `rotate_ca`.
+    /// Store the CA as the next CA, for `rotate_ca`.
     #[serde(default)]
     pub rotation: bool,
 }
@@ -185,7 +184,7 @@ pub struct ImportCa {
 pub struct MemberCertificate {
     /// The certificate in PEM, with any intermediate CAs.
     pub certificate: String,
-    /// Its unencrypted private key in PEM.
+    /// The certificate's unencrypted private key in PEM.
     pub key: String,
 }
 
@@ -209,7 +208,7 @@ pub struct ClientCertificate {
     pub ca: String,
     /// The certificate in PEM, with any intermediate CAs.
     pub certificate: String,
-    /// Its private key in PEM.
+    /// The certificate's private key in PEM.
     pub key: String,
     /// End of the validity period.
     pub not_after: Timestamp,

@@ -207,7 +207,8 @@ pub(crate) fn tls_error_message(error: &rustls::Error) -> Option<String> {
     Some(message.to_owned())
 }
 
-/// rustls reports the faults of common hand-made certificates only through the names of webpki's errors.
+/// Explains an invalid server certificate. For the common mistakes in manually created certificates, rustls exposes
+/// only the name of webpki's error.
 fn invalid_server_certificate(error: &rustls::CertificateError) -> String {
     let name = format!("{error:?}");
     let advice = if name.contains("CaUsedAsEndEntity") {
@@ -240,7 +241,7 @@ mod tests {
             key: client.key.as_str().into(),
             ..RawCredentials::default()
         };
-        let access = valid.access().expect("fits");
+        let access = valid.access().expect("valid credentials");
         assert!(access.has_tls() && access.login.is_none());
         let swapped = RawCredentials { key: other_client.key.as_str().into(), ..valid.clone() };
         assert!(validation_error(&swapped).1.contains("does not match the certificate"));
@@ -263,7 +264,7 @@ mod tests {
             RawCredentials { user: "root".into(), password: "s3cret-words".into(), ..RawCredentials::default() };
         let parsed = RawCredentials::from_text(&credentials.to_text()).expect("read");
         assert_eq!(parsed.password.expose_secret(), "s3cret-words");
-        let printed = format!("{:?}", parsed.access().expect("fits"));
+        let printed = format!("{:?}", parsed.access().expect("valid credentials"));
         assert_eq!(printed, "Access { tls: false, login: true }");
         assert!(RawCredentials::from_text(&"no json".into()).is_err());
     }

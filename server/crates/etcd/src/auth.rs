@@ -25,7 +25,7 @@ impl MemberClient {
         self.endpoint().access.login().map(|(user, _)| user)
     }
 
-    /// Returns whether authentication is enabled. While it is, etcd requires the `root` role for this and all other
+    /// Returns whether authentication is enabled. With authentication enabled, etcd requires the `root` role for all
     /// requests in this module.
     pub async fn auth_enabled(&self) -> Result<bool, EtcdError> {
         self.call_raw(DEADLINE, wire::auth_enabled).await
@@ -95,7 +95,7 @@ impl MemberClient {
         self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_grant_role(user, role).await?)).await.map(drop)
     }
 
-    /// Revokes a role from a user that has it.
+    /// Revokes a role from a user. Does nothing if the user does not have the role.
     pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         let revoked =
             self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_revoke_role(user, role).await?)).await;
@@ -108,14 +108,14 @@ impl MemberClient {
         ignore_noop(added, "role name already exists").map(drop)
     }
 
-    /// Deletes a role if it exists; its users lose it.
+    /// Deletes a role if it exists, which also revokes the role from all users.
     pub async fn delete_role(&self, name: &str) -> Result<(), EtcdError> {
         let deleted = self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().role_delete(name).await?)).await;
         ignore_noop(deleted, "role name not found").map(drop)
     }
 
-    /// Gives a role exactly these permissions. Grants come first, so that clients keep the access that both lists
-    /// allow.
+    /// Gives a role exactly the `desired` permissions. New permissions are granted before old ones are revoked, so that
+    /// clients never lose access that both the old and the new permissions allow.
     pub async fn set_permissions(&self, role: &str, desired: &[EtcdPermission]) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| {
             let mut auth = etcd.auth_client();
@@ -140,7 +140,8 @@ impl MemberClient {
         .await
     }
 
-    /// Makes this client's own login a user with the role `root`. Only while authentication is disabled.
+    /// Creates this client's login as an etcd user with the role `root`. Call this only while authentication is
+    /// disabled.
     pub async fn register_login(&self) -> Result<(), EtcdError> {
         let Some(login) = self.endpoint().access.login.clone() else { return Ok(()) };
         // etcd silently ignores a new password for a user that was added with `--no-password`.

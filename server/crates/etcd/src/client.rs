@@ -139,8 +139,8 @@ impl MemberClient {
         serde_json::from_str(&body).map_err(|e| EtcdError::Malformed(format!("health check: {e}")))
     }
 
-    /// Connects as a new client would. If that fails, the open connection is dropped, so that the next call reports the
-    /// cause.
+    /// Opens a new connection to the member. If that fails, the existing connection is dropped, so that the next call
+    /// reports the cause.
     pub async fn probe_new_connection(&self) {
         let generation = self.state().generation;
         let result = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/version")).await;
@@ -153,7 +153,7 @@ impl MemberClient {
     pub async fn has_v2_keys(&self) -> bool {
         let body = with_deadline(PROBE_TIMEOUT, http::get(&self.shared.endpoint, "/v2/keys")).await;
         let listing = body.ok().and_then(|body| serde_json::from_str::<serde_json::Value>(&body).ok());
-        // 110: v2 authentication is on, so the store is in use.
+        // Error code 110 means that v2 authentication is enabled, so the v2 store is in use.
         listing.is_some_and(|listing| listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)
     }
 

@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 
 /// The deadline for one page, which is several megabytes read from a possibly busy disk.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Pages are large enough to make the overhead per request negligible.
+/// The page size, which is large enough to make the overhead per request negligible.
 const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
 /// The key count and digest of a cluster at a revision.

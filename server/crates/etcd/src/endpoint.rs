@@ -107,8 +107,8 @@ impl MemberEndpoint {
         }))
     }
 
-    /// Probes why a member closes TLS connections. Returns `None` if it does not. In TLS 1.3, a server rejects the
-    /// client certificate after the handshake, and a gRPC client then sees only a closed connection.
+    /// Probes why a member closes TLS connections. Returns `None` if the probe succeeds. In TLS 1.3, a server rejects
+    /// the client certificate after the handshake, and a gRPC client then sees only a closed connection.
     pub(crate) async fn probe_tls_error(&self) -> Option<EtcdError> {
         if !self.url.starts_with("https:") {
             return None;

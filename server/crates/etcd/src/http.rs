@@ -11,7 +11,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 
-/// A member's metrics are about 150 KiB, so a body of this size does not come from etcd.
+/// Maximum size of a response body. A member's metrics are about 150 KiB, so a larger body does not come from etcd.
 const MAX_BODY_BYTES: usize = 4 << 20;
 
 /// The response of `/health`.

@@ -46,7 +46,7 @@ pub enum WatchEnd {
     Broken(EtcdError),
 }
 
-/// A running watch. Dropping it ends it.
+/// A running watch. Dropping this value cancels the watch.
 pub struct KeyWatch {
     stream: WatchStream,
 }

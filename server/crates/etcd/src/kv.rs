@@ -117,7 +117,7 @@ pub struct RangeReply {
     pub cluster_id: u64,
     /// The member's current revision.
     pub revision: i64,
-    /// Sorted by key.
+    /// The key-value pairs, sorted by key.
     pub pairs: Vec<Pair>,
     /// The number of keys in the range, regardless of the limit.
     pub count: u64,

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 impl MemberClient {
-    /// Like [`Self::status`], but a member that has no leader also responds if the login cannot succeed. Such a reply
-    /// has 0 as its cluster ID and Raft term, which the metrics do not contain.
+    /// Like [`Self::status`], but reads `/metrics` instead if the member has no leader and therefore cannot log the
+    /// client in. Such a reply has 0 as its cluster ID and Raft term, which the metrics do not contain.
     pub async fn status_without_quorum(&self, deadline: Duration) -> Result<StatusReply, EtcdError> {
         let from_metrics = async {
             if self.endpoint().access.login.is_some() {

@@ -274,7 +274,7 @@ mod tests {
         assert_ne!(ignored.cause, mismatch.cause);
         for (index, entry) in KNOWN_MESSAGES.iter().enumerate() {
             let first = KNOWN_MESSAGES.iter().position(|k| entry.phrase.contains(k.phrase));
-            assert_eq!(first, Some(index), "{} is explained by an earlier one", entry.phrase);
+            assert_eq!(first, Some(index), "{} is shadowed by an earlier phrase", entry.phrase);
         }
     }
 

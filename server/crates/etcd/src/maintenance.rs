@@ -13,9 +13,9 @@ use std::time::Duration;
 pub struct KvHash {
     /// The hash of the key-value history.
     pub hash: u32,
-    /// The revision at which that history begins; 0 if it was never compacted.
+    /// The revision at which the hashed history begins; 0 if the history was never compacted.
     pub compact_revision: JsonU64,
-    /// The revision at which it ends.
+    /// The revision at which the hashed history ends.
     pub revision: JsonU64,
 }
 
@@ -42,7 +42,8 @@ impl MemberClient {
         }
     }
 
-    /// The backend quota that this member runs with, from its metrics. Before 3.6 the status does not have it.
+    /// The backend quota that this member runs with, from its metrics. Before etcd 3.6, `Status` does not report the
+    /// quota.
     pub async fn quota(&self, deadline: Duration) -> Option<u64> {
         let metrics = self.metrics(deadline).await.ok()?;
         let value = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;

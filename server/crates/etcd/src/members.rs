@@ -21,9 +21,9 @@ pub struct ListedMember {
     pub id: MemberId,
     /// Empty until the member starts for the first time.
     pub name: String,
-    /// Sorted.
+    /// The peer URLs, sorted.
     pub peer_urls: Vec<String>,
-    /// Sorted. Empty until the member starts for the first time.
+    /// The client URLs, sorted. Empty until the member starts for the first time.
     pub client_urls: Vec<String>,
     pub is_learner: bool,
 }
@@ -32,7 +32,7 @@ pub struct ListedMember {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberList {
     pub cluster_id: u64,
-    /// Sorted by ID.
+    /// The members, sorted by ID.
     pub members: Vec<ListedMember>,
 }
 
@@ -73,8 +73,8 @@ impl MemberList {
     }
 }
 
-/// Computes the ID that etcd gives a member of `initial-cluster` at bootstrap, so that it is known before the member
-/// starts. This does not apply to members added later, whose IDs include the time.
+/// Computes the ID that etcd gives a member of `initial-cluster` at bootstrap, so that the ID is known before the
+/// member starts. This does not apply to members added later, whose IDs also depend on the time of the addition.
 pub fn bootstrap_member_id(peer_urls: &[String], token: &str) -> MemberId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();

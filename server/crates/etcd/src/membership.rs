@@ -7,13 +7,14 @@ use etcd_client::MemberAddOptions;
 use quorate_domain::MemberId;
 use std::time::Duration;
 
-/// etcd's error until every voter has been connected for five seconds (`--strict-reconfig-check`).
+/// The error text with which etcd rejects membership changes until every voter has been connected for five seconds
+/// (`--strict-reconfig-check`).
 const UNHEALTHY: &str = "unhealthy cluster";
 /// etcd's error for a learner that has less than 90% of the leader's log.
 const NOT_IN_SYNC: &str = "in sync with leader";
 
 impl MemberClient {
-    /// Adds a learner through this voter. After a lost response, it may still have been added.
+    /// Adds a learner through this voter. After a lost response, the learner may still have been added.
     pub async fn add_learner(&self, peer_url: &str, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             let options = MemberAddOptions::new().with_is_learner();
@@ -23,8 +24,8 @@ impl MemberClient {
         .await
     }
 
-    /// Promotes a learner to a voter. Call this on the leader, which alone knows whether the learner has caught up.
-    /// Fails with `Refused` while it lags.
+    /// Promotes a learner to a voter. Call this on the leader, because only the leader knows whether the learner has
+    /// caught up. Fails with `Refused` while the learner lags.
     pub async fn promote(&self, learner: MemberId, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.cluster_client().member_promote(learner.0).await?;
@@ -33,7 +34,7 @@ impl MemberClient {
         .await
     }
 
-    /// Removes another member through this voter. After a lost response, it may still have been removed.
+    /// Removes another member through this voter. After a lost response, the member may still have been removed.
     pub async fn remove(&self, member: MemberId, deadline: Duration) -> Result<(), EtcdError> {
         self.call(deadline, async |etcd| {
             etcd.cluster_client().member_remove(member.0).await?;

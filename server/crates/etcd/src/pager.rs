@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_each_key_once_with_bounded_counting() {
+    fn pager_reads_each_key_once_and_bounds_the_keys_that_etcd_counts() {
         let name = |n: usize| match n % 3 {
             0 => format!("/a/{n:08}").into_bytes(),
             1 => format!("/registry/things/{:03}/{n:x}", n % 400).into_bytes(),
@@ -128,13 +128,13 @@ mod tests {
                 read.extend(reply.pairs.into_iter().map(|pair| pair.key));
             }
             assert!(read.iter().eq(&keys), "{} of {}", read.len(), keys.len());
-            assert!(counted < 300_000, "{counted} were counted");
-            assert!(requests < 300, "{requests} answers");
+            assert!(counted < 300_000, "{counted} keys were counted");
+            assert!(requests < 300, "{requests} requests");
         }
     }
 
     #[test]
-    fn gaps_between_keys_do_not_cause_large_counts() {
+    fn sparse_keys_do_not_make_etcd_count_large_ranges() {
         let keys: BTreeSet<Vec<u8>> = (0..100_000).map(|n| format!("/a/{:04}/{n:08}", n / 100).into_bytes()).collect();
         let size = PageSize { bytes: 1 << 20, max_growth: 16, max_keys: 800 };
         let (mut pager, mut counts) = (RangePager::new(VecDeque::from([(Vec::new(), None)]), size), Vec::new());

@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const DEFAULT_NAMESPACE: &str = "/service/";
-/// Per prefix. A Patroni cluster has about ten keys.
+/// Maximum number of keys to list per prefix. A Patroni cluster has about ten keys.
 const MAX_KEYS: i64 = 10_000;
 const MAX_SCOPES: usize = 50;
-/// Per scope.
+/// Maximum number of nodes to read per scope.
 const MAX_NODES: i64 = 100;
 
 /// Patroni's dynamic configuration, with its defaults for missing settings.
@@ -44,7 +44,7 @@ impl MemberClient {
         let mut scopes = Vec::new();
         for directory in keys.iter().filter_map(|key| key.strip_suffix("/config")) {
             let initialized = keys.contains(&format!("{directory}/initialize"));
-            let Some((namespace, scope, group)) = locate(directory, &known_prefixes, initialized) else { continue };
+            let Some((namespace, scope, group)) = split_scope_directory(directory, &known_prefixes, initialized) else { continue };
             let value = async |name: &str| {
                 let range = Range { serializable: true, ..Range::single(format!("{directory}/{name}")) };
                 self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))
@@ -99,7 +99,8 @@ impl MemberClient {
         Ok(nodes.collect())
     }
 
-    /// Counts first, because etcd reads the values even for a keys-only listing.
+    /// Lists the keys that may belong to Patroni: all keys under `/` if there are few, otherwise only those under
+    /// `known_prefixes`. The keys are counted first, because etcd reads the values even for a keys-only listing.
     async fn patroni_candidates(
         &self,
         known_prefixes: &[String],
@@ -127,7 +128,7 @@ impl MemberClient {
     }
 }
 
-/// `db` and `/db` both become `/db/`, as in Patroni.
+/// Converts a namespace to a key prefix. As in Patroni, `db` and `/db` both become `/db/`.
 fn as_prefix(namespace: &str) -> String {
     namespace
         .split('/')
@@ -137,7 +138,7 @@ fn as_prefix(namespace: &str) -> String {
 
 /// Splits `/<namespace>/<scope>[/<group>]`. Outside the known namespaces, any application can have a `config` key, so
 /// Patroni's `initialize` key is required too.
-fn locate<'a>(
+fn split_scope_directory<'a>(
     directory: &'a str,
     known_prefixes: &[String],
     initialized: bool,
@@ -162,14 +163,14 @@ mod tests {
     #[test]
     fn a_directory_splits_into_namespace_scope_and_group() {
         let known_prefixes = [as_prefix("service")];
-        assert_eq!(locate("/service/pg", &known_prefixes, false), Some(("/service/", "pg", None)));
-        assert_eq!(locate("/service/15", &known_prefixes, false), Some(("/service/", "15", None)));
-        assert_eq!(locate("/service/pg/0", &known_prefixes, false), Some(("/service/", "pg", Some(0))));
-        assert_eq!(locate("/a/b/pg/12", &known_prefixes, true), Some(("/a/b/", "pg", Some(12))));
-        assert_eq!(locate("/db/15", &known_prefixes, true), Some(("/db/", "15", None)));
-        assert_eq!(locate("/pg", &known_prefixes, true), Some(("/", "pg", None)));
+        assert_eq!(split_scope_directory("/service/pg", &known_prefixes, false), Some(("/service/", "pg", None)));
+        assert_eq!(split_scope_directory("/service/15", &known_prefixes, false), Some(("/service/", "15", None)));
+        assert_eq!(split_scope_directory("/service/pg/0", &known_prefixes, false), Some(("/service/", "pg", Some(0))));
+        assert_eq!(split_scope_directory("/a/b/pg/12", &known_prefixes, true), Some(("/a/b/", "pg", Some(12))));
+        assert_eq!(split_scope_directory("/db/15", &known_prefixes, true), Some(("/db/", "15", None)));
+        assert_eq!(split_scope_directory("/pg", &known_prefixes, true), Some(("/", "pg", None)));
         for other in ["/service/pg/members", "/service/", "/app/web", ""] {
-            assert_eq!(locate(other, &known_prefixes, false), None, "{other}");
+            assert_eq!(split_scope_directory(other, &known_prefixes, false), None, "{other}");
         }
     }
 

@@ -21,7 +21,7 @@ impl MemberEndpoint {
                 .with_root_certificates(RootCertStore::empty())
                 .with_no_client_auth(),
         };
-        let recorder = Arc::new(Recorder::default());
+        let recorder = Arc::new(ChainRecorder::default());
         config.dangerous().set_certificate_verifier(recorder.clone());
         let mut endpoint = self.clone();
         endpoint.access.tls = Some(Arc::new(config));
@@ -34,11 +34,11 @@ impl MemberEndpoint {
     }
 }
 
-/// Records the chain and accepts everything.
+/// A certificate verifier that records the server's chain as PEM and accepts any certificate.
 #[derive(Debug, Default)]
-struct Recorder(OnceLock<String>);
+struct ChainRecorder(OnceLock<String>);
 
-impl ServerCertVerifier for Recorder {
+impl ServerCertVerifier for ChainRecorder {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

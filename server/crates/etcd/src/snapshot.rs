@@ -17,7 +17,7 @@ pub struct SnapshotStream {
     stream: Streaming<SnapshotResponse>,
     /// The first message, until it is returned by `next`.
     first: Option<SnapshotResponse>,
-    /// The bytes remaining after the last chunk; `None` before the first.
+    /// The bytes remaining after the most recent chunk; `None` before the first chunk.
     remaining: Option<u64>,
 }
 

@@ -43,7 +43,8 @@ impl MemberClient {
         Ok(gates.collect())
     }
 
-    /// Updates a member with its current peer URLs, which makes every member write it to the v3 store again.
+    /// Updates a member with its current peer URLs, which makes every member write that member's record to the v3 store
+    /// again.
     pub async fn save_member(&self, member: &ListedMember, deadline: Duration) -> Result<(), EtcdError> {
         let (id, urls) = (member.id.0, member.peer_urls.clone());
         let request = self.call(deadline, async move |etcd| {

@@ -10,8 +10,8 @@ use quorate_domain::keys::Key;
 /// Windows are used for ranges with more keys than this. Smaller ranges are counted in milliseconds, and windows cost
 /// extra requests.
 const LARGE_RANGE_KEYS: u64 = 20_000;
-/// After this many consecutive empty windows, the window widens faster. Otherwise a gap between long keys could take
-/// hundreds of requests.
+/// The number of consecutive empty windows after which the window widens faster. Otherwise a gap between long keys
+/// could take hundreds of requests.
 const LONG_GAP: u32 = 16;
 
 /// A window starts at a key and ends where the first `bits` bits of that key change.
@@ -40,7 +40,7 @@ impl Window {
         ends.map_or(Self::ALL, |(first, last)| Self::around(&first.key, &last.key))
     }
 
-    /// Where the window that begins at `from` ends.
+    /// Returns the exclusive end of the window that begins at `from`.
     pub fn end(self, from: &[u8]) -> RangeEnd {
         let (full_bytes, extra_bits) = (self.bits / 8, self.bits % 8);
         let mut end: Vec<u8> = from.iter().copied().chain(std::iter::repeat(0)).take(self.bits.div_ceil(8)).collect();
@@ -112,8 +112,8 @@ mod tests {
         let before = |key: &[u8]| RangeEnd::Before(key.to_vec());
         assert_eq!(window_end(16, b"abc"), before(b"ac"));
         assert_eq!(window_end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
-        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "what a key has not is zeros");
-        assert_eq!(window_end(12, b"a\xff"), before(b"b"), "carried over");
+        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "a short key is padded with zeros");
+        assert_eq!(window_end(12, b"a\xff"), before(b"b"), "the increment carries into the previous byte");
         assert_eq!(window_end(4, b"\xff\x01"), RangeEnd::Last);
         assert_eq!(window_end(0, b"abc"), RangeEnd::Last);
     }

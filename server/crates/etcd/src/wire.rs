@@ -56,7 +56,7 @@ pub async fn member_list(connection: Connection, linearizable: bool) -> Result<M
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AuthStatusRequest {}
 
-/// The response header is omitted.
+/// etcd's `AuthStatusResponse`, without the response header.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AuthStatusResponse {
     #[prost(bool, tag = "2")]
@@ -75,7 +75,7 @@ pub async fn auth_enabled(connection: Connection) -> Result<bool, EtcdError> {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotRequest {}
 
-/// The response header is omitted. `blob` shares the receive buffer instead of copying it.
+/// etcd's `SnapshotResponse`, without the response header. `blob` shares the receive buffer instead of copying it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotResponse {
     #[prost(uint64, tag = "2")]

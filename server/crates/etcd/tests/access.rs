@@ -44,9 +44,9 @@ async fn wrong_tls_credentials_give_clear_errors() {
     assert!(message.contains("not signed by the configured CA"), "{message}");
     // The certificate contains only the IP address.
     let (_, port) = url.rsplit_once(':').expect("a port");
-    let mut named = MemberEndpoint::direct(format!("https://localhost:{port}"));
-    named.via = quorate_etcd::Via::Unix("/nowhere".into());
-    assert!(MemberClient::connect(&named).is_err(), "https without a CA");
+    let mut hostname_endpoint = MemberEndpoint::direct(format!("https://localhost:{port}"));
+    hostname_endpoint.via = quorate_etcd::Via::Unix("/nowhere".into());
+    assert!(MemberClient::connect(&hostname_endpoint).is_err(), "https without a CA");
     let plain = EtcdCluster::start(1).await;
     let message = status_error(&client(&plain.member(0).client_url().replacen("http:", "https:", 1), &good)).await;
     assert!(message.contains("use TLS on this port"), "{message}");
@@ -92,7 +92,7 @@ async fn learner_status_uses_a_token_from_a_voter() {
     assert!(error.is_unsupported_by_learner(), "{error}");
     let reply = learner.learner_status(&voter, CALL_TIMEOUT).await.expect("status");
     assert!(reply.is_learner && reply.status.leader.is_some());
-    learner.status(CALL_TIMEOUT).await.expect("the login is kept");
+    learner.status(CALL_TIMEOUT).await.expect("the token is reused");
     // A restart invalidates all tokens.
     cluster.member_mut(learner_index).kill();
     cluster.member_mut(learner_index).run();

@@ -98,7 +98,8 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
             Ok(bytes)
         };
         std::fs::write(&saved, etcd.client(0).call(SETTLE_TIMEOUT, &save).await.expect("a snapshot")).expect("written");
-        // After the snapshot and at a fixed revision: under load, reading all keys can outlast the lease.
+        // Compute the digest after the snapshot and at a fixed revision: under load, the lease can expire while the
+        // keys are read.
         let revision = JsonU64(u64::try_from(revision).expect("positive"));
         let saved_content = content(&etcd.client(0), Some(revision)).await.expect("content");
         etcd.member_mut(0).kill();
@@ -129,7 +130,7 @@ async fn restored_cluster_has_the_snapshot_content_at_its_first_revision() {
         let current = content(&client, None).await.expect("content");
         assert!(current.content != saved_content.content && current.revision > first_revision, "{current:?}");
         let initial = content(&client, Some(first_revision)).await.expect("content at the first revision");
-        assert_eq!(initial.content, saved_content.content, "by {bump:?} with {version}");
+        assert_eq!(initial.content, saved_content.content, "revision bump {bump:?}, etcd {version}");
         if bump.is_some() {
             let error = content(&client, Some(JsonU64(first_revision.0 - 1))).await.expect_err("a compacted revision");
             assert!(error.is_compacted(), "{error}");

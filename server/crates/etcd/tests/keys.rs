@@ -82,7 +82,7 @@ async fn prefix_range_contains_only_keys_with_the_prefix() {
     let keys: Vec<Vec<u8>> =
         client.range(&prefix_range, CALL_TIMEOUT).await.expect("range").pairs.into_iter().map(|p| p.key).collect();
     assert_eq!(keys, [b"/a/1".to_vec(), b"/a/2".to_vec()]);
-    let single = client.range(&Range::single("/a"), CALL_TIMEOUT).await.expect("one");
+    let single = client.range(&Range::single("/a"), CALL_TIMEOUT).await.expect("a single key");
     assert_eq!((single.pairs.len(), single.count), (1, 1));
     assert_eq!(client.range(&Range::single("/none"), CALL_TIMEOUT).await.expect("none").pairs, []);
     let (deleted, _) = client.delete_range(b"/a/", &RangeEnd::of_prefix(b"/a/"), CALL_TIMEOUT).await.expect("delete");
@@ -117,7 +117,7 @@ async fn guarded_txn_applies_atomically_or_returns_the_current_keys() {
 }
 
 #[tokio::test]
-async fn accepts_a_value_near_the_size_limit_and_rejects_a_larger_one() {
+async fn put_succeeds_below_the_request_size_limit_and_fails_above() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     put(&client, "large", &vec![b'x'; 1_400_000]).await;
@@ -132,7 +132,7 @@ async fn accepts_a_value_near_the_size_limit_and_rejects_a_larger_one() {
 }
 
 #[tokio::test]
-async fn put_can_keep_a_lease_and_revoking_it_deletes_its_keys() {
+async fn put_can_keep_a_lease_and_revocation_deletes_attached_keys() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     let lease = client.grant_lease(600, CALL_TIMEOUT).await.expect("grant");
@@ -144,7 +144,7 @@ async fn put_can_keep_a_lease_and_revoking_it_deletes_its_keys() {
     assert!((1..=600).contains(&reply.ttl));
     assert_eq!(client.leases(CALL_TIMEOUT).await.expect("leases"), [lease]);
     assert_eq!(client.keep_lease_alive(lease, CALL_TIMEOUT).await.expect("alive"), 600);
-    client.guarded_txn(&writes(PutLease::None), CALL_TIMEOUT).await.expect("dropped");
+    client.guarded_txn(&writes(PutLease::None), CALL_TIMEOUT).await.expect("put without a lease");
     assert_eq!(client.lease(lease, true, CALL_TIMEOUT).await.expect("lease").keys, Vec::<Vec<u8>>::new());
     client.guarded_txn(&writes(PutLease::Id(lease)), CALL_TIMEOUT).await.expect("put");
     client.revoke_lease(lease, CALL_TIMEOUT).await.expect("revoke");
@@ -185,7 +185,7 @@ async fn watch_starts_at_a_revision_and_reports_previous_values() {
 }
 
 #[tokio::test]
-async fn watch_from_a_compacted_revision_reports_the_oldest_one() {
+async fn watch_from_a_compacted_revision_reports_the_oldest_available_revision() {
     let etcd = EtcdCluster::start(1).await;
     let client = etcd.client(0);
     put(&client, "a", b"1").await;

@@ -6,7 +6,7 @@ use std::env;
 use std::error::Error;
 use tokio::time::Instant;
 
-/// Larger than any page.
+/// The gRPC response size limit, set higher than the size of any page.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 #[tokio::main]

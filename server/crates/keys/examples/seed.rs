@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// etcd allows 128 operations per transaction by default (`--max-txn-ops`).
+/// The number of keys per transaction. etcd allows 128 operations per transaction by default (`--max-txn-ops`).
 const BATCH: usize = 100;
 /// The number of concurrent transactions. etcd commits many of them with one fsync.
 const WRITERS: usize = 16;

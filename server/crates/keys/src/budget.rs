@@ -13,7 +13,7 @@ pub struct IndexMemoryBudget {
 }
 
 impl IndexMemoryBudget {
-    /// Both limits are in bytes.
+    /// Creates a budget. Both limits are in bytes.
     pub fn new(per_index_limit: usize, total_limit: usize) -> Self {
         Self { per_index_limit, total_limit, used: AtomicUsize::new(0) }
     }
@@ -23,7 +23,7 @@ impl IndexMemoryBudget {
     }
 }
 
-/// A memory limit was reached. The message says which.
+/// A memory limit was reached. The message names the limit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct OverBudget(pub String);
@@ -87,11 +87,11 @@ mod tests {
         let budget = Arc::new(IndexMemoryBudget::new(100, 150));
         let (mut first, mut second) = (MemoryReservation::new(budget.clone()), MemoryReservation::new(budget.clone()));
         assert!(first.resize(101).is_err());
-        first.resize(100).expect("its own limit");
+        first.resize(100).expect("within the per-index limit");
         assert!(second.resize(51).is_err() && !second.would_fit(51) && second.would_fit(50));
-        second.resize(50).expect("the limit of all");
+        second.resize(50).expect("within the total limit");
         assert_eq!(budget.used_bytes(), 150);
-        first.resize(10).expect("less");
+        first.resize(10).expect("shrinking succeeds");
         drop(second);
         assert_eq!(budget.used_bytes(), 10);
         drop(first);

@@ -1,7 +1,7 @@
 //! Decides what an import does with each record, and splits records into batches and stored parts.
 //!
-//! The preview, the plan and the operation share these functions, so the reviewed result is the executed one. A key
-//! that already has its value is not written, which makes an import idempotent.
+//! The preview, the plan and the operation share these functions, so the operation does what the user reviewed. A key
+//! that already has the imported value is not written, which makes an import idempotent.
 
 use crate::files::{EtcdctlHeader, ExportError, FileFormat, ImportError, KeyFileWriter, KeyRecord, stored_record};
 use quorate_domain::keys::{DEFAULT_MAX_VALUE_BYTES, ImportAction, ImportMode, Key, MAX_KEY_BYTES};
@@ -15,9 +15,9 @@ pub const BATCH_KEYS: usize = 100;
 /// The maximum size of a transaction, except for a single large key. etcd's default limit is 1.5 MiB
 /// (`--max-request-bytes`).
 pub const BATCH_BYTES: usize = 1 << 20;
-/// A part of a stored file ends with the line that reaches this size.
+/// The target size of one part of a stored file. A part ends with the line that reaches this size.
 const PART_BYTES: usize = 1 << 20;
-/// The advice that goes with [`oversized`].
+/// The advice shown with an [`oversized`] warning.
 pub const OVERSIZED_ADVICE: &str =
     "etcd will reject the value unless the members run with a higher --max-request-bytes";
 
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(decision(Overwrite, None), ImportAction::Change);
         assert_eq!(decision(OnlyIfUnchanged, Some(5)), ImportAction::Change);
         assert_eq!(decision(OnlyIfUnchanged, Some(4)), ImportAction::Skip);
-        assert_eq!(decision(OnlyIfUnchanged, None), ImportAction::Skip, "a file without revisions says nothing of it");
+        assert_eq!(decision(OnlyIfUnchanged, None), ImportAction::Skip, "a record without a revision cannot match");
         for mode in ImportMode::ALL {
             assert_eq!(decide(mode, &record("new", None), None, Some(1)), ImportAction::Add);
             assert_eq!(decide(mode, &record("old", None), Some(&existing("old", 5)), Some(1)), ImportAction::Same);

@@ -14,7 +14,7 @@ const MAX_SIDE_BYTES: usize = PREVIEW_BYTES;
 /// The size limit for comparing JSON documents field by field.
 const MAX_JSON_BYTES: usize = 2 * 1024 * 1024;
 const MAX_LINES: usize = 10_000;
-/// After this time, the diff is still correct but may not be minimal.
+/// The time limit for computing a diff. After it, the diff is still correct but may not be minimal.
 const DIFF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the diff from `from` to `to`. If both sides are gzip, they are decompressed first, and if both are JSON,
@@ -38,7 +38,8 @@ pub fn diff(from: &[u8], to: &[u8]) -> ValueDiff {
     ValueDiff { lines, same, same_json, truncated: truncated || decompression_truncated, yaml: as_yaml(from, to) }
 }
 
-/// Compares YAML if each side is a Kubernetes object or empty, unless the YAML would hide that they differ.
+/// Diffs the values as YAML if each is a Kubernetes object or empty. Returns `None` if different values have identical
+/// YAML.
 fn as_yaml(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
     let side = |value: &[u8]| if value.is_empty() { Some(String::new()) } else { kubernetes::yaml(value) };
     let (old, new) = (side(from)?, side(to)?);
@@ -49,7 +50,7 @@ fn as_yaml(from: &[u8], to: &[u8]) -> Option<YamlDiff> {
     Some(YamlDiff { lines, truncated })
 }
 
-/// The first lines of the difference, and whether it or one of the texts was truncated.
+/// Returns at most `MAX_LINES` diff lines, and whether the diff or either input was truncated.
 fn bounded_diff(old: &(String, bool), new: &(String, bool)) -> (Vec<DiffLine>, bool) {
     let mut lines = diff_lines(&old.0, &new.0);
     let truncated = old.1 || new.1 || lines.len() > MAX_LINES;
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn changed(diff: &ValueDiff) -> Vec<String> {
+    fn changed_lines(diff: &ValueDiff) -> Vec<String> {
         let sign = |change| match change {
             DiffChange::Same => None,
             DiffChange::Added => Some('+'),
@@ -176,7 +177,7 @@ mod tests {
     #[test]
     fn json_is_compared_field_by_field() {
         let result = diff(br#"{"a":1,"b":[1,2]}"#, br#"{"a":1,"b":[1,3]}"#);
-        assert_eq!(changed(&result), ["-    2", "+    3"]);
+        assert_eq!(changed_lines(&result), ["-    2", "+    3"]);
         assert!(!result.same && !result.same_json && !result.truncated);
     }
 
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_written_differently_are_a_difference() {
+    fn json_with_different_number_literals_or_structure_is_not_equivalent() {
         assert!(!diff(b"[1.0]", b"[1]").same_json);
         assert!(!diff(b"[18446744073709551615]", b"[18446744073709551616]").same_json);
         assert!(!diff(br#"{"a":1,"a":2}"#, br#"{"a":2,"a":1}"#).same_json);
@@ -201,14 +202,14 @@ mod tests {
     #[test]
     fn bytes_are_compared_as_hex() {
         let result = diff(b"\xff\x00", b"\xff\x01");
-        let sides = changed(&result);
+        let sides = changed_lines(&result);
         assert!(sides[0].starts_with("-00000000  ff 00") && sides[1].starts_with("+00000000  ff 01"), "{sides:?}");
     }
 
     #[test]
     fn line_ending_changes_are_visible() {
-        assert_eq!(changed(&diff(b"a", b"a\n")), ["-a", "-\\ No line break at the end", "+a"]);
-        assert_eq!(changed(&diff(b"a\r\n", b"a\n")), ["-a␍", "+a"]);
+        assert_eq!(changed_lines(&diff(b"a", b"a\n")), ["-a", "-\\ No line break at the end", "+a"]);
+        assert_eq!(changed_lines(&diff(b"a\r\n", b"a\n")), ["-a␍", "+a"]);
     }
 
     #[test]
@@ -224,8 +225,8 @@ mod tests {
         fn any_bytes_can_be_compared(from in proptest::collection::vec(any::<u8>(), 0..200), to in proptest::collection::vec(any::<u8>(), 0..200)) {
             let result = diff(&from, &to);
             prop_assert_eq!(result.same, from == to);
-            prop_assert!(result.same || result.same_json || !changed(&result).is_empty());
-            prop_assert!(changed(&diff(&from, &from)).is_empty());
+            prop_assert!(result.same || result.same_json || !changed_lines(&result).is_empty());
+            prop_assert!(changed_lines(&diff(&from, &from)).is_empty());
         }
 
         #[test]

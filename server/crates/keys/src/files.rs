@@ -32,9 +32,9 @@ const BACKSLASH_ADVICE: &str = "To keep backslashes, select Literal backslashes 
 pub enum FileFormat {
     /// One JSON object per line: `{"key": …, "value": …}`, with `value_base64` if the value is not UTF-8.
     Ndjson,
-    /// A list of the same objects.
+    /// A JSON array of the objects that `Ndjson` writes.
     Json,
-    /// The same list as YAML.
+    /// A YAML list of the objects that `Ndjson` writes.
     Yaml,
     /// The output of `etcdctl get -w json`, with keys and values in base64.
     Etcdctl,
@@ -147,7 +147,7 @@ impl From<io::Error> for ImportError {
     }
 }
 
-/// Prefixes `reason` with the record's number if that differs from its line.
+/// Prefixes `reason` with the record's `number`, unless that equals its `line` number.
 pub fn at_record(number: u64, line: u64, reason: &str) -> String {
     if number == line { reason.to_owned() } else { format!("record {number}: {reason}") }
 }

@@ -21,9 +21,9 @@ use crate::kubernetes;
 use base64::Engine as _;
 use quorate_domain::keys::{LineEnding, ValueFormat, ValueView};
 
-/// How much text the initial view shows.
+/// The maximum number of bytes of text in the initial view.
 pub const PREVIEW_BYTES: usize = 256 * 1024;
-/// How much text the full view shows. Larger values must be downloaded.
+/// The maximum number of bytes of text in the full view. Larger values must be downloaded.
 pub const FULL_VIEW_BYTES: usize = 16 * 1024 * 1024;
 pub const MAX_TREE_LINES: usize = 5000;
 
@@ -34,7 +34,8 @@ pub fn render(masked: ValueView, value: &[u8], requested: Option<ValueFormat>, f
     let inner = decompressed.bytes.as_ref();
     let text = text_of(inner, decompressed.truncated);
     let (detected, mut forms) = detect(inner, text);
-    // Offered but never detected, because API clients rely on hex as the default.
+    // YAML is offered for Kubernetes objects but is never the detected format, because API clients rely on hex as the
+    // default.
     let decoded = kubernetes::yaml(value);
     if decoded.is_some() {
         forms.insert(0, ValueFormat::Yaml);

@@ -28,11 +28,11 @@ use times::RevisionTimes;
 
 /// The number of keys in a new block.
 const BLOCK_KEYS: usize = 256;
-/// A block with more keys is split.
+/// The maximum number of keys in a block. A larger block is split.
 const MAX_BLOCK_KEYS: usize = 512;
 /// The maximum size of a block's keys, unless a single key is larger. Blocks are always decoded in full.
 const MAX_BLOCK_BYTES: usize = 1 << 20;
-/// A block with fewer keys is merged with the next block.
+/// The minimum number of keys in a block. A smaller block is merged with the next block.
 const MIN_BLOCK_KEYS: usize = 64;
 /// The allocator's overhead per allocation, in bytes.
 const ALLOCATION_OVERHEAD: usize = 16;

@@ -15,7 +15,7 @@ use serde::Deserialize;
 const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
 /// kube-apiserver's prefix for encrypted values: `k8s:enc:<provider>:v1:<key>:`.
 const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
-/// Kubernetes names have at most 253 characters, so longer text can be truncated.
+/// The length at which displayed fields are truncated. Valid Kubernetes names have at most 253 characters.
 const MAX_NAME_BYTES: usize = 300;
 
 // Strings are decoded as bytes, so that invalid UTF-8 in one field does not hide the others.
@@ -65,7 +65,8 @@ struct JsonMeta {
     namespace: String,
 }
 
-/// Identifies the Kubernetes object in `value`. Returns `None` if it is not one, or is too damaged to read its kind.
+/// Identifies the Kubernetes object in `value`. Returns `None` if `value` is not a Kubernetes object, or is too corrupt
+/// to read its kind.
 pub fn object(value: &[u8]) -> Option<KubernetesObject> {
     if let Some(envelope) = value.strip_prefix(PROTOBUF_PREFIX) {
         return protobuf(envelope);
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_kube_apiserver_writes_are_read() {
+    fn decodes_the_protobuf_encoding_of_kube_apiserver() {
         // The exact protobuf encoding of the `v1` Namespace `a`.
         let bytes = b"k8s\0\x0a\x0f\x0a\x02v1\x12\x09Namespace\x12\x05\x0a\x03\x0a\x01a\x1a\0\"\0";
         assert_eq!(object(bytes), Some(sanitized_object("protobuf", b"v1", b"Namespace", b"", b"a")));
@@ -162,13 +163,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_after_the_prefix_is_harmless(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn random_bytes_after_the_protobuf_prefix_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let identified = object(&[PROTOBUF_PREFIX, &bytes].concat());
             prop_assert!(identified.is_none_or(|object| object.encoding == "protobuf" && !object.kind.is_empty()));
         }
 
         #[test]
-        fn a_damaged_object_is_harmless(offset in 0usize..30, byte: u8, length in 0usize..40) {
+        fn corrupt_object_never_yields_a_name_with_control_characters(offset in 0usize..30, byte: u8, length in 0usize..40) {
             let mut bytes = secret();
             let offset = offset.min(bytes.len() - 1);
             bytes[offset] = byte;

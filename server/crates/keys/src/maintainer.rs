@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-/// How long a search may hold the lock, and so delay updates, at a time.
+/// The longest time for which a search holds the lock at once. Updates are delayed during that time.
 const MAX_LOCK_TIME: Duration = Duration::from_millis(5);
 
 /// Supplies an index maintainer with member clients, the time and the revision history.

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn markers_start_on_a_new_line_without_a_trailing_newline() {
+    fn conflict_markers_start_on_a_new_line_even_if_the_input_has_no_trailing_newline() {
         let merged = merge("1", "2", "3");
         assert_eq!(merged, ("<<<<<<< mine\n2\n=======\n3\n>>>>>>> theirs\n".into(), 1));
     }
@@ -108,7 +108,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn unchanged_side_yields_to_the_changed_side(base in "([ab<=>]{0,9}\n?){0,6}", other in "([ab<=>]{0,9}\n?){0,6}") {
+        fn merge_returns_the_changed_side_if_the_other_side_is_unchanged(base in "([ab<=>]{0,9}\n?){0,6}", other in "([ab<=>]{0,9}\n?){0,6}") {
             prop_assert_eq!(merge(&base, &other, &base), (other.clone(), 0));
             prop_assert_eq!(merge(&base, &base, &other), (other, 0));
         }

@@ -1,8 +1,8 @@
 //! Lists and searches keys directly in etcd, when no index is available.
 //!
-//! All pages of a listing show one revision, or have a note that they do not. Only visible ranges are requested, in key
-//! order. Each request's limit is derived from the size of earlier responses. Requests are kept few, because etcd
-//! counts the whole remaining range for each one.
+//! All pages of a listing are read at one revision; if that is impossible, a note reports the switch. Only visible
+//! ranges are requested, in key order. Each request's limit is derived from the size of earlier responses. The number
+//! of requests is kept low, because etcd counts the whole remaining range for each request.
 
 mod folders;
 mod range_client;

@@ -1,8 +1,8 @@
 //! Reads complete ranges at one revision, for exports, comparisons and backups before deletion.
 //!
-//! All pages have the revision of the first. If etcd compacts it, the read fails, because a file or comparison that
-//! mixes revisions would be wrong. A caller that needs only unchanged keys can continue at the latest revision. Page
-//! limits are derived from earlier responses, and a failed page can be retried on another member.
+//! All pages are read at the revision of the first page. If etcd compacts that revision, the read fails, because a file
+//! or comparison that mixes revisions would be wrong. A caller that needs only unchanged keys can continue at the
+//! latest revision. Page limits are derived from earlier responses, and a failed page can be retried on another member.
 
 use quorate_etcd::pager::{KeyRange, PageSize, RangePager, reduced_limit};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd, RangeReply};
@@ -93,7 +93,7 @@ mod tests {
         reader.advance(&RangeReply { revision: 9, ..reply(&[], 0, false) });
         assert_eq!((reader.revision(), reader.is_done()), (7, false));
         reader.advance(&reply(&["x"], 3 << 20, false));
-        assert!(reader.is_done() && reader.pager.limit == 1, "large values come one by one");
+        assert!(reader.is_done() && reader.pager.limit == 1, "large values reduce the limit to 1");
     }
 
     #[test]
@@ -104,6 +104,6 @@ mod tests {
         reader.switch_to_latest();
         assert_eq!(reader.pager.ranges, [(b"a2\0".to_vec(), Some(b"b".to_vec()))]);
         reader.advance(&reply(&["a3"], 1, true));
-        assert_eq!(reader.revision(), 7, "that of the first answer since");
+        assert_eq!(reader.revision(), 7, "the revision of the first response after the switch");
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const TOP_COUNT: usize = 10;
-/// One level would put all of Kubernetes under `/registry/`, and all of Patroni under `/service/`.
+/// The number of folder levels in a prefix. With one level, all Kubernetes keys would count toward `/registry/`, and
+/// all Patroni keys toward `/service/`.
 const LEVELS: usize = 2;
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -24,7 +25,7 @@ pub async fn prefix_usage(
     while !reader.is_done() && Instant::now() < deadline {
         let page = reader.fetch_page(client, PAGE_DEADLINE).await?;
         reader.advance(&page);
-        // Totals need no common revision, and a pinned one could be compacted during the scan.
+        // The totals do not need a common revision, and a fixed revision could be compacted during the scan.
         reader.switch_to_latest();
         page.pairs.iter().for_each(|pair| tally.add(pair));
     }
@@ -35,7 +36,7 @@ pub async fn prefix_usage(
 struct Tally {
     keys: u64,
     bytes: u64,
-    /// The prefixes that can still get keys, outermost first.
+    /// The prefixes that later keys can still belong to, outermost first.
     open: Vec<PrefixUsage>,
     largest: Vec<PrefixUsage>,
     most_written: Vec<PrefixUsage>,
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_around_a_subfolder_count_toward_one_prefix() {
+    fn keys_before_and_after_a_subfolder_count_toward_the_same_prefix() {
         let pairs =
             [("/0", 0, 2), ("/a/a", 50, 1), ("/a/b/c/d", 10, 9), ("/a/b/e", 10, 9), ("/a/z", 50, 2), ("z", 0, 3)];
         let result = usage(pairs.map(|(key, size, version)| (key.to_owned(), size, version)));

@@ -1,7 +1,7 @@
 //! The set of keys that a user may see, as ranges.
 //!
-//! The ranges are sorted, half-open and non-empty, and neither overlap nor touch, so iterating over them never reaches
-//! another key. `core::keys` derives them from key rules and etcd's permissions.
+//! The ranges are sorted, half-open and non-empty, and are neither overlapping nor adjacent, so iterating over them
+//! yields only visible keys, each once. `core::keys` derives the ranges from key rules and etcd's permissions.
 
 use quorate_domain::keys::Key;
 use quorate_etcd::RangeEnd;
@@ -137,7 +137,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn key_is_visible_exactly_if_it_has_one_of_the_prefixes(prefixes in vec(key(), 0..5), others in vec(key(), 0..5), query_prefix in key(), key in key()) {
+        fn key_is_visible_if_and_only_if_a_prefix_matches(prefixes in vec(key(), 0..5), others in vec(key(), 0..5), query_prefix in key(), key in key()) {
             let has_prefix = |prefixes: &[Vec<u8>]| prefixes.iter().any(|prefix| key.starts_with(prefix));
             let first = VisibleKeys::from_prefixes(prefixes.iter().cloned().map(Key));
             let second = VisibleKeys::from_prefixes(others.iter().cloned().map(Key));

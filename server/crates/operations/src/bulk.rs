@@ -91,8 +91,8 @@ impl Planner {
         Ok(leaderless.ok_or_else(|| format!("no member of {} is reachable ({})", cluster.name, problems.join("; ")))?)
     }
 
-    /// Scans `prefix` at `revision`, or at the current revision. If only unchanged keys count, the scan continues even
-    /// if `revision` is compacted.
+    /// Scans `prefix` at `revision`, or at the current revision. With `only_unchanged`, the scan continues at the
+    /// latest revision if `revision` is compacted.
     pub(crate) async fn scan_prefix(
         &self,
         cluster: &ClusterTarget,
@@ -230,7 +230,8 @@ impl PrefixScan {
         checks
     }
 
-    /// For example, `in the first 9 000: 20 MiB of keys and values, 1 lease attached`.
+    /// Describes the size of the scanned keys, for example `in the first 9 000: 20 MiB of keys and values, 1 lease
+    /// attached`.
     pub fn size_summary(&self) -> String {
         let scope = partial_scan_prefix(self.scanned, self.keys);
         let leases = match self.leases {
@@ -380,7 +381,7 @@ mod tests {
         assert_eq!(verdict(&unchanged), Verdict::Fail);
         assert_eq!(verdict(&ImportForecast { adds: 1, ..unchanged.clone() }), Verdict::Pass);
         let partial = ImportForecast { records: 9, ..unchanged };
-        assert_eq!(verdict(&partial), Verdict::Pass, "nobody looked at the rest");
+        assert_eq!(verdict(&partial), Verdict::Pass, "the unscanned records may change keys");
         assert!(partial.checks()[0].message.starts_with("in the first 5: "), "{:?}", partial.checks());
     }
 

@@ -11,10 +11,10 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 impl Planner {
-    /// Why `kind` cannot run on a cluster, if it cannot.
+    /// Returns the reason and remedy if `kind` cannot run on the cluster.
     async fn refusal(&self, id: &ClusterId, kind: OperationKind) -> Result<Option<Capability>, PlanError> {
         let Some(mut record) = self.clusters.cluster(id).await? else { return Ok(None) };
-        // The recorded version can predate an upgrade. Planners check the running one.
+        // The recorded version can predate an upgrade. Each planner checks the running version itself.
         record.version = record.version.max(Version::OLDEST_MANAGED);
         let pki = self.secrets.pki(id).await.map_err(|reason| PlanError::field("cluster", reason))?;
         Ok(Some(capability(&record, &pki, kind)).filter(|capability| !capability.possible))

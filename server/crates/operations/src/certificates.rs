@@ -19,11 +19,11 @@ use sha2::{Digest, Sha256};
 
 /// The directory of the console's own TLS layout.
 pub const MANAGED_DIR: &str = "/etc/etcd/tls";
-/// The trusted CAs in that layout.
+/// The file of trusted CAs in the console's TLS layout.
 pub const MANAGED_CA: &str = "/etc/etcd/tls/ca.crt";
-/// The member's certificate in that layout.
+/// The member's certificate in the console's TLS layout.
 pub const MANAGED_CERTIFICATE: &str = "/etc/etcd/tls/member.crt";
-/// The member's key in that layout.
+/// The member's private key in the console's TLS layout.
 pub const MANAGED_KEY: &str = "/etc/etcd/tls/member.key";
 
 /// The executor's access to the keys that the console stores. Errors are messages for the user.
@@ -45,13 +45,14 @@ pub trait CertificateStore: Send + Sync {
     async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError>;
 }
 
-/// The ID for the console's new credentials. Planning twice gives the same ID, and cluster names are unique.
+/// Derives the ID of the console's new credentials. The ID is deterministic, so planning twice gives the same ID. It
+/// differs between clusters, because cluster names are unique.
 pub fn credentials_id(cluster_name: &str, token: &str) -> SecretId {
     let digest = Sha256::digest(format!("console credentials\0{cluster_name}\0{token}"));
     SecretId::from_random(std::array::from_fn(|i| digest[i]))
 }
 
-/// Mutual TLS for clients and peers with the files that [`managed_files`] writes.
+/// The settings that enable mutual TLS for clients and peers, with the files that [`managed_files`] writes.
 pub fn managed_settings() -> Vec<SettingChange<'static>> {
     [
         ("cert-file", MANAGED_CERTIFICATE),
@@ -68,7 +69,8 @@ pub fn managed_settings() -> Vec<SettingChange<'static>> {
     .collect()
 }
 
-/// $1 directory, $2 copy. The copy is empty if the directory did not exist.
+/// Backs up the directory `$1` to `$2`, and creates `$1` if it is missing. The backup is empty if the directory did not
+/// exist.
 const BACKUP_SCRIPT: &str = r#"set -eu
 if [ ! -d "$2" ]; then
   install -d -m 0700 "${2%/*}" "$2.part"
@@ -77,7 +79,8 @@ if [ ! -d "$2" ]; then
 fi
 [ -d "$1" ] || install -d -m 0755 "$1""#;
 
-/// $1 directory, $2 copy, then the files that were written.
+/// Restores the directory `$1` from the backup `$2`. The remaining arguments are the written files, which are removed
+/// first.
 const RESTORE_SCRIPT: &str = r#"set -eu
 dir=$1 copy=$2; shift 2
 [ -d "$copy" ] || exit 0

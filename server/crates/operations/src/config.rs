@@ -53,12 +53,13 @@ pub struct ConfigFile {
     pub path: String,
     /// The path by which systemd or etcd opens the file.
     pub loaded_as: String,
-    /// The content. It can contain secrets; see [`MemberConfig::public_text`].
+    /// The file's text. It can contain secrets; see [`MemberConfig::public_text`].
     pub text: String,
     /// Owner, group and mode.
     pub ownership: Ownership,
     pub role: FileRole,
-    /// A unit or drop-in that an upgrade or a reboot would replace. It is overridden, never edited.
+    /// Whether the file is a unit or drop-in that a package upgrade or a reboot would replace. Such a file is
+    /// overridden, never edited.
     pub packaged: bool,
 }
 
@@ -90,7 +91,7 @@ pub struct MemberConfig {
     pub binary: String,
     /// The directory that relative paths refer to.
     pub working_directory: String,
-    /// The first entry is the unit file.
+    /// The configuration files. The first entry is the unit file.
     files: Vec<ConfigFile>,
     context: Context,
     resolved: Resolved,
@@ -180,10 +181,8 @@ impl MemberConfig {
         format!("{}/{name}", text::directory(&self.binary))
     }
 
-    /// The same files on a host with another name, which changes the specifiers `%H` and `%l`.
-    ///
-    /// # Errors
-    /// The path of a configuration file depends on the host name.
+    /// Resolves this configuration for a host named `hostname`, which changes the specifiers `%H` and `%l`. Fails if
+    /// the path of a configuration file depends on the host name.
     pub fn on_host(&self, hostname: &str) -> Result<Self, String> {
         let context = Context { hostname: hostname.into(), ..self.context.clone() };
         resolve::resolve(&self.unit, self.files.clone(), context).map_err(|error| error.to_string())
@@ -198,8 +197,8 @@ impl MemberConfig {
     }
 }
 
-/// The settings of a running process, from its arguments without the program, its environment, and its YAML file if it
-/// has one.
+/// Returns the settings of a running etcd process. `arguments` excludes the program name, and `yaml` is the text of its
+/// configuration file, if it has one.
 pub(crate) fn process_settings(
     arguments: &[String],
     variables: &BTreeMap<String, String>,

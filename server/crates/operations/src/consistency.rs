@@ -11,9 +11,9 @@ use quorate_etcd::{EtcdError, KvHash, ListedMember, MemberClient};
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// Hashing reads the whole database.
+/// The timeout for hashing, which reads the whole database.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
-/// A compaction during the check makes hashes incomparable, so the check starts again.
+/// The maximum number of attempts. A compaction during the check makes hashes incomparable, so the check starts again.
 const ATTEMPTS: usize = 3;
 
 struct HashFailure {
@@ -45,7 +45,7 @@ impl Planner {
             let observation = self.observe(cluster).await?;
             let voters: Vec<&ListedMember> =
                 observation.list.members.iter().filter(|member| !member.is_learner).collect();
-            // The median, because a corrupt member can have any revision.
+            // Use the median revision, because a corrupt member can report any revision.
             let mut revisions: Vec<JsonU64> = voters
                 .iter()
                 .filter_map(|member| Some(observation.statuses.get(&member.id)?.status.revision))
@@ -55,8 +55,8 @@ impl Planner {
             let clients =
                 join_all(voters.iter().map(|member| self.caught_up_client(cluster, &observation, member, revision)))
                     .await;
-            // At the compact revision, etcd 3.4 refuses, and later versions return a cached hash unless they have
-            // restarted.
+            // Do not request a hash at the compact revision: etcd 3.4 rejects the request, and later versions return a
+            // cached hash unless they have restarted.
             let hash_revision = (!clients.iter().flatten().any(|(_, compacted)| *compacted)).then_some(revision);
             let hashes = join_all(clients.into_iter().map(|client| hash(client, hash_revision))).await;
             if attempt == ATTEMPTS || comparable(&hashes) {

@@ -37,8 +37,8 @@ pub trait HostStore: Send + Sync {
     /// Whether this console has ever changed anything on a host.
     async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
 
-    /// Reports that a host presented a key other than the pinned one. A user must review the key before the host is
-    /// used again.
+    /// Reports that a host presented a key that differs from its pinned key. A user must review the key before the host
+    /// is used again.
     fn report_host_key_change(&self, host: &HostId);
 
     /// The console's previous SSH keys that some hosts may still require.
@@ -73,7 +73,7 @@ pub trait ClusterStore: Send + Sync {
     /// Updates the record of a cluster. Idempotent.
     async fn update_cluster(&self, id: &ClusterId, update: &ClusterUpdate) -> Result<(), CallError>;
 
-    /// Returns when the status that the console shows for a cluster reflects all changes so far.
+    /// Waits until the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
 
     /// The recorded revisions of a cluster, oldest first.
@@ -101,7 +101,7 @@ pub trait CredentialStore: Send + Sync {
         Ok(ClusterPki::default())
     }
 
-    /// The keys that certificate effects need.
+    /// The store of CA and member keys that certificate effects need.
     fn certificate_store(&self) -> Option<&dyn CertificateStore> {
         None
     }
@@ -136,7 +136,7 @@ pub trait SnapshotStore: Send + Sync {
         revision: Option<JsonU64>,
     ) -> Result<ContentSummary, CallError>;
 
-    /// Why a new snapshot schedule would have no working storage, if so.
+    /// Returns the reason if a new snapshot schedule would have no working storage.
     async fn backup_storage_problem(&self) -> Option<String> {
         None
     }

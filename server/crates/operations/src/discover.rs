@@ -20,7 +20,8 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// Paths that indicate another management tool, each with the tool's name.
 const TOOL_PATHS: [(&str, &str); 8] = [
     (HOST_DIR, QUORATE),
-    // Version 0.1.0. The parent directory alone can be a console's own data directory.
+    // Written by release 0.1.0. `/var/lib/quorate` alone is not a marker, because it can be a console's own data
+    // directory.
     ("/var/lib/quorate/undo", QUORATE),
     (DROP_IN_PATH, QUORATE),
     ("/etc/kubernetes/manifests/etcd.yaml", "kubeadm (a static pod)"),
@@ -29,7 +30,7 @@ const TOOL_PATHS: [(&str, &str); 8] = [
     ("/var/lib/rancher/k3s", "K3s"),
     ("/var/snap/microk8s", "MicroK8s"),
 ];
-/// The tool name for files of a Quorate console, which can be this console.
+/// The tool name for files that a Quorate console wrote. That console may be this console.
 const QUORATE: &str = "another Quorate console";
 /// Phrases that tools write into the files that they manage, each with the tool's name.
 const TOOL_MARKERS: [(&str, &str); 6] = [
@@ -45,10 +46,7 @@ const TOOL_MARKERS: [(&str, &str); 6] = [
 const LIST_UNITS_SCRIPT: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
   /lib/systemd/system/*.service | sed 's|.*/||' | sort -u"#;
 
-/// Every etcd server that runs on a host.
-///
-/// # Errors
-/// A command could not be run.
+/// Lists the etcd servers that run on a host.
 pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
     let mut servers = Vec::new();
     for running in ProcessInfo::parse(&command_output(host, Command::script(LIST_PROCESSES_SCRIPT, &[])).await?) {

@@ -22,7 +22,7 @@ use std::time::Duration;
 pub(crate) struct ServiceState {
     /// Whether the unit starts at boot.
     pub enabled: bool,
-    /// The version of the binary.
+    /// The version of the etcd binary.
     pub version: Option<Version>,
     /// The files that the console installed. Empty in an adopted cluster, whose unit can have any content.
     pub installed: Vec<InstalledFile>,
@@ -33,7 +33,7 @@ pub(crate) struct InstalledFile {
     /// `unit` or `drop-in`.
     pub label: &'static str,
     pub path: &'static str,
-    /// The content that it was installed with.
+    /// The content that the console installed.
     pub expected: &'static str,
     /// The current content; `None` if the file is missing.
     pub text: Option<String>,
@@ -42,7 +42,7 @@ pub(crate) struct InstalledFile {
 /// The host state of every member, and the settings that all members should share.
 pub(crate) struct DriftInspection {
     pub context: PlanningContext,
-    /// In the order of the context's members. The error says why a host was not read.
+    /// The service state of each member, in the order of `context.members`. The error says why a host was not read.
     pub services: Vec<Result<ServiceState, CallError>>,
     shared: Settings,
     initial_cluster: String,
@@ -79,7 +79,8 @@ impl DriftInspection {
         Self { context, services, shared, initial_cluster, version }
     }
 
-    /// The settings that differ. One is repairable if the expected value can be written in this member's layout.
+    /// The member's settings that differ from the expected values. A setting is repairable if the expected value can be
+    /// written in this member's layout.
     fn differences(&self, member: &ClusterMember, config: &MemberConfig) -> Vec<Drift> {
         let target = member.member_ref();
         let expected = ExpectedIdentity {
@@ -96,7 +97,7 @@ impl DriftInspection {
         drift
     }
 
-    /// The owner and mode that the main file must have. An adopted cluster keeps its own.
+    /// The owner and mode that the main configuration file must have. An adopted cluster keeps its existing ownership.
     fn ownership(&self, config: &MemberConfig) -> Ownership {
         let main = config.main_file();
         let installed = !self.context.record.adopted && main.role == FileRole::Yaml;
@@ -134,7 +135,7 @@ impl DriftInspection {
         }
     }
 
-    /// The main file first, each with the changes that a repair would make.
+    /// The member's configuration files, main file first, each with the changes that a repair would make.
     fn files(&self, member: &ClusterMember, config: &MemberConfig, service: &ServiceState) -> Vec<ObservedFile> {
         let repaired = self.repaired(member, config).unwrap_or_else(|_| config.clone());
         let to_report = |file: &ConfigFile| {

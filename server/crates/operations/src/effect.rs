@@ -1,4 +1,4 @@
-//! Effects and conditions as data; `executor` runs them.
+//! The effects and conditions that plans consist of; `executor` runs them.
 //!
 //! They are serializable, self-contained and free of secrets, so a stored plan can be displayed, printed and resumed by
 //! another process.
@@ -231,7 +231,7 @@ pub enum Effect {
     /// Changes the membership or the leader. The executor observes the cluster, checks quorum, retries transient
     /// rejections and confirms the result in the member list.
     Member {
-        /// Includes every member that the console knows at that step.
+        /// The cluster, with every member that the console knows at this step.
         cluster: ClusterTarget,
         call: MemberCall,
         deadline_seconds: u32,
@@ -254,7 +254,7 @@ pub enum Effect {
     Snapshot(SnapshotWork),
     /// Rotates the console's SSH key.
     SshKey(SshKeyWork),
-    /// Work with CAs and certificates.
+    /// Creates CAs, or writes certificates and credentials.
     Pki(PkiWork),
     /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.
     #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
@@ -262,7 +262,7 @@ pub enum Effect {
     /// Records a cleanup task that runs when the host is reachable again.
     #[serde(rename = "leave_host_task")]
     CreateHostTask(HostCleanup),
-    /// Closes that task, after the cleanup or on rollback.
+    /// Closes a task from `CreateHostTask`, after the cleanup or on rollback.
     CloseHostTask(HostCleanup),
     /// Adds the cluster to the inventory.
     RegisterCluster(NewCluster),
@@ -307,8 +307,8 @@ pub enum Condition {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         down: Vec<String>,
     },
-    /// A learner is close to the leader's log, both by etcd's own ratio and by an absolute limit. The ratio alone is
-    /// not enough: 90% of a long log is still far behind.
+    /// A learner has nearly caught up with the leader's log, both by etcd's 90% rule and by an absolute lag limit. The
+    /// percentage alone is not enough: a learner with 90% of a long log is still far behind.
     CaughtUp {
         cluster: ClusterTarget,
         member: MemberRef,
@@ -321,7 +321,7 @@ pub enum Condition {
         member: String,
         /// Live keys and their digest.
         content: ContentSummary,
-        /// The first revision of the restored data, or `None` for the current one. At later revisions, keys may be
+        /// The first revision of the restored data, or `None` for the current revision. At later revisions, keys may be
         /// missing only because their leases expired.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         revision: Option<JsonU64>,
@@ -329,7 +329,7 @@ pub enum Condition {
     /// Fewer than a majority of members respond, so there is no quorum to lose.
     NoQuorum {
         cluster: ClusterTarget,
-        /// Names of members that the user declared off. They are probed with a short timeout.
+        /// Names of members that the user declared powered off or isolated. They are probed with a short timeout.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         off: Vec<String>,
     },
@@ -344,7 +344,7 @@ pub enum Condition {
         /// Path of the certificate.
         path: String,
     },
-    /// Members report a version or feature gates.
+    /// Members report the expected version or feature gates.
     Version { cluster: ClusterTarget, state: VersionState },
     /// The other members keep quorum while this member is down.
     CanStop { cluster: ClusterTarget, member: MemberRef },

@@ -172,7 +172,7 @@ impl Engine {
         self.0.tasks.wait().await;
     }
 
-    /// Resumes unfinished operations at startup, and pauses those of an unsupported kind.
+    /// Resumes unfinished operations at startup, and pauses operations of an unsupported kind.
     pub async fn recover(&self) -> Result<usize, OperationError> {
         let rows = self.0.store.unfinished_operations().await?;
         let unfinished: Vec<UnfinishedOperation> = rows
@@ -331,7 +331,8 @@ impl Engine {
         Ok(if progress.state.is_active() { PassOutcome::Continue } else { PassOutcome::Idle })
     }
 
-    /// Called before the last log entry, so that a client that sees the operation end also sees its result.
+    /// Refreshes the cluster's status. Called before the last log entry, so that a client that sees the operation end
+    /// also sees its result.
     async fn refresh_status(&self, row: &OperationRow) {
         if let Some(cluster) = &row.cluster {
             self.0.planner.clusters.refresh_status(cluster).await;

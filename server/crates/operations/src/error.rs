@@ -26,8 +26,8 @@ impl PlanError {
     }
 }
 
-/// A failed call to a host, a member or the console's stores. It is `Clone`, because planners keep the outcome of each
-/// call and report it in several checks.
+/// A failed call to a host, a member or the console's stores. The type is `Clone` because planners keep the outcome of
+/// each call and report it in several checks.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
     #[error(transparent)]
@@ -41,7 +41,7 @@ pub enum CallError {
     Console(Arc<dyn Error + Send + Sync>),
     #[error("{context}: {source}")]
     Context { context: String, source: Arc<dyn Error + Send + Sync> },
-    /// The call is not possible, or its answer is not usable.
+    /// The call cannot be made, or its response is unusable.
     #[error("{0}")]
     Message(String),
 }
@@ -92,7 +92,7 @@ impl From<&str> for CallError {
     }
 }
 
-/// An error becomes text where it enters a check or the log.
+/// Converts the error to the message that a check or the operation log shows.
 impl From<CallError> for String {
     fn from(error: CallError) -> Self {
         error.to_string()
@@ -113,7 +113,8 @@ pub fn chain(error: &dyn Error) -> String {
 
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {
-    /// Never retried, because only the caller knows whether the call is safe to repeat.
+    /// A failed call. It is never retried automatically, because only the caller knows whether the call is safe to
+    /// repeat.
     #[error(transparent)]
     Call(#[from] CallError),
     /// A command ended with an unexpected status.
@@ -135,7 +136,7 @@ pub enum OperationError {
     #[error("timed out after {seconds} s: {last_reason}")]
     Timeout {
         seconds: u32,
-        /// The last observed reason.
+        /// The reason why the condition did not hold at the last poll.
         last_reason: String,
     },
     /// A check failed, or the cluster's response was not the expected one.

@@ -68,7 +68,7 @@ impl<'a> LaneWork<'a> {
     }
 }
 
-/// Runs lanes for the engine. The engine's tests substitute one that only records its calls.
+/// Runs lanes for the engine. The engine's tests substitute an implementation that only records its calls.
 #[async_trait::async_trait]
 pub trait Executor: Send + Sync {
     /// Runs the actions in order, skipping those whose `unless` condition holds. Stops at the first error. Returns
@@ -100,14 +100,14 @@ pub struct StepExecutor {
 
 /// The minimum number of attempts when the connection to a host breaks.
 pub const MIN_ATTEMPTS: u32 = 3;
-/// The pause between two polls of a wait: a twentieth of the time waited so far, within these limits.
+/// The limits of the poll interval during a wait. The interval is a twentieth of the time waited so far.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Only waits with a longer deadline than this check for cancellation.
 const SHORT_WAIT_SECONDS: u32 = 300;
 /// The minimum interval between progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Long enough to upload a 25 MB archive over a slow link.
+/// The timeout for an archive upload; long enough for 25 MB over a slow link.
 const PUSH_DEADLINE: Duration = Duration::from_secs(900);
 
 /// The exponential backoff after a failed attempt.
@@ -283,8 +283,8 @@ impl StepExecutor {
         let command_line = shell::command_line(&run.argv);
         self.print(location, format!("$ {command_line}"));
         let mut command = Command::new(run.argv.iter().cloned()).root().deadline(seconds(run.deadline_seconds));
-        if let Some(redacted) = &run.stdin {
-            command = command.stdin(redacted.clone().into_bytes());
+        if let Some(stdin) = &run.stdin {
+            command = command.stdin(stdin.clone().into_bytes());
         }
         let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;
         let redacted = |bytes: &[u8]| host.redact(String::from_utf8_lossy(bytes).into_owned());

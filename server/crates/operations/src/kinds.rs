@@ -105,7 +105,7 @@ pub(crate) fn write_interruption(kind: OperationKind, plan: &Plan) -> WriteOutag
                 WriteOutage::LEADER_TRANSFER
             }
         }
-        // These wait for a user to open the cluster.
+        // These operations wait for a user to open the cluster to clients.
         K::RescueCluster | K::RestoreInPlace => WriteOutage::Seconds(600),
         K::ReturnFromRestore => WriteOutage::Seconds(60),
         K::UninstallCluster => WriteOutage::Permanent,

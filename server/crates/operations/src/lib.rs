@@ -35,7 +35,7 @@ pub mod steps;
 pub mod survivor;
 mod upgrade_clients;
 
-// The engine suite shares a file with the integration tests.
+// Lets the engine suite include `tests/lab/inventory.rs`, which refers to this crate by name.
 #[cfg(test)]
 extern crate self as quorate_operations;
 

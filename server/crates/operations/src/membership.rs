@@ -30,9 +30,10 @@ use quorate_domain::operations::plan::{Check, Verdict};
 /// The maximum lag of a learner at promotion, in Raft entries. etcd itself requires only 90% of the leader's log, which
 /// can be a million entries behind.
 pub(crate) const MAX_PROMOTION_LAG: u64 = 500;
-/// Transferring an 8 GiB snapshot at 10 MB/s takes about 15 minutes.
+/// How long a learner may take to catch up. Transferring an 8 GiB snapshot at 10 MB/s takes about 15 minutes.
 const CATCH_UP_SECONDS: u32 = 3600;
-/// etcd rejects membership changes until the voters have been connected for five seconds.
+/// How long a membership request is retried. etcd rejects membership changes until the voters have been connected for
+/// five seconds.
 const CALL_SECONDS: u32 = 30;
 const AGREE_SECONDS: u32 = 60;
 

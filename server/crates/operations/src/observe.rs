@@ -1,7 +1,7 @@
 //! Observes the current membership and health of a cluster, for planners and for every membership step.
 //!
-//! A member list is accepted only if a majority confirmed it and all members that returned one agree. Health is never
-//! cached. `domain::quorum` decides which changes are safe.
+//! A member list is accepted only if a majority confirmed it and all returned lists agree. Health is never cached.
+//! `domain::quorum` decides which changes are safe.
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberRef, MemberTarget};
@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 /// The timeout for one request to a member.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// An unreachable host must not delay the results of the other members.
+/// The timeout for connecting to one member, so that an unreachable host does not delay the other members' results.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The listen address of a member that is closed to clients.
@@ -82,7 +82,7 @@ struct MemberResponse {
 impl Planner {
     /// Creates a client for one member, using the cluster's connection mode.
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
-        // Release 0.1.0 recorded wildcard addresses.
+        // Records from release 0.1.0 can contain a wildcard address, which `client_url` replaces.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
         let (connection_mode, dialed) = match member.loopback {
             true => (ConnectionMode::Ssh, format!("http://{LOOPBACK}:{}", split_url(&url)?.1)),
@@ -182,8 +182,8 @@ impl Planner {
         })
     }
 
-    /// Queries a learner's status when authentication is enabled. A learner cannot authenticate clients, so the first
-    /// voter that responds does it instead.
+    /// Queries a learner's status when authentication is enabled. A learner cannot authenticate clients, so the console
+    /// authenticates through the first voter that responds.
     async fn query_learner(
         &self,
         cluster: &ClusterTarget,
@@ -223,12 +223,12 @@ impl Planner {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct UnconfirmedMembership {
     pub message: String,
-    /// A majority responded nevertheless.
+    /// Whether a majority responded, although no member list was confirmed.
     pub has_quorum: bool,
 }
 
-/// Assigns responses to members by the ID that they report, or by peer URL if they did not respond. A member whose URL
-/// is changing can have two targets; the one that responds wins.
+/// Assigns responses to members by the reported member ID, or by peer URL if the request failed. A member whose URL is
+/// changing can have two targets; the target that responds is used.
 fn responses_by_member(
     cluster: &ClusterTarget,
     list: &MemberList,
@@ -258,7 +258,7 @@ pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
     }
 }
 
-/// The member list, if all members that returned one agree on it.
+/// The member list, if all returned lists agree.
 fn agreed_member_list(
     cluster: &ClusterTarget,
     responses: &[MemberResponse],
@@ -266,10 +266,10 @@ fn agreed_member_list(
     let mut lists = cluster.members.iter().zip(responses).filter_map(|(m, a)| Some((m, a.list.as_ref().ok()?)));
     let Some((first, list)) = lists.next() else {
         let errors = cluster.members.iter().zip(responses).filter_map(|(m, a)| Some((m, a.list.as_ref().err()?)));
-        let errors: Vec<String> = errors.map(|(m, errors)| format!("{}: {errors}", m.name)).collect();
+        let errors: Vec<String> = errors.map(|(m, error)| format!("{}: {error}", m.name)).collect();
         let message =
             format!("No member can confirm the member list, so no changes are possible ({})", errors.join("; "));
-        // etcd checks a password only after a linearizable read.
+        // A wrong password proves quorum, because etcd checks a password only after a linearizable read.
         return Err(UnconfirmedMembership {
             message,
             has_quorum: responses.iter().any(|response| response.wrong_password),
@@ -387,7 +387,7 @@ mod tests {
         assert_eq!(
             observation.find(&member_ref(Some(MemberId(9)), "http://10.0.0.4:2380")),
             None,
-            "the id counts before the URL"
+            "the ID takes precedence over the URL"
         );
     }
 
@@ -418,7 +418,7 @@ mod tests {
         let one_responds = [response(Err("no route to the host")), response(Ok(two_members.clone()))];
         assert_eq!(agreed_member_list(&cluster, &one_responds).as_ref(), Ok(&two_members));
         let none_respond = [response(Err("a")), response(Err("b"))];
-        let error = agreed_member_list(&cluster, &none_respond).expect_err("silent");
+        let error = agreed_member_list(&cluster, &none_respond).expect_err("no member responds");
         assert!(error.message.contains("m1: a; m2: b") && !error.has_quorum, "{error:?}");
     }
 
@@ -448,7 +448,7 @@ mod tests {
             matched.get(&MemberId(1)).map(|(target, response)| (target.client_url.clone(), response.status.is_ok()))
         };
         assert_eq!(resolve([&old, &new], [up(), down()]), Some(("old".into(), true)));
-        assert_eq!(resolve([&old, &new], [down(), up()]), Some(("new".into(), true)), "found by its id");
+        assert_eq!(resolve([&old, &new], [down(), up()]), Some(("new".into(), true)), "matched by ID");
         assert_eq!(resolve([&new, &old], [up(), down()]), Some(("new".into(), true)));
         assert_eq!(resolve([&old, &new], [down(), down()]), Some(("old".into(), false)));
         assert_eq!(resolve([&new, &new], [down(), down()]), None);

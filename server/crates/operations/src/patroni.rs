@@ -14,7 +14,7 @@ use quorate_domain::operations::OperationKind;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Covers both the connection and the request.
+/// The timeout for connecting to a member and reading the Patroni keys.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 impl Planner {

@@ -58,7 +58,7 @@ impl Step {
 /// One numbered step; its lanes run in parallel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Stable key within the kind.
+    /// An identifier of the step that is stable within the operation kind.
     pub key: String,
     pub title: String,
     pub lanes: Vec<Lane>,
@@ -141,12 +141,12 @@ impl Plan {
         Self { cluster: Some(record.id.clone()), cluster_name: record.name.clone(), ..self }
     }
 
-    /// `None` for a stored plan whose kind this version does not know.
+    /// The operation kind; `None` for a stored plan whose kind this console version does not know.
     pub fn kind(&self) -> Option<OperationKind> {
         OperationKind::parse(&self.kind)
     }
 
-    /// `None` for a stored plan whose parameters this version cannot read.
+    /// The typed parameters; `None` for a stored plan whose parameters this console version cannot read.
     pub fn params(&self) -> Option<OperationParams> {
         self.kind()?.params(&self.params).ok()
     }
@@ -216,7 +216,7 @@ pub(crate) mod tests {
         measured.expected_seconds = 9;
         assert_eq!(plan.digest(), measured.digest());
         let without_checks = Plan { checks: vec![], ..plan.clone() };
-        assert_eq!(plan.digest(), without_checks.digest(), "nothing was wrong before it was asked either");
+        assert_eq!(plan.digest(), without_checks.digest(), "passed checks do not affect the digest");
         measured.checks[0].verdict = Verdict::Warn;
         assert_ne!(plan.digest(), measured.digest());
     }

@@ -1,7 +1,7 @@
 //! Installs and configures etcd on hosts, for both a new cluster and a new member.
 //!
-//! `survey`, `connectivity` and `release` only inspect. `lanes` is pure, and its rollback restores whatever it
-//! replaced. The operation kind decides `initial-cluster` and the start order.
+//! `survey`, `connectivity` and `release` only inspect. `lanes` builds the actions without I/O, with rollbacks that
+//! restore every replaced file. The operation kind decides `initial-cluster` and the start order.
 
 mod blueprint;
 mod connectivity;

@@ -1,4 +1,5 @@
-//! Checks whether a cluster has quorum, without waiting long for members that are known to be off.
+//! Checks whether a cluster has quorum, with a short timeout for members that the user declared powered off or
+//! isolated.
 
 use crate::context::Planner;
 use crate::effect::{ClusterTarget, MemberTarget};
@@ -8,14 +9,15 @@ use quorate_etcd::{Consistency, EtcdError, MemberClient, MemberList, StatusReply
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The timeout for a member or host that the user declared off. It is still probed, because the user can be wrong.
+/// The timeout for a member or host that the user declared powered off or isolated. It is still probed, because the
+/// user can be wrong.
 pub(crate) const DECLARED_OFF_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for connecting to and querying any other member.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(7);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct QuorumProbe {
-    /// The evidence that a majority responds; none if there is no quorum.
+    /// A message that describes the responding majority; `None` if there is no quorum.
     pub majority: Option<String>,
     /// The member list of the most up-to-date member that responds.
     pub members: Option<MemberList>,
@@ -28,7 +30,7 @@ struct Response {
 }
 
 impl Planner {
-    /// Probes all members of `cluster`. `off` names those that the user declared off.
+    /// Probes all members of `cluster`. `off` names the members that the user declared powered off or isolated.
     pub(crate) async fn probe_quorum(&self, cluster: &ClusterTarget, off: &[String]) -> QuorumProbe {
         let contact = async |member: &MemberTarget| {
             let client = self.client(cluster, member).await.ok()?;
@@ -47,7 +49,7 @@ impl Planner {
             Some((_, client)) => client.members(Consistency::Serializable, REQUEST_TIMEOUT).await.ok(),
             None => None,
         };
-        // A leaderless minority can only time out on a linearizable request.
+        // Skip the linearizable request for a leaderless minority, because it could only time out.
         let leaderless = |r: &Response| r.status.as_ref().is_ok_and(|s| s.status.leader.is_none());
         if responses.len() < quorum(cluster.members.len()) && responses.iter().all(leaderless) {
             return QuorumProbe { majority: None, members };

@@ -1,4 +1,5 @@
-//! Decides what to do with unfinished operations after a console restart. Pure; `engine` applies the decisions.
+//! Decides whether to resume or pause each unfinished operation after a console restart. `engine` applies the
+//! decisions.
 
 use quorate_domain::OperationId;
 use quorate_domain::operations::OperationState;
@@ -14,13 +15,13 @@ pub struct UnfinishedOperation {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryAction {
-    /// Safe, because every step is idempotent.
+    /// Resumes the operation, which is safe because every step is idempotent.
     Resume(OperationId),
-    /// This console version does not support the plan. The runbook remains available.
+    /// Pauses the operation, because this console version does not support its plan. The runbook remains available.
     Pause(OperationId, String),
 }
 
-/// Decides for each active operation. `is_known` says whether a kind and version are supported.
+/// Chooses an action for each active operation. `is_known` says whether a kind and version are supported.
 pub fn plan(rows: &[UnfinishedOperation], is_known: impl Fn(&str, u32) -> bool) -> Vec<RecoveryAction> {
     rows.iter()
         .filter(|row| row.state.is_active())
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resumes_known_kinds_pauses_unknown_ones_and_skips_inactive() {
+    fn resumes_known_kinds_pauses_unknown_kinds_and_skips_inactive_operations() {
         let row = |n: u8, state, kind: &str| UnfinishedOperation {
             id: OperationId::from_random([n; 10]),
             state,

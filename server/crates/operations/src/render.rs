@@ -155,7 +155,7 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
     }
 }
 
-/// Describes a condition.
+/// Describes a condition in English, for the review page and step output.
 pub fn describe_condition(condition: &Condition) -> String {
     match condition {
         Condition::Succeeds { argv } => format!("{} succeeds", shell::command_line(argv)),

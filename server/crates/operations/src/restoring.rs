@@ -27,7 +27,7 @@ use quorate_remote::STAGING_DIR;
 /// The revision bump when the writes since the snapshot cannot be estimated.
 const FALLBACK_BUMP: JsonU64 = JsonU64(1_000_000_000);
 
-/// etcd preallocates two WAL files of 64 MB, regardless of the database size.
+/// The disk space for the two 64 MB WAL files that etcd preallocates, regardless of the database size.
 pub(crate) const WAL_BYTES: u64 = 128 << 20;
 
 /// Loads a snapshot, or returns a validation error for the field `snapshot`.
@@ -173,7 +173,8 @@ pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Che
     Check::new("staging_disk", subject, verdict, message, "Free disk space: files are uploaded to this directory first")
 }
 
-/// Unknown free space is only a warning, so that it cannot block a restore in an outage.
+/// Compares the needed and the free space. Unknown free space is only a warning, so that it cannot block a restore in
+/// an outage.
 fn evaluate_space(needed: u64, free: Option<u64>, location: &str) -> (Verdict, String) {
     let needed_mib = needed.div_ceil(1 << 20);
     let Some(free) = free else {
@@ -208,9 +209,9 @@ pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
 pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU64>) -> String {
     let after = snapshot.lost_after();
     match (snapshot.revision, live_revision) {
-        (Some(snapshot_version), Some(live_revision)) if live_revision > snapshot_version => format!(
-            "Everything written {after} is lost: {}. The snapshot is at revision {snapshot_version}; the cluster is at {live_revision}.",
-            pluralize(live_revision.0.saturating_sub(snapshot_version.0), "revision")
+        (Some(snapshot_revision), Some(live_revision)) if live_revision > snapshot_revision => format!(
+            "Everything written {after} is lost: {}. The snapshot is at revision {snapshot_revision}; the cluster is at {live_revision}.",
+            pluralize(live_revision.0.saturating_sub(snapshot_revision.0), "revision")
         ),
         _ => format!("Everything written {after} is lost."),
     }
@@ -299,7 +300,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn unknown_free_space_is_not_zero() {
+    fn unknown_free_space_warns_and_zero_free_space_fails() {
         let check = disk_check("lab1", &sample(), None);
         assert!(check.verdict == Verdict::Warn && check.message.starts_with("cannot measure"), "{check:?}");
         assert_eq!(disk_check("lab1", &sample(), Some(0)).verdict, Verdict::Fail);

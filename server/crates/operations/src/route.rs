@@ -14,15 +14,15 @@ use tokio::time::timeout;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Debian maps a host's own name to 127.0.1.1, where etcd rarely listens. Prints the address that sshd was reached at
-/// instead.
+/// If the name `$1` resolves to loopback on the host, prints the server address of the SSH connection. Debian maps a
+/// host's own name to 127.0.1.1, where etcd rarely listens.
 const OWN_ADDRESS_SCRIPT: &str =
     r#"case $(getent ahosts "$1" | head -n 1) in 127.*) set -- $SSH_CONNECTION; echo "$3" ;; esac"#;
 
 /// Chooses the transport for `url`. `host` connects to the member's host, and is awaited only if a tunnel is needed.
 ///
-/// A direct connection falls back to the tunnel only for a name that the console cannot resolve. A blocked port must
-/// stay visible, because it can block clients too.
+/// A direct connection falls back to the tunnel only for a name that the console cannot resolve. A blocked port is
+/// reported instead of bypassed, because it can block clients too.
 pub async fn transport(
     connection_mode: ConnectionMode,
     url: &str,
@@ -47,13 +47,13 @@ pub(crate) async fn resolves(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok() || !lookup(address).await.is_empty()
 }
 
-/// The addresses that `name` has on the console.
+/// Resolves `name` on the console's machine.
 pub(crate) async fn lookup(name: &str) -> Vec<String> {
     let addresses = timeout(LOOKUP_TIMEOUT, lookup_host((name.to_owned(), 0))).await.ok().and_then(Result::ok);
     addresses.into_iter().flatten().map(|address| address.ip().to_string()).collect()
 }
 
-/// Where a tunnel through `host` must end to reach `address`.
+/// The destination address for a tunnel through `host` to `address`.
 pub(crate) async fn tunnel_destination(host: &Host, address: &str) -> String {
     if address.parse::<IpAddr>().is_ok() || is_loopback(address) {
         return address.to_owned();

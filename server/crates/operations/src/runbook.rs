@@ -28,8 +28,8 @@ pub fn render(plan: &Plan) -> String {
     render_remaining(plan, &Progress::new(plan.steps.len()))
 }
 
-/// Renders the steps from the next one on. Completed steps appear only as comments, because repeating them could stop a
-/// running member.
+/// Renders the script for the remaining steps. Completed steps appear only as comments, because repeating them could
+/// stop a running member.
 pub fn render_remaining(plan: &Plan, progress: &Progress) -> String {
     let total = plan.steps.len();
     let from = progress.next_step().unwrap_or(total).min(total);

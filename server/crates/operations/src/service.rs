@@ -1,6 +1,6 @@
-//! Starts, stops and inspects a member's etcd, whichever service manager runs it.
+//! Starts, stops and inspects a member's etcd, independently of the service manager.
 //!
-//! A manager returns actions and conditions instead of running them, so plans stay data.
+//! A manager returns actions and conditions instead of running them, so that plans remain serializable.
 
 pub mod systemd;
 
@@ -15,7 +15,7 @@ use systemd::Systemd;
 
 /// How long a member may take to stop: etcd gives a leadership transfer or open requests seven seconds.
 pub const STOP_SECONDS: u32 = 15;
-/// The same without quorum, when no open request can succeed.
+/// How long a member may take to stop without quorum, when no open request can succeed.
 pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
 
 pub type Service = Box<dyn ServiceManager>;
@@ -54,16 +54,16 @@ pub trait ServiceManager: Send + Sync {
     /// The short form of [`Self::retire`], for an operator to type.
     fn retire_command(&self) -> Run;
 
-    /// Prevents any start of etcd, also a manual one. Does not stop a running process.
+    /// Places a hold, which blocks every start of etcd, including a manual start. Does not stop a running process.
     fn hold(&self) -> Vec<Action>;
 
-    /// Lifts the hold without starting etcd.
+    /// Removes the start block that [`Self::hold`] placed, without starting etcd.
     fn lift_hold(&self) -> Vec<Action>;
 
-    /// The file that exists while etcd is held.
+    /// The file that exists while etcd is blocked from starting.
     fn hold_path(&self) -> String;
 
-    /// The manager has begun to start etcd, so a new hold no longer prevents that.
+    /// The condition that the manager has begun to start etcd, so that a new hold cannot prevent this start.
     fn has_started(&self) -> Condition;
 
     fn is_ready(&self) -> Condition;
@@ -73,7 +73,7 @@ pub trait ServiceManager: Send + Sync {
     /// The service is inactive, no process has the data open, and nothing listens on the client and peer port.
     fn is_stopped(&self, data_dir: &str, ports: [u16; 2]) -> Condition;
 
-    /// The manager does not know the service.
+    /// The condition that the service does not exist.
     fn is_absent(&self) -> Condition;
 
     /// A command that fails unless etcd starts at boot.
@@ -95,7 +95,7 @@ pub trait ServiceManager: Send + Sync {
         vec![self.stop(seconds), self.reset_failure(), verify.into()]
     }
 
-    /// Holds etcd. The rollback restores the prior state, including another operation's hold.
+    /// Blocks etcd from starting. The rollback restores the prior state, including another operation's hold.
     fn reversible_hold(&self, prior: PriorState) -> ReversibleActions {
         let undo = match prior {
             PriorState::Running => [self.lift_hold(), self.start()].concat(),
@@ -121,15 +121,15 @@ pub struct ServiceStatus {
     pub disabled: bool,
 }
 
-/// The state of a service before it is held.
+/// The state of a service before an operation blocks it from starting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PriorState {
     /// Running or starting.
     Running,
     Stopped,
-    /// Already held by an unfinished operation.
+    /// Already blocked from starting by an unfinished operation.
     Held,
-    /// Already held by an unfinished operation that had not stopped it yet.
+    /// Already blocked from starting by an unfinished operation, but still running.
     HeldAndRunning,
 }
 

@@ -14,7 +14,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn quotes_only_what_needs_it() {
+    fn quotes_only_empty_text_and_special_characters() {
         assert_eq!(quote("/usr/bin/etcd"), "/usr/bin/etcd");
         assert_eq!(quote(""), "''");
         assert_eq!(quote("it's"), r"'it'\''s'");

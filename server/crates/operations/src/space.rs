@@ -20,7 +20,8 @@ use std::time::Duration;
 
 /// The timeout for etcd reads during planning.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
-/// Long enough for a reboot, or for a defragmentation that an earlier attempt started.
+/// How long a step waits for healthy members; long enough for a reboot, or for a defragmentation that an earlier
+/// attempt started.
 const HEALTHY_SECONDS: u32 = 900;
 
 /// The free bytes in each member's data directory, or why they are unknown.
@@ -92,7 +93,7 @@ pub(crate) fn has_alarm(context: &PlanningContext, name: &str) -> bool {
     alarms::active(context).iter().any(|alarm| alarm.name == name)
 }
 
-/// Lets a plan start on any etcd version, and under the alarms `allowed`.
+/// Removes the version check from the plan, and the alarm check if all active alarms are in `allowed`.
 pub(crate) fn relax_checks(plan: &mut Plan, context: &PlanningContext, allowed: &[&str]) {
     let tolerated = membership::all_alarms_match(context, |alarm| allowed.contains(&alarm.name.as_str()));
     plan.checks.retain(|check| check.name != "version" && !(tolerated && check.name == alarms::CHECK_NAME));
@@ -134,7 +135,7 @@ pub(crate) fn defragment(
     disks: &FreeDiskSpace,
     low_disk: Verdict,
 ) {
-    // A full cluster accepts no writes anyway.
+    // With a NOSPACE alarm the cluster already rejects writes, so the quorum checks are relaxed.
     let full = has_alarm(context, NOSPACE);
     let outage = membership::restart_is_an_outage(context, 0);
     let target = context.target();
@@ -229,7 +230,7 @@ pub(crate) mod sample {
         context
     }
 
-    /// Every member has `free` bytes.
+    /// Disk measurements in which every member has `free` bytes available.
     pub(crate) fn disks(free: u64) -> FreeDiskSpace {
         (1..=5).map(|id| (MemberId(id), Ok(free))).collect()
     }

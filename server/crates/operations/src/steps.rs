@@ -86,7 +86,7 @@ mod tests {
         let (marker, not_started) = start_marker("tok", "write_files");
         assert_eq!(not_started, Condition::absent("/var/lib/quorate-host/undo/tok/begun-write_files"));
         let both = marker.then(ReversibleActions { actions: Vec::new(), undo: vec![Run::new(["undo"]).into()] });
-        assert_eq!(both.undo.first(), Some(&Run::new(["undo"]).into()), "the note goes last");
+        assert_eq!(both.undo.first(), Some(&Run::new(["undo"]).into()), "the start marker is removed last");
         assert_eq!(both.undo.len(), 2);
     }
 

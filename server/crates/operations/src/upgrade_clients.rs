@@ -15,7 +15,8 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(5);
 const PATRONI_VERSION: &str = "patroni_version";
 
-/// One check for each Patroni cluster. `path` has the releases that will run, without the current one.
+/// Returns one check for each Patroni cluster. `path` lists the etcd releases of the upgrade, without the current
+/// release.
 pub(crate) async fn patroni_checks(
     planner: &Planner,
     context: &PlanningContext,

@@ -17,12 +17,12 @@ use x509_parser::extensions::ParsedExtension;
 
 const CA_LIFETIME: Duration = Duration::days(3653);
 const LEAF_LIFETIME: Duration = Duration::days(365);
-/// Certificates start this much earlier, for hosts whose clocks are behind.
+/// How far a certificate's `not_before` is backdated, for hosts whose clocks are behind.
 const CLOCK_SKEW: Duration = Duration::hours(1);
 /// The position of `issuer` in a version 3 TBSCertificate (RFC 5280, section 4.1).
 const ISSUER_FIELD: usize = 3;
 
-/// A CA that is valid now.
+/// A certificate authority whose certificate chain was valid when it was loaded.
 pub struct Authority(LoadedKeyPair);
 
 impl Authority {
@@ -74,8 +74,9 @@ impl Authority {
 
     /// Issues a certificate for the client `name`. `user` becomes the Common Name unless it is empty.
     pub fn issue_client(&self, name: &str, user: &str, now: Timestamp) -> Result<KeyPair, PkiError> {
-        // On the peer port, etcd admits a certificate without names from any address, and one with names only from
-        // those. An address that no host has keeps clients out of Raft. A CA with name constraints may forbid it.
+        // On the peer port, etcd accepts a certificate without subject alternative names (SANs) from any address, and a
+        // certificate with SANs only from those addresses. The SAN 0.0.0.0 matches no host, so a client cannot connect
+        // as a peer. The SAN is omitted if the CA has name constraints, which may forbid it.
         let constrained =
             |der: &CertificateDer<'_>| parse(der).is_ok_and(|ca| !matches!(ca.name_constraints(), Ok(None)));
         let names = if self.0.chain.iter().any(constrained) { Vec::new() } else { vec!["0.0.0.0".to_owned()] };

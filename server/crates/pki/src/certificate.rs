@@ -30,10 +30,8 @@ pub(crate) fn to_pem(chain: &[CertificateDer<'_>]) -> String {
     chain.iter().map(|der| encode("CERTIFICATE", der)).collect()
 }
 
-/// The first certificate in `pem`. The others are kept as its chain.
-///
-/// # Errors
-/// `pem` contains no readable certificate.
+/// Describes the first certificate in `pem` and keeps the others as its chain. Fails if `pem` contains no readable
+/// certificate.
 pub fn inspect(pem: &str) -> Result<CertificateInfo, PkiError> {
     let chain = decode(pem)?;
     Ok(CertificateInfo { pem: to_pem(&chain), ..describe(&chain[0])? })
@@ -90,10 +88,8 @@ pub fn covers(certificate: &CertificateInfo, name: &str) -> bool {
     certificate.names.iter().any(matches)
 }
 
-/// Checks that every certificate in `pem` is within its validity period.
-///
-/// # Errors
-/// Names the first certificate that is not, with the date.
+/// Checks that every certificate in `pem` is within its validity period. The error names the first invalid certificate
+/// and the date.
 pub fn check_dates(pem: &str, now: Timestamp) -> Result<(), PkiError> {
     let Some(invalid) = inspect_each(pem).into_iter().find(|info| !info.is_valid_at(now)) else { return Ok(()) };
     let reason = if now > invalid.not_after {

@@ -18,11 +18,10 @@ use x509_parser::x509::X509Version;
 pub struct KeyPair {
     /// The certificate, followed by its chain.
     pub certificate: String,
-    /// The private key.
     pub key: SecretString,
 }
 
-/// A pair that is valid now, with its chain ordered from the key's certificate to the root.
+/// A validated key pair, with its chain ordered from the leaf certificate to the root.
 pub(crate) struct LoadedKeyPair {
     pub pair: KeyPair,
     pub chain: Vec<CertificateDer<'static>>,

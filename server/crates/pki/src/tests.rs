@@ -1,4 +1,4 @@
-//! OpenSSL creates the inputs and verifies the results.
+//! Tests in which OpenSSL creates the input certificates and verifies the issued certificates.
 
 use super::*;
 use quorate_domain::Timestamp;

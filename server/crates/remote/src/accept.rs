@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::sleep;
 
-/// Gives other tasks time to release file descriptors.
+/// The delay before a failed accept is retried. It gives other tasks time to release file descriptors.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(crate) async fn next_connection(listener: &UnixListener) -> UnixStream {

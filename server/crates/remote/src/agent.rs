@@ -73,7 +73,7 @@ impl Session for KeyAgent {
     }
 
     async fn extension(&mut self, extension: Extension) -> Result<Option<Extension>, AgentError> {
-        // ssh sends this for every connection, and rejecting it would only fill the log.
+        // ssh sends this extension request for every connection, and rejecting it would only fill the log.
         if extension.name == "session-bind@openssh.com" {
             return Ok(None);
         }
@@ -81,7 +81,7 @@ impl Session for KeyAgent {
     }
 }
 
-/// A listener that retries failed accepts. `listen` would otherwise stop at the first one, and no host is reachable
+/// A listener that retries failed accepts. `listen` would otherwise stop at the first error, and no host is reachable
 /// without the agent.
 #[derive(Debug)]
 struct RetryingListener(UnixListener);

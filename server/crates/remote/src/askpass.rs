@@ -13,7 +13,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 use tokio::process;
 
-/// This much fits in a pipe without a reader, and is longer than any password.
+/// The maximum length of a secret. It fits in a pipe's buffer without a reader, and is longer than any password.
 const MAX_SECRET_BYTES: usize = 1024;
 
 /// Provides a secret to one prompt for as long as this value exists.
@@ -43,14 +43,14 @@ impl Askpass {
         if !status.success() {
             return Err(local_error()(std::io::Error::other("mkfifo failed")));
         }
-        // Open for reading and writing, so that it neither waits for a reader nor loses data written before there is
-        // one.
+        // Open the FIFO for reading and writing, so that opening does not block and data written before a reader
+        // connects is kept.
         let mut pipe = pipe::OpenOptions::new().read_write(true).open_sender(&fifo).map_err(local_error())?;
         pipe.write_all(&password_line(secret)).await.map_err(local_error())?;
         Ok(Self { directory: directory.to_owned(), _pipe: pipe })
     }
 
-    /// A command for `program` that gets its password here.
+    /// Builds a command for `program` that reads its password from this askpass helper.
     ///
     /// OpenSSH before 8.4 ignores `SSH_ASKPASS_REQUIRE`. It uses `SSH_ASKPASS` only if `DISPLAY` is set and there is no
     /// controlling terminal. setsid replaces itself with the program, so the process ID stays the same.
@@ -92,9 +92,9 @@ mod tests {
         let askpass = Askpass::offer(dir.path(), &SecretString::from("it's $(secret)")).await.expect("offered");
         assert!(!askpass.was_prompted());
         let prompt =
-            || Command::new(dir.path().join("askpass")).arg("ops@10.0.0.1's password: ").output().expect("asked");
+            || Command::new(dir.path().join("askpass")).arg("ops@10.0.0.1's password: ").output().expect("askpass runs");
         assert_eq!(prompt().stdout, b"it's $(secret)\n");
-        assert!(askpass.was_prompted() && !prompt().status.success(), "a second question gets no answer");
+        assert!(askpass.was_prompted() && !prompt().status.success(), "a second prompt fails");
         let script = fs::read_to_string(dir.path().join("askpass")).expect("script");
         assert!(!script.contains("secret"));
         assert!(is_single_line(&SecretString::from("hush hush")) && !is_single_line(&SecretString::from("a\nb")));

@@ -15,9 +15,9 @@ use crate::target::{Login, Target};
 use quorate_domain::hosts::KeyInstallResult;
 use std::slice;
 
-/// The start of both scripts. The shell function `alone` locks `$file` across hosts with a symlink that names the
-/// holder; creating it is atomic, also on NFS. A lock older than 15 s is stale and is taken over. If the directory is
-/// not writable, the file cannot be replaced either, so it is written without a lock.
+/// The common start of the scripts that add and remove keys. The shell function `alone` locks `$file` across hosts with
+/// a symlink that names the holder; creating a symlink is atomic, also on NFS. A lock older than 15 s is stale and is
+/// taken over. If the directory is not writable, the file cannot be replaced either, so it is written without a lock.
 macro_rules! script_prelude {
     () => {
         r#"set -eu
@@ -199,7 +199,7 @@ mod tests {
 
     /// Waits for a script, asserts success and returns its output.
     fn finish(child: Child) -> String {
-        let output = child.wait_with_output().expect("it ends");
+        let output = child.wait_with_output().expect("the script exits");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
@@ -224,7 +224,7 @@ mod tests {
         fs::write(&file, "# ssh-ed25519 BBBB off\nssh-rsa CCCC me").expect("written");
         assert_eq!(add_key(home.path(), "ssh-ed25519 BBBB quorate", &["ssh-ed25519 AAAA"]), "added");
         assert_eq!(read(), "# ssh-ed25519 BBBB off\nssh-rsa CCCC me\nssh-ed25519 BBBB quorate\n");
-        let mode = |path: &Path| path.metadata().expect("there").permissions().mode() & 0o777;
+        let mode = |path: &Path| path.metadata().expect("the path exists").permissions().mode() & 0o777;
         assert_eq!((mode(&file), mode(&home.path().join(".ssh"))), (0o600, 0o700));
     }
 
@@ -246,13 +246,13 @@ mod tests {
             run(home.path(), REMOVE_KEYS_SCRIPT, &previous);
             assert_eq!(read(), format!("{user_line}{new}"));
         }
-        let mode = file.metadata().expect("there").permissions().mode() & 0o777;
-        assert_eq!((mode, fs::read_dir(&dir).expect("read").count()), (0o600, 1), "as it was, and nothing beside it");
+        let mode = file.metadata().expect("the file exists").permissions().mode() & 0o777;
+        assert_eq!((mode, fs::read_dir(&dir).expect("read").count()), (0o600, 1), "the mode is kept and no temporary file remains");
         run(home.path(), REMOVE_KEYS_SCRIPT, &["ssh-rsa CCCC", "ssh-ed25519 BBBB"]);
         assert_eq!(read(), "");
         fs::remove_file(&file).expect("removed");
         run(home.path(), REMOVE_KEYS_SCRIPT, &previous);
-        assert!(!file.exists(), "nothing is made");
+        assert!(!file.exists(), "removal does not create the file");
     }
 
     #[test]
@@ -275,7 +275,7 @@ mod tests {
         let mut lines: Vec<&str> = text.lines().collect();
         lines.sort_unstable();
         assert_eq!(lines, ["ssh-ed25519 NEW0 quorate", "ssh-ed25519 NEW1 quorate", "ssh-rsa CCCC me"]);
-        assert_eq!(fs::read_dir(&dir).expect("read").count(), 1, "nothing is left beside it");
+        assert_eq!(fs::read_dir(&dir).expect("read").count(), 1, "no lock or temporary file remains");
     }
 
     #[test]

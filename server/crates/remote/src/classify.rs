@@ -315,7 +315,7 @@ mod tests {
             matches!(sudo(restricted), Some(RemoteError::SudoRefused { detail, .. }) if detail.contains("/bin/true"))
         );
         assert!(sudo("cat: /nosuch: No such file or directory\n").is_none());
-        let terminal = sudo("sudo: sorry, you must have a tty to run sudo\n").expect("told");
+        let terminal = sudo("sudo: sorry, you must have a tty to run sudo\n").expect("a known sudo message");
         assert!(matches!(terminal, RemoteError::SudoRequiresTty { .. }) && terminal.is_sudo_failure());
         assert!(terminal.to_string().contains("“Defaults:ops !requiretty”"), "{terminal}");
         assert!(sudo_failure(&target(), 2, "sudo: a password is required").is_none());

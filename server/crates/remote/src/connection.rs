@@ -90,7 +90,7 @@ impl std::fmt::Debug for SharedConnection {
     }
 }
 
-/// Covers connecting, the banner, the key exchange and authentication.
+/// The timeout for a login: the TCP connection, the banner, the key exchange and authentication.
 const LOGIN_DEADLINE: Duration = Duration::from_secs(CONNECT_SECONDS + 5);
 
 impl Connection {
@@ -256,7 +256,7 @@ mod tests {
         for _ in 0..2 {
             let dir = runtime.temp_dir("m").expect("a directory");
             let (agent, file) = runtime.prepare_login(&target, dir.path()).await.expect("a login");
-            let file = file.expect("the key alone");
+            let file = file.expect("a public key file");
             assert_eq!((&agent, file.parent()), (&runtime.agent, Some(dir.path())));
             assert_eq!(fs::read_to_string(&file).expect("written"), format!("{}\n", shared.public_line()));
         }

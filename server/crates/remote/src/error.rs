@@ -100,7 +100,7 @@ pub enum RemoteError {
     CommandFailed {
         host: String,
         argv0: String,
-        /// After a signal, it is -1 or 128 plus the signal number.
+        /// The exit status. After a signal, it is -1 or 128 plus the signal number.
         status: i32,
         /// The end of stderr.
         stderr: String,

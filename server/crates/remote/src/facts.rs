@@ -23,7 +23,7 @@ pub async fn gather(host: &Host, data_dir: &str, ports: &[u16], now: Timestamp) 
     gather_for(host, &Footprint::new(data_dir), ports, now).await
 }
 
-/// Like [`gather`], for a member with other paths, unit or user than an install uses.
+/// Like [`gather`], for a member whose paths, systemd unit or user differ from the installation defaults.
 pub async fn gather_for(
     host: &Host,
     footprint: &Footprint,

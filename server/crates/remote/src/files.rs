@@ -46,8 +46,8 @@ pub struct FileContent {
     pub truncated: bool,
 }
 
-/// `$1` source, `$2` owner, `$3` group, `$4` mode, `$5` path, `$6` expected size. The size check detects a truncated
-/// transfer.
+/// Installs a file atomically: `$1` source, `$2` owner, `$3` group, `$4` mode, `$5` path, `$6` expected size. The size
+/// check detects a truncated transfer.
 const INSTALL_SCRIPT: &str = r#"set -eu
 umask 077
 trap 'rm -f -- "$5.quorate-new"' EXIT
@@ -59,12 +59,12 @@ mv -T -- "$5.quorate-new" "$5"
 if command -v restorecon >/dev/null 2>&1; then restorecon -- "$5"; fi
 "#;
 
-/// $1 a path that must not exist. SFTP is not used, because a login banner corrupts its stream.
+/// Writes stdin to the path `$1`, which must not exist. SFTP is not used, because a login banner corrupts its stream.
 const UPLOAD_SCRIPT: &str = r#"umask 077; set -C; exec cat >"$1""#;
-/// `$1` is a file in a directory that must not exist yet.
+/// Creates the parent directory of `$1`, which must not exist yet, and writes stdin to `$1`.
 const STAGE_SCRIPT: &str = r#"umask 077; mkdir -- "${1%/*}" && exec cat >"$1""#;
 
-/// `$1` is the path and `$2` the maximum number of bytes.
+/// Prints at most `$2` bytes of the file `$1`.
 const READ_SCRIPT: &str = r#"[ -e "$1" ] || [ -L "$1" ] || exit 44
 exec head -c "$2" -- "$1"
 "#;
@@ -76,7 +76,7 @@ pub(crate) struct StagingDir {
 }
 
 impl StagingDir {
-    /// Chooses a random name.
+    /// Chooses a random directory name, without creating the directory.
     fn new() -> Self {
         let mut random = [0u8; 8];
         rand::rng().fill_bytes(&mut random);

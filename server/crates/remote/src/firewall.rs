@@ -4,7 +4,8 @@ use crate::command::Command;
 use crate::host::Host;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-/// $1 an address or name of this host. Prints `ufw`, or `firewalld` and the zone that filters traffic to that address.
+/// Detects the active firewall. `$1` is an address or name of the host. Prints `ufw`, or `firewalld` and the zone that
+/// filters traffic to that address.
 const PROBE: &str = r#"if firewall-cmd --state >/dev/null 2>&1; then
   address=$(getent ahosts "$1" | { read -r address rest; echo "${address:-$1}"; })
   device=$(ip -o addr show to "$address" 2>/dev/null | { read -r index device rest; echo "$device"; })
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_firewall_has_its_command_and_other_output_has_none() {
+    fn suggests_a_command_only_for_ufw_and_firewalld() {
         let command = |probed| open_command(probed, 2380).map(|(_, command)| command);
         assert_eq!(command("ufw").as_deref(), Some("ufw allow 2380/tcp"));
         assert_eq!(

@@ -32,7 +32,7 @@ pub(crate) type OutputSink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 /// A registered host, connected when needed.
 pub struct Host {
     target: Target,
-    /// The host of `target.via`.
+    /// The jump host, as configured in `target.via`.
     via: Option<Arc<Host>>,
     runtime: SshRuntime,
     connection: Mutex<ConnectionSlot>,

@@ -27,9 +27,10 @@ use tokio::net::UnixStream;
 use tokio::process;
 use tokio::time::timeout;
 
-/// Key derivation from a passphrase can take thousands of rounds.
+/// The timeout for ssh-add. Key derivation from a passphrase can take thousands of rounds.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// An agent responds at once, unless it is waiting for a confirmation that nobody will give.
+/// The timeout for listing an agent's keys. An agent responds at once, unless it is waiting for an interactive
+/// confirmation.
 const AGENT_DEADLINE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
@@ -213,15 +214,15 @@ mod tests {
             let (private, public) = generate_key(&dir, name, args, PASSPHRASE);
             let key = pool.import_key(&private, Some(&PASSPHRASE.into()), "build").await.expect(name);
             assert_eq!(key.public_line(), format!("{public} build"));
-            let reloaded = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("again");
-            assert_eq!(reloaded.public_key_info(), key.public_key_info(), "{name} survives sealing");
+            let reloaded = ConsoleKey::from_pem(&key.to_pem().expect("pem")).expect("the PEM parses");
+            assert_eq!(reloaded.public_key_info(), key.public_key_info(), "{name} round-trips through PEM");
             let missing = pool.import_key(&private, None, "build").await.err();
             assert!(matches!(missing, Some(KeyImportError::PassphraseMissing)), "{name}: {missing:?}");
             let wrong = pool.import_key(&private, Some(&"another".into()), "build").await.err();
             assert!(matches!(wrong, Some(KeyImportError::PassphraseWrong)), "{name}: {wrong:?}");
         }
         let remaining = fs::read_dir(dir.path().join("run/ctl")).expect("ctl").count();
-        assert_eq!(remaining, 0, "nothing is left of it");
+        assert_eq!(remaining, 0, "no temporary directory remains");
     }
 
     #[tokio::test]
@@ -250,11 +251,11 @@ mod tests {
         let key = pool.import_key(&private, None, "build").await.expect("key");
         pool.keyring().add(&key);
         pool.keyring().add(&key);
-        let imported = list_agent_keys(&dir.path().join("run/agent")).await.expect("offers");
+        let imported = list_agent_keys(&dir.path().join("run/agent")).await.expect("the agent's keys");
         assert_eq!(imported, [key.public_key_info()]);
         pool.remove_key(&key.fingerprint());
-        assert_eq!(list_agent_keys(&dir.path().join("run/agent")).await.expect("offers"), []);
-        let error = list_agent_keys(&dir.path().join("nobody")).await.expect_err("nobody");
+        assert_eq!(list_agent_keys(&dir.path().join("run/agent")).await.expect("the agent's keys"), []);
+        let error = list_agent_keys(&dir.path().join("nobody")).await.expect_err("no agent listens");
         assert!(error.starts_with("cannot reach the SSH agent at /tmp/"), "{error}");
     }
 }

@@ -19,10 +19,11 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Allows for sshd's name lookups and PAM's delay after a wrong password.
+/// The timeout for a password login. It allows for sshd's name lookups and PAM's delay after a wrong password.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Runs the script `$0` for each pair of line and key. Later keys take the options of the first key's line.
+/// Runs the script `$0` for each pair of arguments: an `authorized_keys` line and its key. Later keys inherit the
+/// options of the first key's line.
 const ADD_KEYS_SCRIPT: &str = r#"first=$2
 while [ $# -gt 0 ]; do /bin/sh -c "$0" quorate "$1" "$2" "$first" || exit; shift 2; done"#;
 

@@ -20,7 +20,7 @@ pub struct JobSpec {
     pub argv: Vec<String>,
     /// After this time, the job is killed with status 124.
     pub deadline: Duration,
-    /// Whether it gets the login's proxy variables. Neither sudo nor systemd passes them on.
+    /// Whether the job gets the login user's proxy variables. Neither sudo nor systemd passes them on.
     pub use_proxy: bool,
 }
 
@@ -34,9 +34,9 @@ pub enum StartedJob {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobExit {
-    /// 124 after a timeout, and 128 + n after signal n.
+    /// The exit status: 124 after a timeout, and 128 + n after signal n.
     pub status: i32,
-    /// The last 64 KiB of its output.
+    /// The last 64 KiB of the job's output.
     pub output: Vec<u8>,
 }
 
@@ -51,7 +51,7 @@ pub enum JobState {
     Lost,
 }
 
-/// A script for the job `$1`, with `$base` and `$dir` set. A job that version 0.1.0 started stays in that version's
+/// A script for the job `$1`, with `$base` and `$dir` set. A job started by Quorate 0.1.0 stays in that version's
 /// directory.
 macro_rules! job_script {
     ($script:literal) => {
@@ -64,9 +64,9 @@ macro_rules! job_script {
     };
 }
 
-/// $1 unit, $2 seconds, $3 `true` if the input sets variables, then the command.
-/// The unit's own command line holds no argument of the job: systemd would
-/// expand `$` in them.
+/// Starts a job. `$1` is the unit, `$2` the timeout in seconds, and `$3` is `true` if stdin sets environment variables.
+/// The command follows. The job's arguments are not on the unit's command line, because systemd would expand `$` in
+/// them.
 const START_SCRIPT: &str = job_script!(
     r#"set -eu
 umask 077
@@ -267,10 +267,11 @@ impl Host {
     }
 }
 
-/// Returns since when a host has been unreachable, after a call sent at `sent_at` failed at `now`. `before` is the
-/// previous result.
+/// Returns the time at which a host became unreachable, given that a call sent at `sent_at` failed at `now`. `before`
+/// is the previous result of this function.
 fn unreachable_since(before: Option<Instant>, sent_at: Instant, now: Instant) -> Instant {
-    // No login takes this long, so the call had reached the host and the connection failed only now.
+    // No login takes `MAX_UNREACHABLE_TIME`, so a call that lasted longer had reached the host, and its connection
+    // failed only now.
     before.filter(|_| now.duration_since(sent_at) < MAX_UNREACHABLE_TIME).unwrap_or(now)
 }
 
@@ -309,7 +310,7 @@ mod tests {
         assert_eq!(parse_state("lost", vec![]), Some(JobState::Lost));
         let end = JobExit { status: 124, output: b"x".to_vec() };
         assert_eq!(parse_state("exited 124", b"x".to_vec()), Some(JobState::Exited(end)));
-        assert_eq!(parse_state("exited ", vec![]), Some(JobState::Lost), "an empty result is none");
+        assert_eq!(parse_state("exited ", vec![]), Some(JobState::Lost), "an empty result file means a lost job");
         assert_eq!(parse_state("exited 022", vec![]), Some(JobState::Exited(JobExit { status: 22, output: vec![] })));
         for bad in ["", "exited x", "running late"] {
             assert_eq!(parse_state(bad, vec![]), None, "{bad}");
@@ -321,8 +322,8 @@ mod tests {
         let sent_at = Instant::now();
         let after = |seconds| sent_at + Duration::from_secs(seconds);
         assert_eq!(unreachable_since(None, sent_at, after(250)), after(250), "the job was followed until then");
-        assert_eq!(unreachable_since(Some(after(250)), after(251), after(266)), after(250), "nobody answered a login");
-        assert_eq!(unreachable_since(Some(after(250)), after(270), after(400)), after(400), "it was back meanwhile");
+        assert_eq!(unreachable_since(Some(after(250)), after(251), after(266)), after(250), "the login failed");
+        assert_eq!(unreachable_since(Some(after(250)), after(270), after(400)), after(400), "the host was reachable in between");
     }
 
     #[test]

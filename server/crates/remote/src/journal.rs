@@ -7,7 +7,7 @@ use serde::Deserialize;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(20);
-/// The limit per read. The next read gets the rest.
+/// The maximum output of one journal read. The next read gets the rest.
 const MAX_BYTES: usize = 1 << 20;
 /// The journal fields that are requested.
 const FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
@@ -64,7 +64,7 @@ impl Host {
     }
 }
 
-/// As journalctl writes it: numbers are strings, and a text that is not UTF-8 is an array of bytes.
+/// An entry in journalctl's JSON format: numbers are strings, and text that is not UTF-8 is an array of bytes.
 #[derive(Deserialize)]
 struct RawEntry {
     #[serde(rename = "__CURSOR")]

@@ -82,7 +82,7 @@ impl ConsoleKey {
         self.0.fingerprint(HashAlg::Sha256).to_string()
     }
 
-    /// The public keys as pages show them, with a command that installs both.
+    /// Returns the Ed25519 and ECDSA public keys for display, with a shell command that installs both.
     pub fn describe(&self) -> hosts::ConsoleKey {
         let public_key = self.public_line();
         let ecdsa_public_key = self.ecdsa().map(|key| key.public_line()).unwrap_or_default();

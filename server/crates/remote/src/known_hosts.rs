@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process;
 use tokio::time::timeout;
 
-/// ssh-keygen reads a file of several MiB almost instantly.
+/// The timeout for ssh-keygen, which reads a file of several MiB almost instantly.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// The marker of a `known_hosts` line.

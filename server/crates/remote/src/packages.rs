@@ -7,7 +7,7 @@ use crate::host::Host;
 use quorate_domain::hosts::packages::{Package, PackageManager, Packages};
 use std::time::Duration;
 
-/// dnf loads the metadata of all packages.
+/// The timeout for the package query. It allows for dnf loading the metadata of all packages.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Prints `have=name|version|state` for installed packages and `offer=name|version|` for available ones. If both
@@ -81,7 +81,7 @@ mod tests {
         let text = "manager=apt\ncan_hold=1\nhave=etcd-client|3.5.16-4|hi \nhave=etcd-server|3.5.16-4|rc \n\
                     offer=etcd-server|3.5.30-2|http://m./Packages\noffer=etcd-server|3.5.16-4|http://m./Packages\n\
                     offer=etcd-server|3.5.16-4|http://n./Packages\nend=1\n";
-        let packages = parse(text).expect("whole").expect("apt");
+        let packages = parse(text).expect("complete output").expect("apt");
         assert_eq!((packages.manager, packages.can_hold), (PackageManager::Apt, true));
         let [client, server] = packages.packages.as_slice() else { panic!("{packages:?}") };
         assert_eq!((client.installed.as_deref(), client.held, client.offered.len()), (Some("3.5.16-4"), true, 0));
@@ -92,11 +92,11 @@ mod tests {
     #[test]
     fn parses_dnf_output_and_a_host_without_a_package_manager() {
         let text = "manager=dnf\npackage etcd is not installed\noffer=etcd|3.5.30-1.fc41|\n\noffer=etcd|3.5.16-1.fc41|\nend=1\n";
-        let packages = parse(text).expect("whole").expect("dnf");
+        let packages = parse(text).expect("complete output").expect("dnf");
         assert_eq!((packages.manager, packages.can_hold), (PackageManager::Dnf, false));
         assert_eq!(packages.packages[0].offered, ["3.5.30-1.fc41", "3.5.16-1.fc41"]);
         assert_eq!(parse("end=1\n"), Ok(None));
-        assert!(parse("manager=apt\n").is_err(), "cut off");
+        assert!(parse("manager=apt\n").is_err(), "truncated output");
     }
 
     proptest! {

@@ -23,7 +23,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A Unix socket path is limited to 107 bytes, and ssh appends 17 while binding.
+/// The maximum length of the runtime directory's path. A Unix socket path is limited to 107 bytes, and ssh appends 17
+/// while binding.
 const MAX_RUNTIME_DIR_BYTES: usize = 64;
 
 /// The SSH connections of one console. Cheap to clone.
@@ -85,8 +86,8 @@ impl HostPool {
         self.0.runtime.own_keys.set(ConsoleKey::with_ecdsa(&[std::slice::from_ref(key), previous].concat()));
     }
 
-    /// Returns the connected host for `target`. A changed target replaces the previous one with its ID, and hosts
-    /// behind it reconnect. Failures are not cached.
+    /// Returns the connected host for `target`. If the target's settings changed, the pooled host with the same ID is
+    /// replaced, and hosts that use it as a jump host reconnect. Failures are not cached.
     pub async fn host(&self, target: &Target) -> Result<Arc<Host>, RemoteError> {
         let host = self.pooled_host(target).await;
         host.connect().await?;
@@ -152,7 +153,8 @@ impl HostPool {
         host
     }
 
-    /// Closes the connection and tunnels of `id` and of all hosts behind it. Unknown IDs are ignored.
+    /// Closes the connection and tunnels of host `id` and of all hosts that use it as a jump host. Unknown IDs are
+    /// ignored.
     pub async fn remove(&self, id: &HostId) {
         let removed = remove_with_dependents(&mut self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner), id);
         close_all(removed).await;
@@ -184,7 +186,7 @@ fn get_or_replace(
     host
 }
 
-/// Removes `id` and all hosts behind it, because they hold its connection.
+/// Removes host `id` and all hosts that use it as a jump host, because they hold its connection.
 fn remove_with_dependents(hosts: &mut Hosts, id: &HostId) -> Vec<Arc<Host>> {
     hosts.extract_if(|_, host| host.depends_on(id)).map(|(_, host)| host).collect()
 }

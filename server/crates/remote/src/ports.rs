@@ -8,7 +8,7 @@ use quorate_domain::hosts::PortReachability;
 use quorate_domain::names::check_address;
 use std::time::Duration;
 
-/// Arguments: host port host port … Prints `n status text` for each, all tried at once.
+/// Connects to all `host port` argument pairs in parallel, and prints `index status output` for each pair.
 const PROBE: &str = r#"n=0
 try() {
   if command -v bash >/dev/null 2>&1; then

@@ -19,10 +19,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Reads and runs commands. A request is a line `MARK LIMIT ARGUMENTS BYTES`, then one line per argument (with `\\` and
 /// an escaped `n` for a backslash and a newline), then the input bytes. Completion is reported as the line `MARK
-/// STATUS` on stdout and the line `MARKER_PREFIX` on stderr.
+/// STATUS` on stdout and the line `MARK` on stderr.
 ///
-/// Input before the line `handshake` is ignored, because sudo leaves the password unread if its rules do not require
-/// one.
+/// Input before the line `begin` is ignored, because sudo leaves the password unread if its rules do not require a
+/// password.
 const LOOP_SCRIPT: &str = r#"while IFS= read -r line && [ "$line" != begin ]; do :; done
 while read -r mark limit args bytes; do
   set --
@@ -43,13 +43,14 @@ while read -r mark limit args bytes; do
 done
 "#;
 
-/// sudo may resolve names first, which takes seconds on a host with a broken resolver.
+/// The timeout for starting a shell. sudo may resolve names first, which takes seconds on a host with a broken
+/// resolver.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// A shell that has been idle for this long is pinged before it gets a command.
 const PING_AFTER: Duration = Duration::from_secs(1);
-/// If the ping times out, the command runs in its own session.
+/// The timeout for pinging an idle shell. If it expires, the command runs in its own session.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// An idle shell is closed, because it would keep the connection open forever.
+/// How long a shell may be idle before it is closed. It would otherwise keep the connection open forever.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait before another start after a shell failed to start.
 const START_BACKOFF: Duration = Duration::from_secs(60);
@@ -129,8 +130,8 @@ impl Host {
             None if !shells.may_start() => return Err(RootShellError::NotStarted),
             None => {
                 // Start the backoff first: if the caller drops this future at its own deadline, the next command must
-                // not wait in vain too. Half of the command's time is left for a separate session, which diagnoses the
-                // failure.
+                // not wait for another failing start. Half of the command's time is left for a separate session, which
+                // diagnoses the failure.
                 shells.start_backoff();
                 let start_timeout = START_TIMEOUT.min(command.deadline / 2);
                 let Ok(Some(started)) = timeout(start_timeout, self.start_root_shell()).await else {
@@ -321,7 +322,7 @@ mod tests {
         let stdin = child.stdin.take().expect("stdin");
         let (stdout, stderr) = (child.stdout.take().expect("stdout"), child.stderr.take().expect("stderr"));
         let mut pipes = ShellPipes { stdin, stdout, stderr };
-        pipes.handshake(password).await.expect("begun");
+        pipes.handshake(password).await.expect("the handshake succeeds");
         (child, pipes)
     }
 
@@ -339,7 +340,7 @@ mod tests {
             let output = shell.run(&with_input).await.expect("cat");
             assert_eq!((output.status, &*output.text(), &*output.error_text()), (round, "fed\n\n", "\nno line end"));
         }
-        assert_eq!(shell.run(&Command::new(["cat"])).await.expect("cat").text(), "", "no input is none");
+        assert_eq!(shell.run(&Command::new(["cat"])).await.expect("cat").text(), "", "a command without input reads nothing");
     }
 
     #[tokio::test]
@@ -368,7 +369,7 @@ mod tests {
     async fn killed_shell_returns_an_error() {
         let (mut child, mut shell) = local_shell(b"").await;
         child.kill().await.expect("killed");
-        shell.run(&Command::new(["true"])).await.expect_err("cut");
+        shell.run(&Command::new(["true"])).await.expect_err("the shell is dead");
     }
 
     proptest::proptest! {
@@ -379,7 +380,7 @@ mod tests {
             let marker = format!("\n{}", random_marker());
             let stream = [&before[..], marker.as_bytes(), format!(" {status}\n").as_bytes()].concat();
             let runtime = tokio::runtime::Builder::new_current_thread().build().expect("runtime");
-            let (output, rest) = runtime.block_on(read_until_marker(&mut &stream[..], &marker, cap)).expect("marked");
+            let (output, rest) = runtime.block_on(read_until_marker(&mut &stream[..], &marker, cap)).expect("the marker is found");
             proptest::prop_assert_eq!(&output.bytes, &before[..before.len().min(cap)]);
             proptest::prop_assert_eq!(output.truncated, before.len() > cap);
             proptest::prop_assert_eq!(rest.trim(), status.to_string());

@@ -57,7 +57,8 @@ pub async fn scan_keys(address: &str, port: u16, deadline: Duration) -> Result<V
     Ok(keys)
 }
 
-/// One ssh run per entry, each of which fetches one key. These are the key types that ssh-keyscan fetches.
+/// The host key algorithms to scan, which are the key types that ssh-keyscan fetches. Each entry takes one ssh run and
+/// yields one key.
 const SCANNED_ALGORITHMS: [&str; 3] =
     ["ssh-ed25519", "ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521", "rsa-sha2-512,rsa-sha2-256"];
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// The host name on ssh's command line. The real address is in the configuration.
 pub(crate) const ALIAS: &str = "quorate";
-/// Seconds for TCP and the SSH banner.
+/// The timeout in seconds for the TCP connection and the SSH banner.
 pub(crate) const CONNECT_SECONDS: u64 = 10;
 /// ssh closes a connection without sessions or tunnels after this time, even if the console has crashed.
 pub(crate) const IDLE_SECONDS: u64 = 60;

@@ -59,7 +59,7 @@ pub fn revoked(public_key: &str) -> String {
 /// A host to connect to.
 #[derive(Clone)]
 pub struct Target {
-    /// The pool keeps one connection per ID.
+    /// The host's ID. The pool keeps one connection per ID.
     pub id: HostId,
     /// The host's name in the console, for messages.
     pub name: String,
@@ -74,7 +74,7 @@ pub struct Target {
     /// Empty if the host is not trusted yet.
     pub pinned: Vec<String>,
     pub login: Login,
-    /// For `Elevation::SudoPassword`.
+    /// The password for `Elevation::SudoPassword`.
     pub sudo_password: Option<SecretString>,
     /// The jump host, or `None` for a direct connection.
     pub via: Option<Arc<Target>>,

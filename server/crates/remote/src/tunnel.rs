@@ -143,7 +143,7 @@ impl Host {
         if let Some(tunnel) = open.get(&target) {
             return Ok(tunnel.path.clone());
         }
-        // The ID keeps the path short and unique. Names can be long.
+        // Use the host ID, which keeps the socket path short and unique. Host names can be long.
         let number = self.tunnels.created.fetch_add(1, Ordering::Relaxed);
         let path = self.tunnels.directory.join(format!("{}-{number}", self.id()));
         let listener = listen(&path).map_err(RemoteError::local(format!("cannot listen on {}", path.display())))?;

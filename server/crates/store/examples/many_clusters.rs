@@ -1,5 +1,5 @@
 //! Fills the data directory of a stopped console for the fleet benchmark: `many_clusters DATA_DIR COUNT NOW_MILLIS
-//! URL..`. The clusters share the same real members and have no hosts. The first one gets a full metric history.
+//! URL..`. The clusters share the same real members and have no hosts. The first cluster gets a full metric history.
 
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, Scheme};
 use quorate_domain::etcd::version::Version;

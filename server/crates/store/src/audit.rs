@@ -28,11 +28,11 @@ pub struct NewAudit {
     pub at: Timestamp,
     pub actor: String,
     pub source: String,
-    /// In the form `noun.verb`.
+    /// The action name, in the form `noun.verb`.
     pub action: String,
     pub object: String,
     pub outcome: AuditOutcome,
-    /// Must never contain a secret.
+    /// Free-text details, which must never contain a secret.
     pub detail: String,
 }
 
@@ -105,7 +105,8 @@ impl Store {
         }
     }
 
-    /// Adds hashes to entries that older releases wrote, and logs that it did. Does nothing if all entries have hashes.
+    /// Adds hashes to entries that older releases wrote, and records the backfill in the audit log. Does nothing if all
+    /// entries have hashes.
     pub async fn backfill_audit_hashes(&self, now: Timestamp) -> Result<()> {
         if !matches!(newest_entry(&mut self.reader()).await?, Some((_, None))) {
             return Ok(());

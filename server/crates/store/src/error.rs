@@ -28,7 +28,7 @@ pub enum StoreError {
     #[error("{object} is locked by the unfinished operation {holder}")]
     Claimed {
         holder: OperationId,
-        /// For example `host lab1` or `cluster demo`.
+        /// The locked object, such as `host lab1` or `cluster demo`.
         object: String,
     },
     /// The row, or a row that it references, does not exist.
@@ -73,13 +73,13 @@ pub enum StoreError {
     #[error("another console ({holder}) uses {}; stop it first or use another data directory", path.display())]
     Locked {
         path: PathBuf,
-        /// `process 123`, or `unknown process`.
+        /// The lock holder: `process 123`, or `unknown process`.
         holder: String,
     },
-    /// The database was written by a later release, or by one with other migrations.
+    /// The database was written by a later release, or by a release with different migrations.
     #[error("{} was written by another release of Quorate; start that one or a later one (nothing was changed)", path.display())]
     NewerSchema { path: PathBuf },
-    /// The file to restore is not an intact console backup, or does not suit this console. Nothing was written.
+    /// The file to restore is not an intact console backup, or is incompatible with this console. Nothing was written.
     #[error("{message}")]
     InvalidBackup { message: String },
     /// A file system error.

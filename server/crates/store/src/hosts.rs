@@ -204,7 +204,7 @@ impl Tx {
         self.update_host(id, query.bind(secret.as_ref().map(SecretId::as_str))).await
     }
 
-    /// Deletes a host and its sudo password, without changing the host itself.
+    /// Deletes a host's record and its sudo password. Nothing is changed on the machine.
     ///
     /// Fails with `Claimed` during an unfinished operation, and with `Conflict` while the host has a member or is a
     /// jump host.

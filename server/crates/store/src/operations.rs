@@ -1,6 +1,6 @@
-//! Operations and their claims. Unique indexes allow one unfinished operation per cluster (by ID and by name) and per
-//! host, and a conflict names the holder. Operations that claim neither are limited to one per kind. Plans are opaque
-//! to this crate.
+//! Operations and their claims (exclusive locks on clusters and hosts). Unique indexes allow one unfinished operation
+//! per cluster (by ID and by name) and per host, and a conflict names the holder. Operations that claim neither are
+//! limited to one per kind. Plans are opaque to this crate.
 
 pub(crate) mod approvals;
 pub(crate) mod defrag_schedules;
@@ -27,10 +27,10 @@ pub struct NewOperation {
     pub title: String,
     /// The cluster that the operation changes or creates.
     pub cluster: Option<ClusterId>,
-    /// Empty if the operation has no cluster.
+    /// The cluster's name. Empty if the operation has no cluster.
     pub cluster_name: String,
     pub actor: String,
-    /// Empty if no approval was required.
+    /// The approving user. Empty if no approval was required.
     pub approved_by: String,
     /// The plan that the engine executes.
     pub plan_json: String,
@@ -54,7 +54,7 @@ pub struct OperationRow {
     pub class: OperationClass,
     pub title: String,
     pub cluster: Option<ClusterId>,
-    /// Empty if the operation has no cluster.
+    /// The cluster's name. Empty if the operation has no cluster.
     pub cluster_name: String,
     pub actor: String,
     /// The plan that the engine executes.
@@ -66,7 +66,7 @@ pub struct OperationRow {
     pub state: OperationState,
     /// Why the operation is paused or waiting. Empty otherwise.
     pub reason: String,
-    /// Includes skipped steps.
+    /// The number of completed steps, including skipped steps.
     pub steps_done: u32,
     /// The index of the current step.
     pub at_step: u32,

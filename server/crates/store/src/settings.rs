@@ -65,8 +65,8 @@ impl Tx {
         Ok(plain + encrypted > 0)
     }
 
-    /// Reads an encrypted setting within the transaction. Check before setting a value, so that two processes that
-    /// start at once agree on it.
+    /// Reads an encrypted setting within the transaction. Call this before generating a value, so that two processes
+    /// that start at once use the same value.
     pub async fn encrypted_setting(&mut self, name: &str) -> Result<Option<SecretString>> {
         match self.optional(select_encrypted(name), READING).await? {
             Some(row) => self.decrypt(encryption_context(name), &encrypted_from_row(&row)?).map(Some),

@@ -23,7 +23,7 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a caller waits for a connection.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_READERS: u32 = 4;
-/// The WAL file shrinks to this after a burst.
+/// The size in bytes that the WAL file is truncated to after a burst of writes.
 const WAL_BYTES: &str = "33554432";
 pub(crate) const KEY_CHECK_CONTEXT: EncryptionContext<'static> =
     EncryptionContext { table: "master_key_check", row: "1", purpose: "check" };
@@ -155,8 +155,8 @@ impl Db for Reader<'_> {
     }
 }
 
-/// The options of every connection. None of them writes, because a reader that opens during a transaction would
-/// otherwise have to wait.
+/// The options of every connection. No option may write to the database, because a reader that opens during a
+/// transaction would then have to wait.
 pub(crate) fn base_options(path: &Path) -> SqliteConnectOptions {
     SqliteConnectOptions::new()
         .filename(path)

@@ -101,7 +101,7 @@ fn unpack(archive: &Path, stem: &str, install_root: &Path, to: &Path) -> io::Res
     if !extracted.contains(&"etcd") || extracted.len() < 2 {
         return Err(io::Error::other("the archive must contain etcd, and either etcdutl or etcdctl"));
     }
-    // A concurrent call may have unpacked it first, which is fine.
+    // A concurrent call may have unpacked the same release first, which is fine.
     match fs::rename(staging.path(), to) {
         Err(_) if to.join("etcd").exists() => Ok(()),
         renamed => renamed,
@@ -139,14 +139,14 @@ mod tests {
         let complete =
             archive(directory.path(), &[("e/README", "x"), ("e/etcd", "1"), ("e/etcdctl", "2"), ("e/a/etcdutl", "3")]);
         unpack(&complete, "e", &install_root, &to).expect("unpacked");
-        unpack(&complete, "e", &install_root, &to).expect("again");
+        unpack(&complete, "e", &install_root, &to).expect("unpacking twice succeeds");
         let names: Vec<_> =
             fs::read_dir(&install_root).expect("read").flatten().map(|entry| entry.file_name()).collect();
-        assert_eq!(names, ["3.5.30-abc"], "nothing is left beside it");
+        assert_eq!(names, ["3.5.30-abc"], "no staging directory remains");
         let binaries = Binaries::in_directory(version, find_unpacked(version, &install_root).expect("found"));
         assert_eq!((binaries.etcd(), binaries.restore_tool()), (to.join("etcd"), to.join("etcdctl")));
         assert!(find_unpacked(Version::new(3, 5, 3), &install_root).is_none() && !to.join("README").exists());
         use std::os::unix::fs::PermissionsExt;
-        assert_eq!(to.join("etcd").metadata().expect("there").permissions().mode() & 0o7777, 0o700);
+        assert_eq!(to.join("etcd").metadata().expect("the binary exists").permissions().mode() & 0o7777, 0o700);
     }
 }

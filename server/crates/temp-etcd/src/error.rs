@@ -13,7 +13,7 @@ pub enum TempEtcdError {
     NoBinaries {
         version: Version,
         reason: String,
-        /// Set if the download failed.
+        /// The download error, if the download failed.
         #[source]
         source: Option<RemoteError>,
     },
@@ -25,9 +25,9 @@ pub enum TempEtcdError {
         /// The host's name, or "the console's machine".
         machine: String,
         directory: String,
-        /// In bytes.
+        /// The required space in bytes.
         needed: u64,
-        /// In bytes.
+        /// The free space in bytes.
         free: u64,
     },
     /// etcd's restore tool rejected the file.

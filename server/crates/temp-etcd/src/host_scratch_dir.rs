@@ -25,7 +25,7 @@ free "$2"
 if [ -d /run/systemd/system ] && command -v systemd-run >/dev/null 2>&1; then echo systemd; else echo none; fi
 "#;
 
-/// `$1` is the scratch directory, `$2` the upload directory and `$3` the SSH user.
+/// Creates the scratch directory `$1` and the upload directory `$2`, which the SSH user `$3` owns.
 const CREATE_SCRIPT: &str = r#"set -eu
 umask 077
 mkdir -p -- "$1"
@@ -56,10 +56,10 @@ rmdir -- "${1%/*}" 2>/dev/null || :
 "#;
 
 const DRILLS_DIR: &str = "/var/lib/quorate-host/drills";
-/// Where version 0.1.0 ran drills. An interrupted drill can have left its files there.
+/// The directory in which Quorate 0.1.0 ran restore drills. An interrupted drill may have left files there.
 const LEGACY_DRILLS_DIR: &str = "/var/lib/quorate/drills";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Allows for a unit that is slow to stop, and for deleting gigabytes.
+/// The timeout for the cleanup script. It allows for a unit that is slow to stop, and for deleting gigabytes.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(180);
 /// The disk space for the binaries and etcd's WAL, regardless of the database size.
 const OVERHEAD_BYTES: u64 = 288 << 20;
@@ -72,7 +72,7 @@ pub struct HostScratchDir {
 }
 
 impl HostScratchDir {
-    /// `name` may contain letters, digits and `-`.
+    /// Refers to the scratch directory `name` on `host`. `name` may contain letters, digits and `-`.
     pub fn new(host: Arc<Host>, name: &str) -> Self {
         Self { host, name: name.to_owned() }
     }

@@ -8,9 +8,10 @@ use tokio::time::sleep;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_RENEWALS: usize = 16;
-/// etcd grants no shorter TTL.
+/// The shortest lease TTL that etcd grants.
 const MIN_TTL_SECONDS: i64 = 1;
-/// No new leases are created, so this is frequent enough to retry the few renewals that failed.
+/// The upper limit for the TTL that determines the renewal interval. No new leases are created, so this is frequent
+/// enough to retry the few renewals that failed.
 const MAX_TTL_SECONDS: i64 = 60;
 
 /// Renews all leases until the task is aborted, at intervals of a third of the shortest TTL.

@@ -35,7 +35,7 @@ pub struct TempEtcd {
     revision: JsonU64,
     /// Renews the leases until it is dropped.
     _lease_renewer: JoinSet<()>,
-    /// Kept open, because the socket path goes through this descriptor.
+    /// The scratch directory. It is kept open, because the socket path goes through this file descriptor.
     _directory: File,
     child: Child,
     scratch_dir: ScratchDir,
@@ -70,7 +70,7 @@ impl TempEtcd {
         Ok(Self { client, revision, _lease_renewer: lease_renewer, _directory: directory, child, scratch_dir })
     }
 
-    /// The client does not keep the process running.
+    /// Returns the client of the temporary etcd. Cloning it does not keep the process running.
     pub fn client(&self) -> &MemberClient {
         &self.client
     }
@@ -123,7 +123,7 @@ fn peer_url(scratch_dir: &ScratchDir) -> String {
     format!("unix://{}:2", scratch_dir.name())
 }
 
-/// Long enough for the largest database that a quota allows, on a slow disk.
+/// The timeout for a snapshot restore. It is long enough for the largest database that a quota allows, on a slow disk.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 async fn restore(scratch_dir: &ScratchDir, binaries: &Binaries, has_checksum: bool) -> Result<(), TempEtcdError> {
@@ -146,7 +146,7 @@ async fn restore(scratch_dir: &ScratchDir, binaries: &Binaries, has_checksum: bo
     // Without an exit code, the process was killed by a signal, for example by the OOM killer.
     let Some(_) = output.status.code() else { return Err(not_ready(binaries, output.status.to_string())) };
     let stderr = String::from_utf8_lossy(&output.stderr);
-    // Without an error line, the machine prevented the tool from running or finishing.
+    // If there is no error line, the cause is the environment, not the snapshot.
     if error_line(&stderr).is_none() {
         return Err(not_ready(binaries, exit_message(&stderr)));
     }
@@ -253,12 +253,12 @@ mod tests {
         assert_eq!((exit_message(""), exit_message("a\nb\n\n")), ("no output".into(), "b".into()));
         assert!(error_line(logged).is_some() && error_line("panic: page 7 is no page\n\ngoroutine 1\n").is_some());
         let columns = "2026-12-22T13:00:00Z\tfatal\tbackend/backend.go:1\tfailed to find a bucket\t{}\n";
-        assert!(error_line(columns).is_some(), "a database of something else");
-        assert_eq!(error_line("info restoring\n"), None, "it was ended from outside");
-        assert_eq!(error_line("nice: '/data/etcd/etcdutl': Permission denied\n"), None, "it never ran");
+        assert!(error_line(columns).is_some(), "the database is not an etcd database");
+        assert_eq!(error_line("info restoring\n"), None, "the process was killed");
+        assert_eq!(error_line("nice: '/data/etcd/etcdutl': Permission denied\n"), None, "the program did not start");
         assert_eq!(error_line("runtime: failed to create new OS thread\nfatal error: newosproc\n"), None);
         let fault = "unexpected fault address 0x7f0\nfatal error: fault\n[signal SIGBUS: bus error code=0x2]\n";
-        assert_eq!(error_line(fault), Some("unexpected fault address 0x7f0"), "its pages led it there");
+        assert_eq!(error_line(fault), Some("unexpected fault address 0x7f0"), "corrupt pages cause a fault");
         assert_eq!(exit_message(&"x".repeat(5000)).len(), MAX_MESSAGE_CHARS);
     }
 }

@@ -18,8 +18,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// `$1` is the scratch directory, `$2` the unit, `$3` the time limit in seconds and `$4` the archive's SHA-256. The
-/// other arguments go to the unit's script. None contains anything that systemd would expand.
+/// Starts the temporary etcd as a transient systemd unit. `$1` is the scratch directory, `$2` the unit, `$3` the time
+/// limit in seconds and `$4` the archive's SHA-256. The other arguments go to the unit's script. No argument contains
+/// anything that systemd would expand.
 const START_SCRIPT: &str = r#"set -eu
 umask 077
 room=$1 unit=$2 limit=$3 sum=$4
@@ -88,7 +89,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long etcd may take to respond after its socket appears. It listens before it has loaded its data.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
-/// A hardened sshd may forward TCP ports but not Unix sockets.
+/// The error message for a hardened sshd that forwards TCP ports but not Unix sockets.
 const FORWARDING_DISABLED: &str =
     "sshd does not allow Unix socket forwarding: check AllowStreamLocalForwarding in sshd_config";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -134,7 +135,7 @@ impl HostTempEtcd {
         Ok(Self { client, revision, _lease_renewer: lease_renewer })
     }
 
-    /// The client does not keep the process running.
+    /// Returns the client of the temporary etcd. Cloning it does not keep the process running.
     pub fn client(&self) -> &MemberClient {
         &self.client
     }
@@ -177,7 +178,8 @@ async fn wait_for_socket(
             "up" => return Ok(()),
             "waits" if Instant::now() < deadline => {}
             "waits" => return Err(TempEtcdError::NotReady { version, reason: "timed out".into() }),
-            // No error was logged, so it was probably killed: it is the OOM killer's first choice.
+            // No error was logged, so the process was probably killed. Its OOM score makes the OOM killer select it
+            // first.
             _ if error_line(log).is_none() => {
                 return Err(TempEtcdError::NotReady { version, reason: exit_message(log) });
             }

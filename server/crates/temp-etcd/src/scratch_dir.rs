@@ -21,7 +21,7 @@ const PREFIX: &str = "t-";
 const PROGRAMS: [&[u8]; 4] = [b"etcd", b"etcdutl", b"etcdctl", b"nice"];
 /// The space that etcd preallocates for its WAL.
 const WAL_BYTES: u64 = 192 << 20;
-/// How often to check whether killed processes have exited.
+/// The maximum number of checks whether killed processes have exited.
 const MAX_POLLS: u32 = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -101,7 +101,7 @@ impl Drop for ScratchDir {
 }
 
 /// Removes the scratch directories and processes that a crashed console left under `parent`, and returns the number of
-/// directories. Call this before creating the first one.
+/// directories. Call this before creating any scratch directory.
 pub async fn clean_up_leftovers(parent: &Path) -> Result<usize, TempEtcdError> {
     let parent = parent.to_owned();
     let display_path = parent.clone();
@@ -179,9 +179,9 @@ mod tests {
     async fn scratch_dirs_are_private_and_cleanup_spares_other_files() {
         let parent = tempfile::tempdir().expect("a directory");
         let (first, second) =
-            (ScratchDir::new(parent.path()).expect("room"), ScratchDir::new(parent.path()).expect("room"));
+            (ScratchDir::new(parent.path()).expect("a directory"), ScratchDir::new(parent.path()).expect("a directory"));
         assert_ne!(first.name(), second.name());
-        assert_eq!(first.path().metadata().expect("there").permissions().mode() & 0o777, 0o700);
+        assert_eq!(first.path().metadata().expect("the directory exists").permissions().mode() & 0o777, 0o700);
         fs::write(first.database(), "x").expect("write");
         fs::write(parent.path().join("kept"), "x").expect("write");
         first.check_space_for_restore(1).expect("a byte fits");
@@ -191,17 +191,17 @@ mod tests {
         assert!(!path.exists() && second.path().exists());
         // Simulates a crashed console.
         std::mem::forget(second);
-        assert_eq!(clean_up_leftovers(parent.path()).await.expect("swept"), 1);
+        assert_eq!(clean_up_leftovers(parent.path()).await.expect("cleanup succeeds"), 1);
         let remaining: Vec<_> =
             fs::read_dir(parent.path()).expect("read").flatten().map(|entry| entry.file_name()).collect();
         assert_eq!(remaining, ["kept"]);
-        assert_eq!(clean_up_leftovers(&parent.path().join("nowhere")).await.expect("nothing to sweep"), 0);
+        assert_eq!(clean_up_leftovers(&parent.path().join("nowhere")).await.expect("a missing parent is ignored"), 0);
     }
 
     #[test]
     fn unrelated_process_in_a_scratch_dir_is_not_killed() {
         let parent = tempfile::tempdir().expect("a directory");
-        let scratch_dir = ScratchDir::new(parent.path()).expect("room");
+        let scratch_dir = ScratchDir::new(parent.path()).expect("a scratch directory");
         // Each shell blocks on reading its standard input.
         let spawn_blocked = |program: &Path| {
             let mut command = Command::new(program);
@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(find_processes(&|cwd| cwd == scratch_dir.path()), [pid(&fake_etcd)]);
         kill_processes(&|cwd| cwd == scratch_dir.path());
         assert!(!fake_etcd.wait().expect("reaped").success());
-        assert!(shell.try_wait().expect("asked").is_none(), "it still runs");
+        assert!(shell.try_wait().expect("the status").is_none(), "the unrelated shell still runs");
         shell.kill().expect("killed");
         shell.wait().expect("reaped");
     }

@@ -21,7 +21,7 @@ pub const PASSWORD: &str = "correct-horse-9-battery";
 
 /// The environment variable that makes the console abort after the given number of operation log entries.
 pub const ABORT_AFTER_ENV: &str = "QUORATE_TEST_ABORT_AFTER_LOG_ENTRIES";
-/// An operation takes seconds; on a loaded machine it may take much longer.
+/// How long tests wait for an operation. An operation takes seconds, but much longer on a loaded machine.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A console under test.
@@ -92,7 +92,7 @@ impl App {
 
     /// Kills the process with SIGKILL.
     pub async fn kill(&mut self) {
-        let mut child = self.child.take().expect("runs");
+        let mut child = self.child.take().expect("the console is running");
         child.start_kill().expect("killed");
         child.wait().await.expect("reaped");
     }
@@ -117,7 +117,7 @@ impl App {
 
     /// Waits for the process to exit by itself, as it does in crash tests.
     pub async fn wait_for_exit(&mut self, deadline: Duration) {
-        let mut child = self.child.take().expect("runs");
+        let mut child = self.child.take().expect("the console is running");
         tokio::time::timeout(deadline, child.wait()).await.expect("ends in time").expect("reaped");
     }
 
@@ -144,7 +144,7 @@ impl App {
         if let Some(body) = body {
             request = request.json(&body);
         }
-        let response = request.send().await.expect("the console answers");
+        let response = request.send().await.expect("the console responds");
         let status = response.status();
         (status, response.json().await.unwrap_or(Value::Null))
     }
@@ -305,7 +305,7 @@ impl App {
     /// Waits until an operation pauses or ends, and returns its details.
     pub async fn wait_idle(&self, operation: &str, deadline: Duration) -> Value {
         let mut detail = Value::Null;
-        until(deadline, "the operation rests", async || {
+        until(deadline, "the operation pauses or ends", async || {
             // Each response renders the whole plan, so polling without a delay would occupy a core in a debug build.
             tokio::time::sleep(Duration::from_millis(150)).await;
             detail = self.get(&format!("/operations/{operation}")).await;
@@ -331,7 +331,7 @@ pub fn is_active(detail: &Value) -> bool {
 
 /// Unwraps a JSON string.
 pub fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("a string is wanted, not {value}")).to_owned()
+    value.as_str().unwrap_or_else(|| panic!("expected a string: {value}")).to_owned()
 }
 
 async fn run_cli(binary: &Path, data_dir: &Path, args: &[&str], stdin: &str) -> String {

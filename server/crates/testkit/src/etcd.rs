@@ -184,7 +184,7 @@ impl EtcdCluster {
         let existing = self.members.iter().map(|m| format!("{}={}", m.name(), m.peer_url()));
         let initial: Vec<String> = existing.chain([format!("{}={}", config.name, config.peer_url)]).collect();
         self.members.push(EtcdProcess::start(&self.binary, config, &initial.join(","), &self.token, "existing", &[]));
-        until(SETTLE_TIMEOUT, "the learner answers", async || self.status(i).await.is_ok()).await;
+        until(SETTLE_TIMEOUT, "the learner responds", async || self.status(i).await.is_ok()).await;
         i
     }
 
@@ -201,7 +201,8 @@ const CLIENT_PORT_BASE: u16 = 21_000;
 /// The port on which the first member listens when it is behind a relay.
 const RELAYED_PORT_BASE: u16 = 25_000;
 
-/// Fixed ports are safe, because the cluster has its own IP address and the ports are below the ephemeral range.
+/// Returns the address of member `i`. Fixed ports are safe, because the cluster has its own IP address and the ports
+/// are below the ephemeral range.
 fn member_address(ip: Ipv4Addr, base_port: u16, i: usize) -> SocketAddr {
     SocketAddr::from((ip, base_port + u16::try_from(i).expect("few members")))
 }

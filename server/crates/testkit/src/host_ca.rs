@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
 
-/// Resets systemd's start limit first, because tests restart sshd many times within seconds.
+/// The command that restarts sshd. It resets systemd's start limit first, because tests restart sshd many times within
+/// seconds.
 const RESTART_SSHD: &str = "systemctl reset-failed ssh && systemctl restart ssh";
 
 pub struct HostCa {

@@ -21,23 +21,23 @@ const HOSTS: std::ops::RangeInclusive<u8> = 1..=9;
 
 /// The users that every host has.
 pub mod logins {
-    /// Root, by key only.
+    /// The root user, who logs in only with a key.
     pub const ROOT: &str = "root";
-    /// sudo without a password.
+    /// The user who may use sudo without a password.
     pub const SUDO: &str = "ops";
-    /// sudo with the password [`SUDO_PASSWORD`].
+    /// The user who may use sudo with the password [`SUDO_PASSWORD`].
     pub const SUDO_WITH_PASSWORD: &str = "opspw";
     /// The sudo password of [`SUDO_WITH_PASSWORD`].
     pub const SUDO_PASSWORD: &str = "lab-opspw";
-    /// No sudo at all.
+    /// The user who may not use sudo.
     pub const PLAIN: &str = "guest";
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabHost {
-    /// 1 to 9.
+    /// The host number, from 1 to 9.
     pub number: u8,
-    /// `lab1` to `lab9`. Also the hostname.
+    /// The hostname, from `lab1` to `lab9`.
     pub name: String,
     pub address: String,
 }
@@ -246,15 +246,16 @@ impl Lab {
         fs::write(used_file(host.number), self.host_keys(host).join("\n")).expect("the lease folder is writable");
     }
 
-    /// Each disk has new host keys, so they show whether the marker refers to the current disk.
+    /// Whether an earlier lease used the host's current disk. Each disk has new host keys, so the keys in the marker
+    /// file identify the disk.
     fn was_used(&self, host: &LabHost) -> bool {
         fs::read_to_string(used_file(host.number)).is_ok_and(|keys| keys == self.host_keys(host).join("\n"))
     }
 }
 
 impl Drop for Lab {
-    /// A member left running would keep calling its former peers and flood a later test's journals with "cluster ID
-    /// mismatch".
+    /// Powers the hosts off. A member left running would keep calling its former peers and flood a later test's
+    /// journals with "cluster ID mismatch".
     fn drop(&mut self) {
         // The hosts of a failed test stay up for inspection.
         if std::thread::panicking() {
@@ -271,7 +272,7 @@ impl Drop for Lab {
 async fn lock_hosts(n: usize, available: &[u8]) -> (Vec<u8>, Vec<File>) {
     let queue = open_lock("queue");
     until(LEASE_DEADLINE, "the queue for lab hosts", async || try_lock(&queue)).await;
-    until_some(LEASE_DEADLINE, "lab hosts that other tests give back", async || {
+    until_some(LEASE_DEADLINE, "other tests release enough lab hosts", async || {
         let free = available
             .iter()
             .map(|&number| (number, open_lock(&format!("host{number}"))))

@@ -13,7 +13,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 /// The ID of the provider's only client.
 pub const CLIENT_ID: &str = "quorate";
 pub const CLIENT_SECRET: &str = "a-secret-that-is-not-told";
-/// More redirects than any login needs.
+/// The redirect limit, which is higher than any login needs.
 const MAX_REDIRECTS: usize = 20;
 
 pub struct Provider {
@@ -42,13 +42,13 @@ impl Provider {
         let (stdin, stdout) = (child.stdin.take().expect("piped"), child.stdout.take().expect("piped"));
         let mut stdout_lines = BufReader::new(stdout).lines();
         let line = tokio::time::timeout(Duration::from_secs(20), stdout_lines.next_line()).await;
-        let issuer = line.expect("in time").expect("readable").expect("the provider says where it is");
+        let issuer = line.expect("in time").expect("readable").expect("the provider prints its issuer URL");
         Self { issuer, stdin, stdout_lines, child }
     }
 
     /// Updates the provider's users, for example `{"anna": {"groups": ["ops"], "sub": "1"}}`.
     pub async fn set_users(&mut self, users: Value) {
-        self.stdin.write_all(format!("{users}\n").as_bytes()).await.expect("it listens");
+        self.stdin.write_all(format!("{users}\n").as_bytes()).await.expect("the provider reads its stdin");
         assert_eq!(self.stdout_lines.next_line().await.expect("readable").as_deref(), Some("set"));
     }
 
@@ -86,13 +86,13 @@ impl UserAgent {
         for _ in 0..MAX_REDIRECTS {
             let is_prompt = url.path().starts_with("/interaction/");
             let request = if is_prompt { self.0.post(url.clone()).form(form) } else { self.0.get(url.clone()) };
-            let response = request.send().await.expect("the provider answers");
+            let response = request.send().await.expect("the provider responds");
             url = redirect_target(&url, response).await;
             if url.origin() != provider_origin {
                 return url.to_string();
             }
         }
-        panic!("the provider goes round in circles");
+        panic!("too many redirects from the provider");
     }
 }
 

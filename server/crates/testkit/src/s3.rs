@@ -40,7 +40,7 @@ pub struct Requirements {
 }
 
 impl Requirements {
-    /// The error code and message for a request that does not meet them.
+    /// Returns the S3 error code and message if `request` does not meet the requirements.
     fn violation(&self, request: &Request<Incoming>) -> Option<(&'static str, &'static str)> {
         let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
         if header("x-amz-security-token") != self.session_token {

@@ -21,7 +21,8 @@ mod lab {
         timeout(deadline, greeting).await == Ok(Some(true))
     }
 
-    /// With a short deadline, for polling and for hosts that must be silent. A healthy sshd can take longer under load.
+    /// Like `sends_ssh_banner` with a short timeout, for polling and for hosts that must not respond. A healthy sshd
+    /// can take longer under load.
     async fn responds_quickly(host: &LabHost) -> bool {
         sends_ssh_banner(host, Duration::from_secs(1)).await
     }
@@ -56,7 +57,7 @@ mod lab {
         lab.partition(host, &[other]).await;
         assert!(
             !pings(&lab, other, host).await && sends_ssh_banner(host, TIMEOUT).await,
-            "partitioned from the other, not from here"
+            "the host is unreachable from its peer but reachable from this machine"
         );
         lab.heal(host).await;
         until(TIMEOUT, "the partition to heal", async || pings(&lab, other, host).await).await;
@@ -64,19 +65,19 @@ mod lab {
         lab.unplug(host).await;
         assert!(
             !responds_quickly(host).await && lab.exec(host, "hostname").await.trim() == host.name,
-            "cut off, but running"
+            "the host is offline but still running"
         );
         lab.heal(host).await;
-        until(TIMEOUT, "the cable", async || responds_quickly(host).await).await;
+        until(TIMEOUT, "the host is back online", async || responds_quickly(host).await).await;
 
         lab.pause(host).await;
-        assert!(!responds_quickly(host).await, "a frozen host answered");
+        assert!(!responds_quickly(host).await, "a frozen host responded");
         lab.resume(host).await;
-        until(TIMEOUT, "the frozen host", async || responds_quickly(host).await).await;
+        until(TIMEOUT, "the resumed host responds", async || responds_quickly(host).await).await;
 
         lab.exec(host, "touch /root/kept").await;
         lab.kill(host).await;
-        assert!(!responds_quickly(host).await, "powered off, but it answers");
+        assert!(!responds_quickly(host).await, "a powered-off host responded");
         lab.start(host).await;
         assert!(
             sends_ssh_banner(host, TIMEOUT).await && lab.try_exec(host, "test -e /root/kept").await.status.success(),
@@ -88,7 +89,7 @@ mod lab {
     }
 
     #[tokio::test]
-    async fn fake_program_replaces_the_real_one() {
+    async fn fake_program_replaces_the_real_program() {
         let lab = Lab::lease(1).await;
         let host = &lab.hosts()[0];
         lab.fake_program(host, "getenforce", "echo Enforcing").await;

@@ -25,7 +25,7 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct DeleteQuery {
-    /// The key.
+    /// The key to delete.
     #[param(value_type = Key)]
     pub key: String,
     /// The expected `mod_revision` of the key.

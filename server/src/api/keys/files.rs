@@ -73,7 +73,7 @@ pub async fn export_keys(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct FileKeyQuery {
-    /// The key.
+    /// The key to compare.
     key: Key,
 }
 

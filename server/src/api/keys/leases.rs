@@ -1,4 +1,4 @@
-//! `/api/v1/clusters/{id}/leases`.
+//! `/api/v1/clusters/{id}/leases`: listing, granting, renewing and revoking leases.
 //!
 //! The console never renews a lease by itself, so a duplicate lease from a repeated request expires on its own.
 
@@ -27,7 +27,7 @@ pub struct LeasesQuery {
 
 /// List leases
 ///
-/// Sorted by ID. Each lease includes its first attached keys.
+/// Sorted by ID. Each lease includes the first few of its attached keys.
 #[utoipa::path(get, path = "/api/v1/clusters/{id}/leases", tag = "leases", params(("id" = ClusterId, Path), LeasesQuery),
     responses((status = 200, body = LeasePage)))]
 pub async fn list_leases(
@@ -67,7 +67,7 @@ pub async fn grant_lease(
 
 /// Renew a lease
 ///
-/// Resets the TTL once.
+/// Sends one keep-alive, which resets the TTL.
 #[utoipa::path(post, path = "/api/v1/clusters/{id}/leases/{lease}/keep-alive", tag = "leases",
     params(("id" = ClusterId, Path), ("lease" = LeaseId, Path)), responses((status = 200, body = Lease)))]
 pub async fn keep_lease_alive(

@@ -1,7 +1,6 @@
 //! Key searches and scans.
 //!
-//! Each response covers as much as fits in a budget and includes a cursor. A client cancels by not requesting the next
-//! page.
+//! Each request does a bounded amount of work and returns a cursor. A client cancels by not requesting the next page.
 
 use crate::api::caller::{Body, Caller, Id};
 use crate::api::problem::ApiProblem;

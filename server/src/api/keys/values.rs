@@ -26,7 +26,7 @@ use utoipa::IntoParams;
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct FormattedValueQuery {
-    /// The key.
+    /// The key to read.
     #[param(value_type = Key)]
     pub key: String,
     /// Revision to read. Default: the current revision.
@@ -45,7 +45,7 @@ pub struct FormattedValueQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RawQuery {
-    /// The key.
+    /// The key to read.
     #[param(value_type = Key)]
     pub key: String,
     /// Revision to read. Default: the current revision.
@@ -59,7 +59,7 @@ pub struct RawQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ChangesQuery {
-    /// The key.
+    /// The key whose history is returned.
     #[param(value_type = Key)]
     pub key: String,
     /// Return changes before this revision. Default: the most recent changes.
@@ -70,7 +70,7 @@ pub struct ChangesQuery {
     /// Reveal masked values. Recorded in the audit log.
     #[serde(default)]
     pub reveal: bool,
-    /// Wait up to one minute, instead of a few seconds, for history from before the key was last created.
+    /// Wait up to one minute, instead of a few seconds, for changes that precede the key's current `create_revision`.
     #[serde(default)]
     pub patient: bool,
 }
@@ -83,7 +83,7 @@ fn default_page_size() -> u32 {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RevisionPairQuery {
-    /// The key.
+    /// The key to compare.
     #[param(value_type = Key)]
     pub key: String,
     /// Revision to compare from.
@@ -99,7 +99,7 @@ pub struct RevisionPairQuery {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SingleKeyQuery {
-    /// The key.
+    /// The key to read from each member.
     #[param(value_type = Key)]
     pub key: String,
 }

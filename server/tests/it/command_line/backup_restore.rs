@@ -228,7 +228,7 @@ fn console_backup_and_restore_work_through_pipes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vault_backup_of_a_running_console_can_be_restored() {
+async fn backup_of_a_running_console_to_backup_storage_can_be_restored() {
     let (old_dir, offsite) = console_with_backup();
     let token = create_token(old_dir.path());
     let serve = ServeProcess::start(old_dir.path());
@@ -244,7 +244,7 @@ async fn vault_backup_of_a_running_console_can_be_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backup_storage_follows_a_console_that_is_restored_into_another_directory() {
+async fn restore_into_another_data_directory_updates_the_backup_storage_path() {
     let ((old_dir, offsite), new_dir) = (console_with_backup(), temp_dir());
     let token = create_token(old_dir.path());
     drop(ServeProcess::start(old_dir.path()));

@@ -40,10 +40,10 @@ struct Expected {
     paused_import: String,
     paused_install: String,
     approval: String,
-    /// The cluster's CA certificate. This field and the next two exist from release 0.2.0 on.
+    /// The cluster's CA certificate. `ca`, `webhook` and `metric_points` are recorded from release 0.2.0 on.
     ca: Option<String>,
     webhook: Option<Webhook>,
-    /// `[metric, member, time, value]`
+    /// The recorded metric history. Each point is `[metric, member, time, value]`.
     #[serde(default)]
     metric_points: Vec<Value>,
     /// JSON responses by path.
@@ -70,7 +70,8 @@ fn quorate(data_dir: &Path, arguments: &[&str]) -> String {
     run(Command::new(env!("CARGO_BIN_EXE_quorate")).args(arguments).arg("--data-dir").arg(data_dir))
 }
 
-/// Later releases may add fields, but must not change or drop any.
+/// Asserts that `actual` has every field of `expected` with the same value. Later releases may add fields, but must not
+/// change or drop any.
 fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
     match (actual, expected) {
         (Value::Object(_), Value::Object(fields)) => {
@@ -83,7 +84,7 @@ fn assert_contains(actual: &Value, expected: &Value, json_path: &str) {
                 assert_contains(actual, expected, &format!("{json_path}[{index}]"));
             }
         }
-        // The setup command must still install the recorded key, and may install more forms of it afterwards.
+        // The shell command must still start by installing the recorded key. It may then install keys of other types.
         (Value::String(actual), Value::String(expected)) if json_path == "/ssh-key.one_liner" => {
             assert!(actual.starts_with(expected.as_str()), "{json_path}: {actual}");
         }
@@ -102,7 +103,7 @@ impl ReleaseFixture {
     async fn new(release: &Path) -> Self {
         let mut expected: Expected = serde_json::from_slice(&fs::read(release.join("expected.json")).unwrap()).unwrap();
         let directory = tempfile::Builder::new().prefix("q").tempdir().unwrap();
-        // Backup storage must follow the data directory to its new path.
+        // Rewrite the expected paths, because the console must relocate backup storage to the new data directory.
         let moved = |path: &Path| directory.path().join(path.strip_prefix(&expected.directory).unwrap());
         expected.console_backup = moved(&expected.console_backup);
         for vault in expected.responses.get_mut("/vaults").unwrap().as_array_mut().unwrap() {
@@ -140,7 +141,7 @@ impl ReleaseFixture {
                 values.map(|(i, value)| json!([series["metric"], series["member"], from + i * step, value.as_f64()])),
             );
         }
-        // JavaScript wrote whole numbers without a fraction.
+        // Compare the values as floats, because the JavaScript recorder wrote whole numbers without a fraction.
         let expected =
             self.expected.metric_points.iter().map(|point| json!([point[0], point[1], point[2], point[3].as_f64()]));
         assert_eq!(points, expected.collect::<Vec<_>>());
@@ -219,12 +220,13 @@ impl ReleaseFixture {
         let (_, file) = send_json(upload.body(self.expected.key_export.clone())).await;
         assert_eq!(file["keys"], "3", "{file}");
 
-        // Its host no longer exists, so this is the only choice that can end it.
+        // The paused install's host no longer exists, so the install can only be finished manually.
         self.api.post(&format!("/operations/{paused_install}/hand-over"), json!({})).await;
         assert_eq!(self.api.get(&format!("/operations/{paused_install}")).await["summary"]["state"], "handed_over");
     }
 
-    /// Rotating the master key of a restored console backup decrypts every secret in the database.
+    /// Restores the console backup and then rotates its master key, which shows that every stored secret can be
+    /// decrypted.
     fn assert_console_backup_restores(&self) {
         let (restored, key) = (self.scratch.path().join("restored"), self.app.data_dir().join("master.key"));
         let from = self.expected.console_backup.to_str().unwrap();

@@ -1,6 +1,8 @@
-//! The public interface as a list of facts, one per line. Every fact of a release must still hold.
+//! Describes the public interface as a set of facts, such as `GET /healthz`, one per line. Every fact that was recorded
+//! for a release must still be true.
 //!
-//! A fact of the form `X requires Y` is the exception: it may disappear, but it must not appear for a released `X`.
+//! Facts of the form `X requires Y` are the exception. A requirement may be dropped, but none may be added to a
+//! released `X`.
 
 use super::{openapi, releases};
 use crate::keys::ClusterFixture;
@@ -82,7 +84,7 @@ async fn other_routes(app: &App) -> Facts {
     let browser = app.logged_in("admin").await;
     let mut facts = Facts::new();
     for path in OTHER_ROUTES {
-        // The router lists the methods of a route when it refuses one.
+        // The router rejects OPTIONS and lists the route's methods in the `Allow` header.
         let request = browser.client.request(Method::OPTIONS, app.url(path)).header("sec-fetch-site", "same-origin");
         let response = request.send().await.unwrap();
         let allowed = response.headers().get("allow").map_or("", |methods| methods.to_str().unwrap());
@@ -92,7 +94,8 @@ async fn other_routes(app: &App) -> Facts {
 }
 
 async fn metrics(fixture: &ClusterFixture) -> Facts {
-    // Some metrics exist only with TLS or an open event stream. Both consoles share the recorder of this process.
+    // Some metrics exist only with TLS or an open event stream. Metrics are process-wide, so a second console with TLS
+    // adds its metric to the fixture's console.
     let _tls = App::with_settings(|settings| settings.tls_self_signed = true).await;
     let browser = fixture.app.logged_in(Role::Viewer.as_str()).await;
     let _stream = browser.get("/events").header("accept", "text/event-stream").send().await.unwrap();
@@ -120,7 +123,7 @@ async fn metrics(fixture: &ClusterFixture) -> Facts {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_that_was_released_disappears_and_no_new_input_is_required() {
+async fn public_interface_is_backward_compatible_with_every_release() {
     let fixture = ClusterFixture::new(1).await;
     let mut current = openapi::facts(&serde_json::to_value(quorate_server::api::document()).unwrap());
     let mut command = quorate_server::cli::command();

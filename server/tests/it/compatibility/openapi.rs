@@ -1,4 +1,4 @@
-//! Turns an OpenAPI document into the facts that a client can rely on. Descriptions are not facts.
+//! Converts an OpenAPI document into the interface facts that a client can rely on. Descriptions are ignored.
 
 use super::interface::{Facts, breaking_changes};
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ pub fn facts(document: &Value) -> Facts {
     }
     for (name, schema) in entries(schemas) {
         let (sent, received) = (sent.contains(name.as_str()), received.contains(name.as_str()));
-        // The remaining schemas describe events.
+        // A schema that no route refers to describes a server-sent event, so clients receive it.
         writer.schema(name, schema, SchemaUsage { sent, received: received || !sent });
     }
     writer.facts
@@ -104,7 +104,8 @@ impl FactWriter<'_> {
         self.facts.insert(subject.to_owned());
         if let Some(name) = schema_name(&schema["$ref"]) {
             self.facts.insert(format!("{subject} is {name}"));
-            // A plain string may later become a named type.
+            // Also record the referenced schema's type, so that replacing a plain string with a named type is not a
+            // breaking change.
             self.facts.extend(types(&self.schemas[name]).map(|kind| format!("{subject} is {kind}")));
         }
         let is_relevant = |kind: &&str| *kind != "null" || usage.sent;
@@ -153,7 +154,7 @@ fn tag(variant: &Value) -> String {
 }
 
 #[test]
-fn removals_and_new_requirements_are_breaks_and_additions_are_not() {
+fn removals_and_new_requirements_are_breaking_changes_and_additions_are_not() {
     let content = |name| json!({"application/json": {"schema": {"$ref": format!("#/components/schemas/{name}")}}});
     let released = json!({
         "paths": {"/a": {"post": {

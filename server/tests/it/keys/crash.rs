@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tempfile::TempDir;
 
-/// Large enough that the operation is still running when the test kills the console.
+/// The number of test keys. It is large enough that the operation is still running when the test kills the console.
 const KEYS: usize = 20_000;
 /// Keys per transaction.
 const BATCH: usize = 100;
@@ -78,8 +78,8 @@ impl CrashFixture {
             .expect("small number")
     }
 
-    /// Kills the console when the key count has moved a fifth of the way from `before` to `after`, and asserts that
-    /// work remains. A fifth is enough progress for the rollback to be killed midway too.
+    /// Kills the console when the key count has moved a fifth of the way from `before` to `after`, and asserts that the
+    /// operation is unfinished. A fifth leaves enough changed keys to also kill the console during the rollback.
     async fn kill_midway(&mut self, prefix: &str, before: usize, after: usize) {
         let fifth = (before.abs_diff(after) / 5).max(1);
         let progress = async { while self.count(prefix).await.abs_diff(before) < fifth {} };

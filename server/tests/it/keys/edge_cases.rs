@@ -1,4 +1,4 @@
-//! Names and values that break other tools.
+//! Unusual keys and values: binary data, escapes, empty path segments and size limits.
 
 use super::{ClusterFixture, error_field, parse_u64};
 use base64::Engine;
@@ -134,7 +134,7 @@ async fn oversized_value_is_rejected_by_both_the_api_and_the_ui() {
     };
     let problem = fixture.put_with(body(1_600_000)).await.assert_invalid("value");
     assert!(problem["title"].expect_str().contains("--max-request-bytes"), "{problem}");
-    // This size is rejected by gRPC, with another message.
+    // A value of this size exceeds the gRPC message limit, which has a different error message.
     fixture.put_with(body(4 << 20)).await.assert_invalid("value");
     let problem = fixture.put_with(body(13 << 20)).await.assert_status(StatusCode::PAYLOAD_TOO_LARGE);
     assert!(problem["title"].expect_str().contains("MiB"), "{problem}");

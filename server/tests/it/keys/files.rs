@@ -58,7 +58,7 @@ async fn malformed_line_and_unknown_format_are_reported_per_field() {
     let message = problem["fields"][0]["message"].expect_str();
     assert!(message.starts_with("Line 17: ") && !message.contains("secret"), "{message}");
     upload(&[("format", "xml")], "x".into()).await.assert_invalid("format");
-    // Larger than the body limit of all other requests.
+    // This upload exceeds the 1 MiB default body limit.
     let large: String =
         (0..30).map(|n| format!("{{\"key\":\"/{n}\",\"value\":\"{}\"}}\n", "x".repeat(200 << 10))).collect();
     assert_eq!(upload(&[], large).await.0, StatusCode::CREATED);

@@ -1,4 +1,4 @@
-//! Alternative spellings of endpoints, lease IDs and revisions, sent to the API.
+//! The alternative formats in which the API accepts endpoints, lease IDs and revisions.
 
 use super::{ClusterFixture, parse_u64};
 use quorate_testkit::etcd::{CALL_TIMEOUT, EtcdCluster};
@@ -23,7 +23,7 @@ async fn adoption_uses_the_first_endpoint_that_responds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_id_alone_attaches_the_lease_in_hexadecimal_or_decimal() {
+async fn hexadecimal_or_decimal_lease_id_attaches_the_lease_without_a_lease_mode() {
     let fixture = ClusterFixture::new(1).await;
     let sample: Value = serde_json::from_str(include_str!("../../cases/put-lease-id.json")).expect("JSON");
     let hex = sample["lease_id"].expect_str();
@@ -47,5 +47,5 @@ async fn a_lease_id_alone_attaches_the_lease_in_hexadecimal_or_decimal() {
     let keep_lease = json!({"key": "/kept", "value": "1", "seen": mod_revision, "lease": "keep", "lease_id": hex});
     let (_, saved) = fixture.put_with(keep_lease).await;
     assert!(parse_u64(&saved["revision"]) > mod_revision);
-    assert_eq!(lease_of("/kept").await, Value::Null, "an explicit choice wins");
+    assert_eq!(lease_of("/kept").await, Value::Null, "`lease: keep` overrides `lease_id`");
 }

@@ -73,7 +73,7 @@ async fn soak_a_schedule_defragments_only_above_its_thresholds() {
     let plan = fixture.admin.plan("compact", params).await;
     let start = json!({"kind": "compact", "params": plan["params"], "digest": plan["digest"], "confirm": "orders"});
     fixture.wait_until_done(&fixture.admin.post("/operations", start).await).await;
-    // etcd counts freed pages at later commits.
+    // etcd reports freed pages only after a later commit, so write once more.
     fixture.create_key("/small", "x").await;
     let sizes = async || {
         let mut sizes = Vec::new();

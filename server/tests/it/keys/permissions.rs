@@ -37,7 +37,7 @@ async fn viewer_sees_key_names_but_never_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_rule_restricts_a_user_to_a_prefix_but_not_an_admin() {
+async fn key_rule_restricts_only_its_user_to_a_prefix() {
     let fixture = ClusterFixture::new(1).await;
     for key in ["/team/a", "/team/b", "/teamster", "/other/a"] {
         fixture.create_key(key, "x").await;
@@ -65,7 +65,7 @@ async fn key_rule_restricts_a_user_to_a_prefix_but_not_an_admin() {
     assert_eq!(status, StatusCode::FORBIDDEN, "the rule does not allow deletion: {problem}");
     let rename = json!({"from": "/team/a", "seen": "2", "to": "/team/z"});
     let (status, problem) = fixture.send(Role::Operator, Method::POST, "/keys/move", &rename).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "a rename deletes: {problem}");
+    assert_eq!(status, StatusCode::FORBIDDEN, "a rename needs permission to delete: {problem}");
     let search = json!({"pattern": "a"});
     let (_, results) = fixture.send(Role::Operator, Method::POST, "/keys/search", &search).await;
     assert!(!results.to_string().contains("/other/") && !results.to_string().contains("teamster"), "{results}");

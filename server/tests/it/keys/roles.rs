@@ -63,7 +63,7 @@ async fn hidden_cluster_appears_in_no_response() {
         let (status, rows) = fixture.get_as(Role::Operator, list).await;
         assert_eq!((status, &rows), (StatusCode::OK, &json!([])), "{list}");
         let visible = fixture.admin.get(list).await;
-        assert!(list == "/drills" || !visible.as_array().expect("rows").is_empty(), "{list} has rows for others");
+        assert!(list == "/drills" || !visible.as_array().expect("rows").is_empty(), "{list} is empty for the admin too");
     }
     let cluster_path = |path: &str| format!("/clusters/{}{path}", fixture.cluster);
     let cluster_paths = ["", "/status", "/members", "/trend", "/metrics", "/events", "/patroni", "/configurations"];
@@ -119,7 +119,7 @@ async fn hidden_cluster_appears_in_no_response() {
     let plan = json!({"kind": "move_leader", "params": {"cluster": fixture.cluster, "member": "1"}});
     fixture.send_as(Role::Operator, Method::POST, "/plans", &plan).await.assert_status(StatusCode::NOT_FOUND);
     let (status, _) = send_json(fixture.request(Role::Operator, Method::DELETE, &cluster_path(""))).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "same as for an unknown cluster");
+    assert_eq!(status, StatusCode::FORBIDDEN, "the status is the same as for an unknown cluster");
 
     let (_, audit_log) = fixture.get_as(Role::Operator, "/audit?limit=200").await;
     let rows = audit_log["events"].as_array().expect("events");

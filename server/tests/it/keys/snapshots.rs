@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 impl ClusterFixture {
-    /// Takes a snapshot and waits until it is good.
+    /// Takes a snapshot and waits until its state is `good`.
     pub(super) async fn take_snapshot(&self) -> Value {
         let path = format!("/clusters/{}/snapshots", self.cluster);
         let started = self.admin.post(&path, json!({})).await;
@@ -92,7 +92,8 @@ async fn snapshot_upload_is_accepted_and_an_aborted_upload_leaves_no_files() {
     until("the upload has started", async || fixture.snapshot_count().await == 3).await;
     drop(connection);
     until("the aborted upload is removed", async || fixture.snapshot_count().await == 2).await;
-    // A background content check replaces a manifest through a `.part` file; the two count as one file.
+    // A background content check rewrites a manifest through a `.part` file. Count the manifest and its `.part` file as
+    // one file.
     let files: BTreeSet<String> = std::fs::read_dir(fixture.app.data_dir().join("vault"))
         .expect("backup storage")
         .map(|entry| entry.expect("entry").file_name())
@@ -124,7 +125,8 @@ async fn snapshot_paging_survives_deletion_and_a_repaired_file_is_rechecked() {
     assert_eq!(remaining, [id(&snapshots[1]), id(&snapshots[2])]);
     send_json(fixture.request(Role::Admin, Method::GET, "/snapshots?after=yesterday")).await.assert_invalid("after");
 
-    // A background content check that read the truncated file could mark the snapshot as failed after its repair.
+    // Wait for the background content check first. If it read the truncated file, it could mark the snapshot as failed
+    // after the repair.
     let path = format!("/snapshots/{}", id(&snapshots[1]));
     until("the content is verified", async || !fixture.admin.get(&path).await["content"].is_null()).await;
     let file = fixture.app.data_dir().join("vault").join(snapshots[1]["name"].expect_str());
@@ -137,8 +139,8 @@ async fn snapshot_paging_survives_deletion_and_a_repaired_file_is_rechecked() {
     assert_eq!(check.status(), StatusCode::ACCEPTED);
     until("the snapshot is good again", async || fixture.admin.get(&path).await["state"] == "good").await;
     assert_eq!(fixture.snapshot_file(Method::GET, &snapshots[1], &[]).await.status(), StatusCode::OK);
-    // A snapshot cannot be forgotten while it is being read, even by a content check, so retry.
-    until("the snapshot is forgotten", async || {
+    // Retry, because `forget=true` is refused while the snapshot is being read, even by a content check.
+    until("the snapshot record is removed", async || {
         let forget_request = fixture.request(Role::Admin, Method::DELETE, &format!("{path}?forget=true"));
         let status = forget_request.send().await.expect("response").status();
         assert!(matches!(status, StatusCode::NO_CONTENT | StatusCode::CONFLICT), "{status}");

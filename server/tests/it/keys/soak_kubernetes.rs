@@ -80,7 +80,7 @@ impl ApiServer {
         response_body
     }
 
-    /// The path of the object's collection; none for an internal kind such as `RangeAllocation`.
+    /// Returns the API path of the object's collection, or `None` for an internal kind such as `RangeAllocation`.
     async fn collection(&self, object: &Value) -> Option<String> {
         let version = object["apiVersion"].as_str()?;
         let base = if version == "v1" { "/api/v1".to_owned() } else { format!("/apis/{version}") };
@@ -92,7 +92,7 @@ impl ApiServer {
     }
 }
 
-/// Protobuf does not store null.
+/// Removes null fields recursively, because the protobuf encoding does not store them.
 fn without_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -108,7 +108,8 @@ fn parse_yaml(view: &Value) -> Value {
     yaml_serde::from_str(view["text"].expect_str()).expect("YAML")
 }
 
-/// Compares each object stored as protobuf with the API's version, and returns the kinds that were compared.
+/// Compares each decoded protobuf object with the object that the kube-apiserver returns. Returns the kinds that were
+/// compared.
 async fn compare_all(fixture: &ClusterFixture, server: &ApiServer) -> BTreeSet<String> {
     let (mut kinds, mut different) = (BTreeSet::new(), Vec::new());
     for key in fixture.list_names(Role::Admin, "/registry/", "", "1000").await {

@@ -79,7 +79,7 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     let read_only_plan = app.post("/plans", adopt_request(Some(store_credentials(no_login).await))).await;
     assert_eq!(find_check(&read_only_plan, "rights", "")["verdict"], "warn");
 
-    // What was discovered, and what is not possible without the CA key.
+    // The plan reports the discovered layouts, and the operations that are unavailable without the CA key.
     let plan = app.post("/plans", adopt_request(Some(store_credentials(external.credentials()).await))).await;
     let layout = |host: usize| text(&find_check(&plan, "layout", &hosts[host].name)["answer"]);
     assert_eq!(layout(0), "etcd.service with /etc/etcd/etcd.conf");
@@ -91,7 +91,7 @@ async fn cluster_with_tls_auth_and_three_layouts_is_adopted_and_changed() {
     let cluster = external.adopt().await;
     let (app, lab, hosts) = (&cluster.env.app, &cluster.env.lab, cluster.env.lab.hosts());
 
-    // Operations work through certificates, login and each unit.
+    // A rolling restart works with client certificates, an etcd login and each member's own unit.
     let pid_script = "systemctl show --property=MainPID --value etcd kv";
     let before = lab.exec(&hosts[1], pid_script).await;
     cluster.run("rolling_restart", cluster.params()).await;

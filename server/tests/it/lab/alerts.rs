@@ -15,7 +15,7 @@ async fn add_webhook(cluster: &LabCluster) -> WebhookReceiver {
     receiver
 }
 
-/// Each notification as `status cluster code`.
+/// Returns each received notification as the string `status cluster code`.
 fn notifications(receiver: &WebhookReceiver) -> Vec<String> {
     let summary = |body: &Value| {
         let alert = &body["alert"];
@@ -52,13 +52,13 @@ async fn power_loss_notifies_and_resolves_once_across_a_console_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_slow_restart_is_expected_but_a_stopped_member_alerts() {
+async fn soak_alert_fires_for_a_stopped_member_but_not_for_a_slow_rolling_restart() {
     let cluster = LabCluster::with_members(3).await;
     let receiver = add_webhook(&cluster).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);
     let host = &lab.hosts()[(cluster.leader_index().await + 1) % 3];
     let params = json!({"cluster": cluster.id, "members": [cluster.member_id(host).await]});
-    // Longer than the delay of the alert.
+    // Make the restart take 25 seconds, which is longer than the delay before the alert fires.
     let enter_dropin_dir = "mkdir -p /run/systemd/system/etcd.service.d && cd /run/systemd/system/etcd.service.d";
     lab.exec(
         host,
@@ -79,7 +79,7 @@ async fn soak_a_slow_restart_is_expected_but_a_stopped_member_alerts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_disks_certificates_and_drift_are_inspected() {
+async fn soak_low_disk_space_certificate_expiry_and_drift_produce_findings() {
     let env = LabEnv::new(3).await;
     env.lab.use_memory_disk(&env.lab.hosts()[0]).await;
     let params = env.install_params_with(&json!({"scheme": "https"}));

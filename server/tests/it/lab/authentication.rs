@@ -25,7 +25,7 @@ impl LabCluster {
         self.put(&format!("/{path}"), body).await.assert_status(StatusCode::NO_CONTENT);
     }
 
-    /// Whether etcdctl can write `key` with this `name:password`, or without a login if it is empty.
+    /// Whether etcdctl can write `key` as `login` (`name:password`). An empty `login` connects anonymously.
     async fn can_write(&self, login: &str, key: &str) -> bool {
         let host = self.host(0);
         let script = format!("etcdctl --endpoints=http://{}:2379 --user='{login}' put {key} x", host.address);
@@ -121,7 +121,7 @@ async fn soak_enabling_authentication_survives_console_crashes_and_a_host_power_
         }
         verify_and_disable(&cluster, &operation).await;
     }
-    // These kills land between the requests within the step.
+    // Kill the console at short delays, so that some kills happen between the etcd requests of one step.
     for millis in [0, 60, 120, 180, 240, 300] {
         let operation = cluster.env.app.start_operation(KIND, cluster.auth_params(true)).await;
         tokio::time::sleep(Duration::from_millis(millis)).await;
@@ -154,7 +154,8 @@ async fn soak_a_snapshot_with_authentication_is_restored_to_a_new_cluster() {
     copy.assert_console_can_write("/new").await;
 }
 
-/// The index of the leader's host, from the members' metrics, which need neither the console nor a login.
+/// Returns the index of the leader's host. It reads the members' metrics, which need neither the console nor an etcd
+/// login.
 async fn leader_from_metrics(cluster: &LabCluster) -> usize {
     for (index, host) in cluster.env.lab.hosts().iter().enumerate() {
         let metrics = cluster.exec(0, &format!("curl -s http://{}:2379/metrics", host.address)).await;

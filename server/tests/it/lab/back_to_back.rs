@@ -8,7 +8,8 @@ use quorate_testkit::until::until_some;
 use serde_json::{Value, json};
 
 impl LabCluster {
-    /// Reads the cluster once, and expects it idle and healthy with the first `size` hosts as members.
+    /// Asserts, without waiting, that the cluster is idle and healthy and that its members are the first `size` hosts.
+    /// Returns the cluster view.
     async fn assert_healthy_now(&self, size: usize) -> Value {
         let view = self.view().await;
         let names: Vec<String> = view["members"].items().map(|m| text(&m["name"])).collect();
@@ -35,10 +36,10 @@ async fn add_snapshot_restore_and_recovery_run_back_to_back() {
     cluster.run_and_proceed("restore_in_place", cluster.prepare_restore().await).await;
     assert_ne!(cluster.assert_healthy_now(2).await["cluster_id_hex"], before["cluster_id_hex"]);
     cluster.assert_restored().await;
-    let verdict = until_some(TIMEOUT, "the install has a soak verdict", async || {
+    let verdict = until_some(TIMEOUT, "the install's soak period has a result", async || {
         app.get(&format!("/operations/{install}")).await["soaked"].as_bool()
     });
-    assert!(verdict.await, "adding a member is not a fault of the install");
+    assert!(verdict.await, "adding a member must not fail the install's soak period");
 
     lab.kill(&lab.hosts()[1]).await;
     cluster.recover_without(1).await;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_certificate_opens_the_client_port_but_not_the_peer_port() {
+async fn client_certificate_is_accepted_on_the_client_port_but_not_on_the_peer_port() {
     let cluster = LabCluster::adopted("env-tls+fast", 1, 1).await;
     cluster.import_ca().await;
     let (app, path) = (&cluster.env.app, format!("/clusters/{}", cluster.id));
@@ -32,7 +32,8 @@ async fn a_client_certificate_opens_the_client_port_but_not_the_peer_port() {
     }
 }
 
-/// An RSA root whose name repeats an attribute, an intermediate CA below it, and two member certificates below that.
+/// A script that creates an RSA root CA whose subject repeats an attribute, an intermediate CA, and two member
+/// certificates that the intermediate CA signs.
 const COMPANY_PKI: &str = r#"
 new() { name=$1; shift; openssl req -x509 -days 90 -newkey rsa:2048 -nodes -subj "/DC=com/DC=example/CN=$name" -keyout $name.key -out $name.pem "$@"; }
 member() { new $1 -CA middle.pem -CAkey middle.key -addext basicConstraints=CA:FALSE -addext subjectAltName=$2; }

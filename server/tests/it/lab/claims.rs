@@ -1,4 +1,4 @@
-//! A running operation claims its hosts and its cluster name.
+//! A running operation locks its hosts and its cluster name.
 
 use super::mirror::{Fault, Mirror};
 use super::{LabEnv, TIMEOUT};
@@ -25,9 +25,9 @@ async fn try_to_start(env: &LabEnv, params: &Value) -> (Vec<[String; 3]>, Status
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn claimed_host_or_cluster_name_blocks_a_second_install() {
+async fn locked_host_or_cluster_name_blocks_a_second_install() {
     let env = LabEnv::new(3).await;
-    // A silent mirror keeps the first operation running until the test releases it.
+    // A mirror that does not respond keeps the first operation running until the test clears the fault.
     let mirror = Mirror::start(&env.lab, Fault::Hang).await;
     let mut params = install_params_for(&env, "first", &[0, 1]);
     params["download_url"] = json!(mirror.url());

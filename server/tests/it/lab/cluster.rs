@@ -82,7 +82,8 @@ impl LabCluster {
         .await;
     }
 
-    /// Recovers quorum without the hosts from index `first_lost` on, which are down.
+    /// Runs a quorum recovery that excludes the hosts with an index of `first_lost` or higher. Those hosts must be
+    /// down.
     pub(super) async fn recover_without(&self, first_lost: usize) {
         let params = json!({"cluster": self.id, "unfenced": &self.env.host_ids[first_lost..]});
         self.run_and_proceed("rescue_cluster", params).await;

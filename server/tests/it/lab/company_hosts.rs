@@ -1,4 +1,4 @@
-//! Hosts with company restrictions: banners, `requiretty`, `secure_path`, umask 077, `noexec`, no Ed25519, and
+//! Hardened corporate hosts: login banners, `requiretty`, `secure_path`, umask 077, `noexec`, no Ed25519, and
 //! firewalls.
 
 use super::LabEnv;
@@ -8,7 +8,8 @@ use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::logins;
 use serde_json::json;
 
-/// Two restricted hosts, one with a sudo password. The console installs its own key with the login password.
+/// Sets up two hardened hosts, of which one needs a sudo password. The console installs its SSH key with the login
+/// password.
 async fn restricted_env() -> LabEnv {
     let LabEnv { _dir, lab, app, .. } = LabEnv::unauthorized(2, &[]).await;
     let mut ids = Vec::new();

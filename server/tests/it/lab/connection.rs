@@ -35,7 +35,7 @@ async fn assert_keys_and_snapshots_work(cluster: &LabCluster) {
 async fn members_with_host_local_dns_names_are_managed_and_reassigned() {
     let env = LabEnv::with_layout("host-names", 3, 3).await;
     let hosts = env.lab.hosts().to_vec();
-    // Debian's default, which must not misdirect the tunnel.
+    // Debian maps the host name to 127.0.1.1 by default. The SSH tunnel must not connect to that address.
     env.lab.exec(&hosts[0], &format!("sed -i '1i 127.0.1.1 {}' /etc/hosts", hosts[0].name)).await;
     env.lab.exec(&hosts[2], "systemctl stop etcd").await;
     let cluster = LabCluster::adopt(env, json!({"name": "names", "endpoint": format!("{}:2379", hosts[1].name)})).await;
@@ -47,7 +47,8 @@ async fn members_with_host_local_dns_names_are_managed_and_reassigned() {
     cluster.wait_healthy(3).await;
     assert_keys_and_snapshots_work(&cluster).await;
 
-    // Without a host, the API and the planner give the same reason.
+    // For a member without a host, the capabilities API and the planner give the same reason why settings cannot be
+    // edited.
     let (name, id) = member_on(&cluster, 2).await;
     let path = format!("/members/{name}/host");
     assert_eq!(cluster.put(&path, json!({"host": null})).await.0, StatusCode::OK);
@@ -78,7 +79,7 @@ async fn soak_members_that_advertise_a_wildcard_address_are_managed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_blocked_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
+async fn soak_firewalled_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
     let env = LabEnv::with_layout("env-tls+fast+login", 3, 3).await;
     let hosts = env.lab.hosts().to_vec();
     for host in &hosts {
@@ -86,7 +87,7 @@ async fn soak_blocked_tls_cluster_is_adopted_via_ssh_and_can_change_a_url() {
             .exec(host, &format!("{BLOCK_CLIENT_PORT} && echo '{} alias.test' >>/etc/hosts", hosts[1].address))
             .await;
     }
-    // A pipeline keeps the shell as the unit's main process.
+    // Start etcd in a shell pipeline, so that the unit's main process is the shell and not etcd.
     let wrap = r#"sed -i 's,/etcd"$,/etcd | cat",; s/^Type=notify/&\nNotifyAccess=all/' /etc/systemd/system/etcd.service
         systemctl daemon-reload && systemctl restart etcd && cat "/proc/$(systemctl show -P MainPID etcd)/comm""#;
     assert_eq!(env.lab.exec(&hosts[2], wrap).await, "bash\n");

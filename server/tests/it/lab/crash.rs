@@ -46,7 +46,8 @@ pub(super) async fn sigkill_in_every_step(env: &mut LabEnv, operation: &str) {
     assert!(starts > steps, "no kill interrupted a step: {starts} starts of {steps} steps");
 }
 
-/// Loses a host during an install. The operation must pause, and a retry must finish it once the host is back.
+/// Runs an install in which `disrupt` takes one host down. The operation must pause, and a retry after `repair` must
+/// finish it.
 async fn install_with_lost_host(disrupt: impl AsyncFn(&Lab, &LabHost), repair: impl AsyncFn(&Lab, &LabHost)) {
     // The console aborts just before the second step, and one host is down when it restarts.
     let mut env = LabEnv::with_login(3, logins::SUDO, &[(ABORT_AFTER_ENV, "3")]).await;

@@ -1,4 +1,5 @@
-//! Hosts that download etcd themselves: the review finds those that cannot, and the download uses the login's proxy.
+//! Hosts that download etcd themselves. The plan reports hosts that cannot download it, and the download uses the SSH
+//! user's proxy.
 
 use super::{LabEnv, TIMEOUT};
 use quorate_core::config::UPSTREAM_RELEASES;
@@ -6,10 +7,10 @@ use quorate_testkit::app::text;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn review_names_each_host_that_cannot_download_the_release() {
+async fn plan_names_each_host_that_cannot_download_the_release() {
     let env = LabEnv::new(2).await;
     let hosts = env.lab.hosts();
-    // Neither curl uses the network.
+    // Replace curl on both hosts, so that the test needs no network access.
     env.lab.fake_program(&hosts[0], "curl", "true").await;
     let fails = "echo \"curl: (5) Unsupported proxy syntax in 'http://u:proxy-password@p:x'\" >&2; exit 5";
     env.lab.fake_program(&hosts[1], "curl", fails).await;
@@ -24,10 +25,11 @@ async fn review_names_each_host_that_cannot_download_the_release() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_download_uses_the_proxy_of_the_login_and_its_password_is_not_logged() {
+async fn download_uses_the_ssh_users_proxy_and_redacts_the_proxy_password() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
-    // The console is already connected, so /etc/environment is too late. Bash reads .bashrc for every SSH command.
+    // Set the proxy in .bashrc, which Bash reads for every SSH command. The console's open connection would not see a
+    // change to /etc/environment.
     let export = "echo export https_proxy=http://u:proxy-password@127.0.0.1:9";
     env.lab.exec(host, &format!("for home in /root /home/*; do {export} >$home/.bashrc; done")).await;
     // The mirror uses plain HTTP, so the real curl ignores https_proxy.

@@ -17,7 +17,7 @@ const LIST_DRILL_ARTIFACTS: &str = "ls -d /var/lib/quorate-host/drills /var/tmp/
                    systemctl list-units --all --plain --no-legend 'quorate-drill-*'; true";
 
 impl LabCluster {
-    /// A member on the first host, a bare second host, and a verified snapshot.
+    /// Returns a cluster with one member on the first host and no etcd on the second host, and a verified snapshot.
     async fn with_snapshot() -> (Self, Value) {
         // The console downloads etcd releases from the lab's mirror.
         let env = LabEnv::with_login(2, logins::SUDO, &[("QUORATE_ETCD_DOWNLOAD_URL", "http://10.77.0.1:8000")]).await;

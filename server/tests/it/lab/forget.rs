@@ -1,4 +1,4 @@
-//! Forgetting a cluster changes only the console's database, and nothing on the hosts.
+//! Removing a cluster from the console changes only the console's database, and nothing on the hosts.
 
 use super::LabEnv;
 use quorate_testkit::app::text;
@@ -7,7 +7,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forgotten_cluster_keeps_running_and_frees_its_name_and_hosts() {
+async fn cluster_removed_from_the_console_keeps_running_and_frees_its_name_and_hosts() {
     let env = LabEnv::new(1).await;
     let cluster = text(&env.install().await["summary"]["cluster"]);
     let (host, host_path) = (&env.lab.hosts()[0], format!("/hosts/{}", env.host_ids[0]));

@@ -1,4 +1,5 @@
-//! The console's directory on hosts: separate from a console's data directory, and compatible with version 0.1.0.
+//! The console's working directory on hosts, `/var/lib/quorate-host`. Files in `/var/lib/quorate`, which version 0.1.0
+//! used, must still be found.
 
 use super::cluster::LabCluster;
 

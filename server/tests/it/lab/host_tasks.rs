@@ -16,8 +16,9 @@ impl LabCluster {
         (self.leader_index().await + 1) % self.env.lab.hosts().len()
     }
 
-    /// Powers off a member's host and removes the member. Returns the API path of the host's tasks and the only task.
-    async fn remove_dead(&self, host_index: usize) -> (String, Value) {
+    /// Powers off a member's host and removes the member. Returns the API path of the host's task list, and the one
+    /// task in it.
+    async fn power_off_and_remove_member(&self, host_index: usize) -> (String, Value) {
         let dead = self.host(host_index);
         let id = self.member_id(dead).await;
         self.env.lab.kill(dead).await;
@@ -47,7 +48,7 @@ async fn soak_member_removal_is_finished_when_the_dead_host_returns() {
     let cluster = LabCluster::with_members(3).await;
     let host_index = cluster.follower_index().await;
     let dead = cluster.host(host_index);
-    let (path, task) = cluster.remove_dead(host_index).await;
+    let (path, task) = cluster.power_off_and_remove_member(host_index).await;
     assert_eq!(task["problem"], "", "{task}");
 
     cluster.env.lab.start(dead).await;
@@ -81,7 +82,7 @@ async fn soak_host_task_does_not_touch_an_etcd_with_another_name() {
     let dead = cluster.host(host_index);
     // A running etcd does not reread its configuration file.
     cluster.env.lab.exec(dead, "sed -i \"s/^name:.*/name: 'another'/\" /etc/etcd/etcd.conf && sync").await;
-    let (path, task) = cluster.remove_dead(host_index).await;
+    let (path, task) = cluster.power_off_and_remove_member(host_index).await;
     cluster.env.lab.start(dead).await;
     let tasks = cluster.env.app.wait_for(&path, |tasks| !tasks[0]["problem"].expect_str().is_empty()).await;
     let problem = text(&tasks[0]["problem"]);

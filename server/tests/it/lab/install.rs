@@ -53,7 +53,7 @@ async fn the_console_pushes_binaries_to_hosts_without_a_download() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_runbook_reaches_the_same_end_state() {
+async fn install_runbook_gives_the_same_result_as_the_operation() {
     let env = LabEnv::new(3).await;
     install_by_runbook(&env, env.install_params("demo")).await;
     env.assert_installed().await;

@@ -43,13 +43,15 @@ async fn unmet_host_requirements_fail_the_install_checks() {
             "printf '#!/bin/sh\\necho Enforcing\\n' >/usr/local/bin/getenforce; chmod 755 /usr/local/bin/getenforce",
             "rm /usr/local/bin/getenforce",
         ),
-        // A socket unit counts as started only once it listens, unlike a `Type=simple` service.
+        // Occupy the port with a socket unit. Unlike a `Type=simple` service, it counts as started only when it is
+        // listening.
         (
             "port_2379",
             "systemd-run --quiet --unit=squatter --socket-property=ListenStream=2379 /bin/cat",
             "systemctl stop squatter.socket",
         ),
-        // This directory shows that systemd is running (`sd_booted`). systemd itself reads it only on reload.
+        // The check detects systemd by this directory, as `sd_booted` does. Moving it is safe, because systemd reads it
+        // only on reload.
         (
             "systemd",
             "mv /run/systemd/system /run/systemd/system.away",

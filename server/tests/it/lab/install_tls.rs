@@ -18,7 +18,7 @@ async fn etcdctl(env: &LabEnv, host: usize, arguments: &str) -> String {
     env.lab.exec(&env.lab.hosts()[host], &format!("{ETCDCTL} {CERTIFICATE} {arguments}")).await
 }
 
-/// Fails unless each host's member serves the whole cluster and refuses clients and peers without a certificate.
+/// Asserts that each member lists all members as healthy, and refuses clients and peers without a certificate.
 async fn assert_mutual_tls(env: &LabEnv) {
     for (index, host) in env.lab.hosts().iter().enumerate() {
         assert_eq!(etcdctl(env, index, "member list").await.lines().count(), env.lab.hosts().len());

@@ -6,8 +6,8 @@ use quorate_testkit::app::text;
 use quorate_testkit::json::ValueExt;
 use serde_json::{Value, json};
 
-/// The files, directories and accounts that any of the layouts creates. Member data is never deleted, so it is left
-/// out.
+/// A script that lists the files and directories that any layout creates, with their owners and modes. It omits member
+/// data, which is never deleted.
 const FILES: &str = "find /etc/etcd* /etc/ssl/etcd /usr/bin/etcd* /usr/local/bin /etc/systemd/system/etcd* \
     /usr/lib/systemd/system/etcd* /etc/systemd/system/*.wants/etcd* -printf '%p %u:%g %m\n' 2>/dev/null | sort; true";
 
@@ -51,7 +51,7 @@ async fn a_new_member_copies_the_layout_and_gets_its_own_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_a_debian_cluster_gets_the_package_where_the_host_offers_it() {
+async fn soak_new_member_of_a_debian_cluster_uses_the_package_if_available() {
     let cluster = LabCluster::adopted("debian", 3, 1).await;
     let state = "dpkg-query --show --showformat '${db:Status-Status} ' etcd-server 2>/dev/null
         systemctl show --property=FragmentPath --value etcd | sed s,^/usr,,; systemctl is-enabled etcd; ls /var/lib/etcd/default";
@@ -68,7 +68,7 @@ async fn soak_a_debian_cluster_gets_the_package_where_the_host_offers_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_new_members_advertise_names_like_their_peers() {
+async fn soak_new_members_advertise_host_names_if_existing_members_do() {
     let cluster = LabCluster::adopted("host-names", 3, 1).await;
     let mut params = cluster.add_params(1);
     params["members"] = json!([{"host": cluster.env.host_ids[1]}, {"host": cluster.env.host_ids[2]}]);

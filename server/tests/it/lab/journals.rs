@@ -7,7 +7,7 @@ use quorate_testkit::until::until;
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn journals_resume_from_a_cursor_explain_errors_and_name_dead_hosts() {
+async fn journals_resume_from_a_cursor_explain_errors_and_report_unreachable_hosts() {
     let env = LabEnv::new(3).await;
     env.install().await;
     let id = text(&env.app.get("/clusters").await[0]["id"]);
@@ -31,7 +31,8 @@ async fn journals_resume_from_a_cursor_explain_errors_and_name_dead_hosts() {
                  sed -i 's/^initial-cluster-state.*/initial-cluster-state: new/' /etc/etcd/etcd.conf; \
                  systemctl start --no-block etcd";
     env.lab.exec(broken, break_script).await;
-    // On a loaded machine, warnings about slow requests come first and have explanations too.
+    // Match the specific error, because on a loaded machine it is preceded by slow-request warnings, which have
+    // explanations too.
     let is_refusal = |line: &Value| line.to_string().contains("already been bootstrapped");
     let mut after_cursor = Value::Null;
     until(TIMEOUT, "the start failure is explained", async || {

@@ -1,4 +1,4 @@
-//! Keys on an installed cluster: bulk operations, and saves while a host loses power.
+//! Keys on an installed cluster: bulk operations, and writes while a host loses power.
 
 use super::TIMEOUT;
 use super::cluster::LabCluster;
@@ -8,11 +8,11 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The number of saves that finish before the power loss, so that it happens under load.
-const WARM_UP_SAVES: usize = 5;
+/// The number of writes that finish before the power loss, so that the leader fails under load.
+const WARM_UP_WRITES: usize = 5;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_key_saves_report_correct_results_when_the_leader_loses_power() {
+async fn soak_key_writes_report_correct_results_when_the_leader_loses_power() {
     let cluster = LabCluster::with_members(3).await;
     let (app, lab) = (&cluster.env.app, &cluster.env.lab);
     let leader = lab.hosts()[cluster.leader_index().await].clone();
@@ -26,8 +26,8 @@ async fn soak_key_saves_report_correct_results_when_the_leader_loses_power() {
             let response = app.try_put(&path, put).await;
             let saved = response.0 == StatusCode::OK;
             responses.push(response);
-            under_load.store(n >= WARM_UP_SAVES, Ordering::Relaxed);
-            // The two remaining members accepted a write.
+            under_load.store(n >= WARM_UP_WRITES, Ordering::Relaxed);
+            // Stop when the two remaining members have accepted a write.
             if after_power_loss && saved {
                 return responses;
             }

@@ -23,7 +23,8 @@ impl LabEnv {
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Parameters of `adopt_cluster` that start from the first host. Stores the credentials that the layout needs.
+    /// Returns the parameters of `adopt_cluster` for discovery from the first host. Also stores the credentials that
+    /// the layout needs.
     pub(super) async fn adopt_params(&self) -> Value {
         let mut credentials = serde_json::Map::new();
         for (field, file) in [("ca", "ca.pem"), ("certificate", "client.pem"), ("key", "client.key")] {
@@ -58,7 +59,7 @@ impl LabCluster {
         cluster
     }
 
-    /// Gives the console the layout's CA with its key. Does nothing if the layout has no TLS.
+    /// Imports the layout's CA certificate and key into the console. Does nothing if the layout has no TLS.
     pub(super) async fn import_ca(&self) {
         let Some(key) = self.env.client_file("ca.key").await else { return };
         let body = json!({"certificate": self.env.client_file("ca.pem").await, "key": key});

@@ -15,7 +15,7 @@ async fn count_hosts(app: &App, filter: &str) -> usize {
     app.get(&format!("/hosts?filter={filter}")).await.as_array().expect("rows").len()
 }
 
-async fn wait_for_sweep(app: &App) -> Value {
+async fn wait_for_bulk_check(app: &App) -> Value {
     app.wait_for("/hosts/checks", |sweep| sweep["running"] == false).await
 }
 
@@ -60,45 +60,45 @@ async fn soak_checking_a_hundred_hosts_reports_progress_and_each_problem() {
     let ids: Vec<String> = added.items().map(|row| text(&row["id"])).collect();
     trust_all(&app, &ids).await;
 
-    // While a sweep runs, a host that is requested twice is checked once, and progress only increases.
+    // While a bulk check runs, a host that is requested twice is checked once, and progress only increases.
     let started = app.post("/hosts/checks", json!({})).await;
     assert_eq!((&started["of"], &started["running"]), (&json!(100), &json!(true)), "{started}");
     let extended = app.post("/hosts/checks", json!({"filter": "rack=1"})).await;
     assert!(extended["of"].as_u64().is_some_and(|total| (100..=148).contains(&total)), "{extended}");
     let mut progress_values = BTreeSet::new();
-    until(TIMEOUT, "the sweep ends", async || {
+    until(TIMEOUT, "the bulk check ends", async || {
         let current = app.get("/hosts/checks").await;
         progress_values.insert(current["done"].as_u64().expect("number"));
         current["running"] == false
     })
     .await;
     assert!(progress_values.len() > 2, "too few progress values: {progress_values:?}");
-    let finished = wait_for_sweep(&app).await;
+    let finished = wait_for_bulk_check(&app).await;
     assert_eq!((&finished["done"], &finished["failed"]), (&finished["of"], &json!(4)), "{finished}");
 
     assert_eq!(count_hosts(&app, "check=no_way_in").await, 4);
     assert_eq!((count_hosts(&app, "check=selinux").await, count_hosts(&app, "check=selinux%20rack=0").await), (48, 0));
     assert_eq!(count_hosts(&app, "-check=no_way_in%20-check=selinux").await, 48);
 
-    // Cancelling ends the sweep at once. Checks in progress are still recorded on their hosts.
+    // Cancelling ends the bulk check immediately. Checks in progress are still recorded on their hosts.
     app.post("/hosts/checks", json!({})).await;
     let (status, cancelled) = app.try_delete("/hosts/checks").await;
     assert!(status.is_success() && cancelled["running"] == false, "{cancelled}");
     assert!(cancelled["done"].as_u64() < Some(100), "{cancelled}");
-    assert_eq!(app.get("/hosts/checks").await, cancelled, "late results must not change a cancelled sweep");
+    assert_eq!(app.get("/hosts/checks").await, cancelled, "late results must not change a cancelled bulk check");
 
-    // After a crash, the console has no sweep but still has every host.
+    // After a crash, the bulk check is lost, but all hosts are still registered.
     app.post("/hosts/checks", json!({})).await;
     app.restart().await;
     assert_eq!(app.get("/hosts/checks").await["of"], 0);
     assert_eq!(count_hosts(&app, "").await, 100);
     app.post("/hosts/checks", json!({"filter": "m0-3001"})).await;
-    let finished = wait_for_sweep(&app).await;
+    let finished = wait_for_bulk_check(&app).await;
     assert_eq!((&finished["done"], &finished["failed"]), (&json!(1), &json!(0)), "{finished}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn host_is_rechecked_after_a_login_fix_and_its_history_records_it() {
+async fn host_is_rechecked_after_a_login_change_and_its_events_are_recorded() {
     let env = LabEnv::new(1).await;
     let (host, path) = (&env.lab.hosts()[0], format!("/hosts/{}", env.host_ids[0]));
     let edit = async |login: &str| {
@@ -106,7 +106,7 @@ async fn host_is_rechecked_after_a_login_fix_and_its_history_records_it() {
         env.app.try_put(&path, body).await.assert_success();
     };
     let wait_for_contact = async |state: &str| {
-        let description = format!("its contact is {state}");
+        let description = format!("the host's contact state is {state}");
         until(Duration::from_secs(30), &description, async || env.app.get(&path).await["contact"]["state"] == state)
             .await;
     };

@@ -90,7 +90,7 @@ impl LayoutTest {
         self.assert_quota().await;
     }
 
-    /// etcd logs its effective settings when it starts.
+    /// Asserts that every member runs with `QUOTA`, using the effective settings that etcd logs when it starts.
     async fn assert_quota(&self) {
         let log =
             "journalctl --output=cat _SYSTEMD_INVOCATION_ID=$(systemctl show --property=InvocationID --value etcd)";
@@ -131,7 +131,7 @@ impl LayoutTest {
         self.members.push(replacement);
     }
 
-    /// All hosts but the first lose power. Returns those hosts.
+    /// Powers off all members except the first and recovers quorum. Returns the indexes of the powered-off hosts.
     async fn recover_quorum(&mut self) -> Vec<usize> {
         let lost = self.members.split_off(1);
         for &index in &lost {
@@ -142,7 +142,7 @@ impl LayoutTest {
         lost
     }
 
-    /// The lost hosts boot with their old data, are fenced, and join again.
+    /// Boots the `lost` hosts with their old data, waits until they are fenced, and adds them as members again.
     async fn rejoin(&mut self, lost: &[usize]) {
         join_all(lost.iter().map(|&index| self.cluster.env.lab.start(self.cluster.host(index)))).await;
         join_all(lost.iter().map(|&index| self.wait_until_retired(index))).await;
@@ -190,8 +190,9 @@ impl LayoutTest {
     }
 }
 
-/// Continues after an operation that failed without harm, so that one run reports as much as possible.
-async fn all_operations(layout: &str) {
+/// Runs every operation on `layout`. If an operation fails but leaves the cluster usable, the run continues, so that it
+/// reports as many failures as possible.
+async fn run_all_operations(layout: &str) {
     let mut layout_test = LayoutTest::adopt(layout, 4, 3).await;
     let mut failed = Vec::new();
     let operations = [
@@ -233,7 +234,7 @@ async fn env_file_tls_cluster_survives_add_restore_and_quorum_recovery() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_restore_rollback_revert_and_uninstall_keep_flag_files_intact() {
+async fn soak_restore_rollback_revert_and_uninstall_do_not_change_a_unit_with_flags() {
     let mut layout_test = LayoutTest::adopt("flags+wal-dir", 2, 2).await;
     layout_test.run("snapshot").await;
     let files = "find /etc/etcd /etc/systemd/system/etcd.service* -type f -exec sha256sum {} + | sort";
@@ -267,7 +268,7 @@ macro_rules! layouts {
     ($($name:ident: $layout:literal,)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $name() {
-            all_operations($layout).await;
+            run_all_operations($layout).await;
         }
     )*};
 }

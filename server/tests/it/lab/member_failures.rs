@@ -19,7 +19,7 @@ impl LabCluster {
     ) -> String {
         let plan = self.plan(kind, params.clone()).await;
         let step = plan["steps"].items().position(|step| step["key"] == key).expect(key);
-        // Each earlier step writes two log entries, and this step writes its first.
+        // Each earlier step writes two log entries. Abort after the first entry of this step.
         self.env.app.restart_with_abort(2 * step + 1).await;
         let operation = self.env.app.start_operation(kind, params).await;
         self.env.app.wait_for_exit(TIMEOUT).await;
@@ -44,7 +44,7 @@ async fn soak_add_member_survives_the_loss_of_the_new_host() {
     // Power off before etcd starts: the learner is listed but not running.
     let power_off = async |cluster: &LabCluster| cluster.env.lab.kill(&spare).await;
     let mut add = cluster.add_params(2);
-    // By default, a host that already has the binaries gets no archive.
+    // Force a download, because by default a host that already has the binaries gets no archive.
     add["source"] = json!({"from": "download"});
     let operation =
         cluster.interrupt_before_step("add_member", add.clone(), &format!("start_{}", spare.name), power_off).await;

@@ -84,7 +84,7 @@ async fn soak_add_member_is_fully_rolled_back_from_its_last_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_dead_member_can_be_removed_but_one_needed_for_quorum_cannot() {
+async fn soak_dead_member_can_be_removed_but_a_member_needed_for_quorum_cannot() {
     let cluster = LabCluster::with_members(3).await;
     let hosts = cluster.env.lab.hosts();
     let (needed, dead) = (cluster.member_id(&hosts[0]).await, &hosts[2]);
@@ -178,7 +178,7 @@ async fn drift_is_repaired_settings_are_changed_and_the_cluster_is_uninstalled()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_member_removed_with_etcdctl_is_noticed_by_the_view_and_planner() {
+async fn soak_member_removal_with_etcdctl_is_detected_by_the_cluster_view_and_planner() {
     let cluster = LabCluster::with_members(3).await;
     let hosts = cluster.env.lab.hosts();
     let id = cluster.member_id(&hosts[2]).await;
@@ -189,7 +189,8 @@ async fn soak_member_removed_with_etcdctl_is_noticed_by_the_view_and_planner() {
     .await;
     until(TIMEOUT, "the view drops the member", async || cluster.member(&hosts[2]).await.is_none()).await;
     let member = cluster.member_id(&hosts[0]).await;
-    // The removed member may have been the leader. A plan needs a confirmed member list, which requires a new leader.
+    // Retry, because the removed member may have been the leader, and planning needs a leader to confirm the member
+    // list.
     until(TIMEOUT, "the plan names the removed member", async || {
         let plan = cluster.plan("rolling_restart", json!({"cluster": cluster.id, "members": [member]})).await;
         plan["checks"].items().any(|c| c["name"] == "expected_members" && text(&c["answer"]).contains(&hosts[2].name))

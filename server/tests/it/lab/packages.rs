@@ -1,5 +1,5 @@
-//! Installing etcd from distribution packages. The cluster matches one installed from an archive, and a rollback leaves
-//! nothing running.
+//! Installing etcd from distribution packages. The result must match an install from an archive, and a rollback must
+//! leave nothing running.
 
 use super::install::install_by_runbook;
 use super::{LabEnv, TIMEOUT};
@@ -56,7 +56,7 @@ async fn packages_are_installed_pinned_and_kept_after_an_uninstall() {
             "the package must not bootstrap a cluster"
         );
     }
-    // The console's unit next to the package's unit is not drift.
+    // Having the console's unit file in addition to the package's unit file is not reported as drift.
     for member in env.app.get(&format!("/clusters/{cluster}/configurations")).await.items() {
         assert_eq!(member["drift"], json!([]), "{member}");
     }
@@ -104,7 +104,7 @@ async fn soak_rollback_removes_the_packages_and_restores_replaced_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_the_runbook_installs_packages_too() {
+async fn soak_runbook_installs_etcd_from_packages() {
     let env = env_with_packages(1).await;
     install_by_runbook(&env, package_params(&env)).await;
     env.assert_installed().await;
@@ -114,7 +114,7 @@ async fn soak_the_runbook_installs_packages_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unavailable_package_version_is_rejected_with_the_available_ones() {
+async fn unavailable_package_version_fails_a_check_that_lists_available_versions() {
     let env = env_with_packages(1).await;
     let checked = env.app.post(&format!("/hosts/{}/facts", env.host_ids[0]), json!({})).await;
     assert_eq!(checked["facts"]["packages"]["manager"], "apt", "{checked}");

@@ -1,4 +1,4 @@
-//! A real Patroni with PostgreSQL on this machine, which `make soak` installs, against a cluster in the lab.
+//! Runs a real Patroni and PostgreSQL on this machine against a cluster in the lab. `make soak` installs both.
 
 use super::TIMEOUT;
 use quorate_domain::clusters::connect::{CA_FILE, CERTIFICATE_FILE, Connection, KEY_FILE};
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 const NOBODY: u32 = 65534;
 pub(super) const LOGIN: (&str, &str) = ("patroni", "a-password-for-the-test");
 
-/// One primary, and one database session that commits until it is interrupted.
+/// A Patroni primary, and a database session that commits continuously until it is interrupted.
 pub(super) struct Patroni {
     dir: TempDir,
     bin_dir: PathBuf,
@@ -62,7 +62,7 @@ impl Patroni {
         patroni
     }
 
-    /// Starts Patroni with the Connect panel's configuration.
+    /// Starts Patroni with the etcd configuration that the UI's Connect panel generates.
     fn launch(&mut self, endpoints: &[String], login: Option<(&str, &str)>) {
         let (directory, [api, port]) = (self.dir.path().to_str().expect("UTF-8"), self.ports);
         let bin = self.postgres.display();
@@ -81,7 +81,8 @@ impl Patroni {
         self.agent = Some(command.spawn().expect("Patroni, which `make soak` installs"));
     }
 
-    /// The procedure in the manual: in maintenance mode, Patroni restarts without PostgreSQL.
+    /// Moves Patroni to new endpoints and certificates as the manual describes: Patroni is paused and restarted while
+    /// PostgreSQL keeps running.
     pub(super) async fn switch_endpoints(&mut self, endpoints: &[String], issued: &Value) {
         self.patronictl("pause");
         let mut agent = self.agent.take().expect("Patroni runs");
@@ -125,6 +126,7 @@ impl Patroni {
         command
     }
 
+    /// Builds a command with a clean environment. If the test runs as root, the command runs as `nobody`, because
     /// PostgreSQL refuses to run as root.
     fn command(&self, program: PathBuf) -> Command {
         let mut command = Command::new(program);

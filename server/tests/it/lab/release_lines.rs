@@ -1,4 +1,4 @@
-//! One pass through the main features on the current release of each etcd minor version.
+//! Smoke tests of the main features on the current release of each etcd minor version.
 
 use super::cluster::LabCluster;
 use super::{LabEnv, TIMEOUT};
@@ -21,7 +21,8 @@ async fn install(version: &str) -> LabCluster {
     cluster
 }
 
-/// Both the first listing, which comes from etcd, and the index show which key has a lease.
+/// Asserts that key listings show which key has a lease, both when they are read from etcd and when they are read from
+/// the index.
 async fn assert_leases(app: &App, cluster: &str) {
     until(TIMEOUT, "a listing from the index", async || {
         let page = app.get(&format!("/clusters/{cluster}/keys")).await;
@@ -33,7 +34,8 @@ async fn assert_leases(app: &App, cluster: &str) {
     .await;
 }
 
-/// Uploads the file of a snapshot and opens the upload, which records only its release line.
+/// Uploads a snapshot's file and opens the upload for browsing. For an upload, the console knows only the etcd minor
+/// version.
 async fn upload_and_open(app: &App, snapshot: &Value) {
     let file = std::fs::read(app.data_dir().join("vault").join(text(&snapshot["name"]))).expect("the snapshot's file");
     let request = reqwest::Client::new().post(app.url("/api/v1/snapshots")).bearer_auth(app.token()).body(file);

@@ -10,7 +10,7 @@ use quorate_testkit::until::{until, until_some};
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_lost_members_that_boot_after_a_rescue_are_fenced() {
+async fn soak_lost_members_that_boot_after_a_quorum_recovery_are_fenced() {
     let cluster = LabCluster::with_members(3).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);
     let first = &lab.hosts()[0];
@@ -68,11 +68,11 @@ async fn soak_lost_members_that_boot_after_a_rescue_are_fenced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_does_not_mistake_an_unmounted_data_disk_for_an_empty_one() {
+async fn soak_quorum_recovery_distinguishes_an_unmounted_data_disk_from_an_empty_disk() {
     let cluster = LabCluster::with_members(3).await;
     let (lab, app) = (&cluster.env.lab, &cluster.env.app);
-    // As after an outage: the disk is in fstab, `nofail` lets the host boot without it, and etcd finds an empty
-    // directory.
+    // Simulate a boot without the data disk: the disk is in fstab with `nofail` but is not mounted, so the data
+    // directory is empty.
     let unmount_script = "systemctl stop etcd && mv /var/lib/etcd /srv/disk && install -d -o etcd -g etcd -m 0700 /var/lib/etcd \
                    && echo '/srv/disk /var/lib/etcd none bind,nofail 0 0' >>/etc/fstab";
     for host in &lab.hosts()[1..] {
@@ -128,7 +128,7 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_survives_sigkill_in_every_step() {
+async fn soak_quorum_recovery_survives_sigkill_in_every_step() {
     let (mut cluster, params) = LabCluster::without_quorum().await;
     let operation = cluster.env.app.start_operation("rescue_cluster", params).await;
     sigkill_in_every_step(&mut cluster.env, &operation).await;

@@ -6,12 +6,12 @@ use quorate_testkit::app::text;
 use quorate_testkit::until::until;
 use serde_json::{Value, json};
 
-/// Nothing listens on this port of the host itself.
+/// The peer URL of the voter that is never started. Nothing listens on this port.
 const UNSTARTED_PEER_URL: &str = "http://127.0.0.1:12380";
 
 impl LabCluster {
     pub(super) async fn add_unstarted_voter(&self) {
-        // etcd refuses until all members have been connected for five seconds.
+        // Retry, because etcd refuses to add a member until all members have been connected for five seconds.
         let (lab, add) = (&self.env.lab, format!("etcdctl member add ghost --peer-urls={UNSTARTED_PEER_URL}"));
         until(TIMEOUT, "etcd accepts the member", async || {
             let output = lab.try_exec(&lab.hosts()[0], &add).await;
@@ -36,10 +36,10 @@ impl LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_member_with_an_unstarted_voter_is_recovered_even_if_etcd_does_not_stop() {
+async fn single_member_with_an_unstarted_voter_is_recovered_even_if_stopping_etcd_hangs() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     cluster.exec(0, "etcdctl put app/3 value-3").await;
-    // etcd ignores this signal, and systemd would wait for ever.
+    // Make `systemctl stop` hang: etcd ignores SIGWINCH, and the stop has no timeout.
     let hang = "printf '[Service]\\nKillSignal=SIGWINCH\\nTimeoutStopSec=infinity\\n' \
                 >/etc/systemd/system/etcd.service.d/hang.conf && systemctl daemon-reload";
     cluster.exec(0, hang).await;
@@ -56,7 +56,7 @@ async fn one_member_with_an_unstarted_voter_is_recovered_even_if_etcd_does_not_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_two_of_four_voters_are_recovered_whether_they_run_or_not() {
+async fn soak_two_of_four_voters_are_recoverable_while_running_or_stopped() {
     let cluster = LabCluster::with_members(3).await;
     let lab = &cluster.env.lab;
     cluster.exec(0, "etcdctl put app/3 value-3").await;
@@ -64,7 +64,7 @@ async fn soak_two_of_four_voters_are_recovered_whether_they_run_or_not() {
     lab.kill(&lab.hosts()[2]).await;
     cluster.wait_for_no_quorum("2 of 4 voters reachable, 3 needed").await;
     cluster.assert_recoverable().await;
-    // The member list now has to come from a database.
+    // Stop the remaining members, so that the member list must be read from a database file.
     for host in &lab.hosts()[..2] {
         lab.exec(host, "systemctl stop --no-block etcd; systemctl kill --signal=SIGKILL etcd; systemctl stop etcd")
             .await;

@@ -21,8 +21,8 @@ impl LabCluster {
         json!({"cluster": self.id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}})
     }
 
-    /// Takes a snapshot into the default vault and waits until its content is verified. Call this only once per
-    /// console.
+    /// Takes a snapshot into the default backup storage and waits until its content is verified. Call this only once
+    /// per console.
     pub(super) async fn verified_snapshot(&self) -> String {
         link_etcd_binaries(self.env.app.data_dir(), VERSION);
         text(&self.take_snapshot().await["id"])

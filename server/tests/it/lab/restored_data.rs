@@ -32,7 +32,7 @@ fn warning(plan: &Value, name: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
     let cluster = LabCluster::with_hosts(1, 1).await;
-    // The installation's test write leaves a revision behind.
+    // Wipe the member's data, because the install's test write has already increased the revision.
     let reset = "systemctl stop etcd && rm -r /var/lib/etcd/member \
                  && sed -i \"/^initial-cluster-state/s/existing/new/\" /etc/etcd/etcd.conf && systemctl start etcd";
     cluster.exec(0, reset).await;
@@ -48,7 +48,7 @@ async fn a_snapshot_of_a_cluster_that_was_never_written_to_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_inherited_nospace_alarm_is_shown_and_cleared_before_clients_are_let_in() {
+async fn restore_warns_of_a_nospace_alarm_in_the_snapshot_and_clears_it_before_admitting_clients() {
     let cluster = with_quota(1, 1, SMALL_QUOTA).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big").await;
@@ -82,7 +82,7 @@ async fn soak_nospace_is_cleared_by_a_restore_to_a_new_cluster_and_by_recovery()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_live_keys_beyond_the_quota_pause_the_restore_while_it_can_be_rolled_back() {
+async fn soak_restore_of_live_data_above_the_quota_pauses_and_can_be_rolled_back() {
     let cluster = with_quota(1, 1, 2 * SMALL_QUOTA).await;
     let app = &cluster.env.app;
     fill_to_nospace(&cluster, "big/$n").await;

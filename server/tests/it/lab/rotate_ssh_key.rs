@@ -112,7 +112,7 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
     let host = &env.lab.hosts()[0];
     let before = env.lab.exec(host, "cat /home/ops/.ssh/authorized_keys").await;
     let old_key = env.console_key().await;
-    // Removing the old key blocks until the cancel has been accepted.
+    // Make the removal of the old key block until the test has cancelled the operation.
     let blocking_mv = "case \"$*\" in */authorized_keys) until [ -e /var/tmp/continue ]; do sleep 0.05; done ;; esac
         exec /bin/mv \"$@\"";
     env.lab.fake_program(host, "mv", blocking_mv).await;
@@ -138,7 +138,7 @@ async fn rollback_restores_the_old_ssh_key_after_hosts_removed_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn login_that_loses_both_ssh_keys_regains_the_new_key_and_is_deferred() {
+async fn rotation_readds_the_new_key_and_defers_the_host_if_authorized_keys_is_emptied() {
     let env = LabEnv::new(1).await;
     let host = &env.lab.hosts()[0];
     let old_key = env.console_key().await;

@@ -1,5 +1,5 @@
-//! The lab counterpart of the secret leak test: an encrypted sudo password is used for a whole install and appears
-//! nowhere.
+//! Secret leak test on a real host: an install uses a stored sudo password, which must not appear in any output or
+//! file.
 
 use super::{LabEnv, TIMEOUT};
 use crate::support::{collect_stream, open_event_stream, read_files};

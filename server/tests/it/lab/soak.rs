@@ -83,7 +83,7 @@ async fn soak_restore_in_place_survives_a_crash_after_each_log_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_rescue_survives_a_crash_after_each_log_entry() {
+async fn soak_quorum_recovery_survives_a_crash_after_each_log_entry() {
     let (mut abort_after, mut entries) = (0, usize::MAX);
     while abort_after < entries {
         abort_after += 1;

@@ -92,11 +92,11 @@ impl Campaign {
         (kind, params)
     }
 
-    /// Waits for a random moment of the operation.
+    /// Waits until a randomly chosen step of the operation has started, plus a random delay.
     async fn wait_for_random_moment(&mut self, operation: &str) {
         let (app, path) = (&self.cluster.env.app, format!("/operations/{operation}"));
         let steps = app.get(&path).await["steps"].as_array().expect("steps").len();
-        // A fraction, so that the number of steps does not change the random sequence.
+        // Draw a fraction instead of an index, so that the number of steps does not change the random sequence.
         let step = self.random.random_range(0..1000) * steps / 1000;
         until(TIMEOUT, "the step starts", async || {
             sleep(Duration::from_millis(50)).await;
@@ -107,7 +107,8 @@ impl Campaign {
         sleep(Duration::from_millis(self.random.random_range(0..400))).await;
     }
 
-    /// Injects a fault and ends it again. Returns the period in which it took the victim out of the cluster.
+    /// Injects a fault and then clears it. Returns the period in which `victim` was unreachable, if the fault causes an
+    /// outage.
     async fn inject(&mut self, fault: Fault, victim: &LabHost) -> Option<Outage> {
         let duration = Duration::from_millis(self.random.random_range(6000..10_000));
         let LabEnv { app, lab, .. } = &mut self.cluster.env;
@@ -122,7 +123,8 @@ impl Campaign {
         }
         let started_at = now();
         sleep(if fault == Fault::ConsoleKill { duration / 5 } else { duration }).await;
-        // The fault can hit while the console restarts another member. That member must come back without help.
+        // A write must succeed during the fault. If the console was restarting another member, that member must start
+        // again without manual action.
         self.writer.next_write("a write during the fault").await;
         let outage = Outage::of_fault(victim, started_at);
         match fault {
@@ -163,12 +165,14 @@ impl Campaign {
         self.cluster.wait_healthy(self.members.len()).await;
         for index in (0..HOSTS).filter(|index| !self.members.contains(index)) {
             self.cluster.wait_until_host_is_idle(index).await;
-            // The data that a removal keeps would use up the memory in a long campaign.
+            // Delete the WAL files that a member removal leaves behind. They would fill the in-memory disk in a long
+            // run.
             self.cluster.exec(index, "find /var/lib/etcd* -name '*.wal' -delete -o -name '*.tmp' -delete; true").await;
         }
     }
 
-    /// Returns whether the operation needed a manual retry that the fault does not justify.
+    /// Runs one random operation under one random fault. Returns whether the operation needed an unexpected manual
+    /// retry.
     async fn round(&mut self, round: u64) -> bool {
         let (started, since, before) = (Instant::now(), now(), self.members.clone());
         let (kind, params) = self.choose_operation(round).await;
@@ -194,7 +198,8 @@ impl Campaign {
         checks::assert_one_member_down_at_a_time(&self.cluster.env.lab, &staying, since, outage).await;
         let writes = self.writer.assert_members(&members, VERSIONS[self.version_index]).await;
         eprintln!("round {round}: passed in {:.1?}, {writes} writes so far, retries: {retries:?}", started.elapsed());
-        // A defragmentation with an unknown result is deliberately left to the user.
+        // A manual retry is expected after a full disk, and after a defragmentation with an unknown result, which the
+        // console deliberately does not repeat.
         fault != Fault::FullDisk && retries.iter().any(|reason| !reason.contains("not repeated"))
     }
 }

@@ -17,7 +17,7 @@ const ALTERED: &str = "balance=9000-tampered";
 /// The index of the host whose database is altered.
 const VICTIM: usize = 1;
 
-/// Sets the quota and etcd's periodic corruption check, which has a new name from 3.6 on.
+/// A script that sets the quota and enables etcd's periodic corruption check, whose flag was renamed in 3.6.
 const CONFIGURE: &str = r#"set -e
 check=corrupt-check-time
 ! /root/client/etcdctl.bin version | grep -q 'version: 3\.[45]\.' || check=experimental-$check
@@ -60,7 +60,7 @@ impl LabCluster {
         until(TIMEOUT, "etcd raises the alarm", async || self.env.etcdctl(0, "alarm list").await.contains(name)).await;
     }
 
-    /// Runs the operation that the finding links to.
+    /// Waits for the finding `code`, and runs the operation that it suggests as a fix.
     async fn apply_fix(&self, code: &str) {
         let active_finding = until_some(TIMEOUT, "the finding appears", async || finding(self, code).await).await;
         self.run(&text(&active_finding["fix"]), self.params()).await;
@@ -86,9 +86,9 @@ impl LabCluster {
         self.env.app.post(&format!("/clusters/{}/consistency-check", self.id), json!({})).await
     }
 
-    /// Changes a value in the victim's database file, and returns its data directory.
+    /// Changes a value in the database file of the member `VICTIM`, and returns the member's data directory.
     async fn alter_database(&self) -> String {
-        // etcd 3.4 cannot run its own check at the compact revision.
+        // Write once more, because etcd 3.4 cannot run its corruption check at the compact revision.
         self.env.etcdctl(0, "put later yes").await;
         let script = format!(
             "set -e; db=$(ls -l /proc/$(pgrep -x etcd)/fd | grep -o '/.*/member/snap/db$' | head -n 1)
@@ -125,7 +125,7 @@ async fn check_maintenance(layout: &str) {
     cluster.apply_fix("no_space").await;
     cluster.assert_writable_and_intact(3 << 20).await;
 
-    // An idle cluster at its compact revision, where the restarted victim has no cached hash.
+    // Check consistency while the cluster is idle at its compact revision and a restarted member has no cached hash.
     let revision = cluster.etcd_status(0).await["header"]["revision"].to_string();
     env.etcdctl(0, &format!("compact --physical {revision}")).await;
     env.lab.exec(&env.lab.hosts()[2], "systemctl restart etcd").await;
@@ -152,27 +152,27 @@ async fn check_maintenance(layout: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_tls_and_authentication_recovers_from_both_alarms() {
+async fn cluster_with_tls_and_authentication_recovers_from_nospace_and_corrupt_alarms() {
     check_maintenance("env-tls+fast+login").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_maintenance_on_3_4() {
+async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_4() {
     check_maintenance("flags+login+v3.4.23").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_maintenance_on_3_5() {
+async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_5() {
     check_maintenance(&format!("env-root+login+wal-dir+v{ETCD_3_5}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_maintenance_on_3_6() {
+async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_6() {
     check_maintenance(&format!("yaml-tls+login+data-mount+v{ETCD_3_6}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_maintenance_on_3_7() {
+async fn soak_compaction_defragmentation_and_alarm_recovery_work_on_etcd_3_7() {
     check_maintenance(&format!("env-tls+fast+login+no-loopback+v{ETCD_3_7}")).await;
 }
 
@@ -202,7 +202,7 @@ async fn soak_live_data_above_the_quota_keeps_the_alarm_until_the_quota_is_raise
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_both_alarms_are_cleared_despite_sigkill_in_every_step() {
+async fn soak_nospace_and_corrupt_alarms_are_cleared_despite_sigkill_in_every_step() {
     let mut cluster = LabCluster::with_small_quota("yaml", 0).await;
     cluster.fill_to_alarm().await;
     let operation = cluster.env.app.start_operation("reclaim_space", cluster.params()).await;
@@ -215,7 +215,7 @@ async fn soak_both_alarms_are_cleared_despite_sigkill_in_every_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_runbooks_clear_both_alarms() {
+async fn soak_runbooks_clear_nospace_and_corrupt_alarms() {
     let cluster = LabCluster::with_small_quota("yaml", 0).await;
     cluster.fill_to_alarm().await;
     cluster.run_runbook("reclaim_space").await;

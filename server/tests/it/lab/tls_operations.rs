@@ -37,14 +37,14 @@ async fn renewal_needs_no_restart_and_rotation_rejects_the_old_ca() {
     cluster.issue_client("new").await;
     assert_eq!([cluster.count_accepting(Some("old")).await, cluster.count_accepting(Some("new")).await], [3, 3]);
     cluster.env.app.finish_with(&operation, "proceed").await;
-    // With the new CA file, only the members can refuse the old certificate.
+    // Make the old client trust the new CA, so that a failure can only mean that the members reject its certificate.
     cluster.exec(0, "cp /root/new/ca /root/old/ca").await;
     assert_eq!([cluster.count_accepting(Some("old")).await, cluster.count_accepting(Some("new")).await], [0, 3]);
     cluster.wait_healthy(3).await;
 }
 
 impl LabCluster {
-    /// Starts `kind` and returns its ID when it waits for the user.
+    /// Starts an operation of this `kind`, and returns its ID once it waits for confirmation.
     async fn start_until_waiting(&self, kind: &str) -> String {
         self.env.app.run_until("waiting", kind, self.params()).await
     }
@@ -67,7 +67,8 @@ impl LabCluster {
         assert!(output.status.success(), "{output:?}");
     }
 
-    /// etcdctl for the member on this host: with the certificate of `client`, or over plain HTTP.
+    /// Returns an etcdctl command for the member on `host`. It uses the certificate of `client`, or plain HTTP if
+    /// `client` is `None`.
     fn etcdctl_as(&self, client: Option<&str>, host: usize) -> String {
         let address = &self.env.lab.hosts()[host].address;
         let connection = match client {

@@ -6,11 +6,11 @@ use quorate_testkit::json::ValueExt;
 use quorate_testkit::lab::{Lab, LabHost};
 use serde_json::Value;
 
-/// The test cancels at the start of each of these steps, so the operation stops after it: with no etcd files, with the
-/// files written, with etcd running, and at the last point where a cancel reliably arrives in time.
+/// The steps at whose start the test cancels an install. The operation stops after the step: with no etcd files, with
+/// the files written, with etcd running, and at the last point where a cancel reliably arrives in time.
 const CANCEL_STEPS: [&str; 4] = ["bring_archive", "write_files", "start", "state_existing"];
-/// A systemctl that blocks the later step `verify` while /var/tmp/hold exists, so that the install cannot end before
-/// the cancel.
+/// A fake `systemctl` that blocks the step `verify` while /var/tmp/hold exists, so that the install cannot finish
+/// before the test cancels it.
 const BLOCKING_SYSTEMCTL: &str =
     "case \"$*\" in 'is-enabled --quiet '*) while [ -e /var/tmp/hold ]; do sleep 0.05; done ;; esac
 exec /usr/bin/systemctl \"$@\"";
@@ -52,7 +52,7 @@ fn expected_data_dirs(tokens: &[String]) -> Vec<String> {
 
 /// Starts an install, cancels it as soon as `step` starts, and rolls it back. Returns the cluster token if etcd was
 /// started.
-async fn cancel_and_undo(env: &LabEnv, step: &str) -> Option<String> {
+async fn cancel_and_roll_back(env: &LabEnv, step: &str) -> Option<String> {
     let blocked_host = &env.lab.hosts()[0];
     env.lab.fake_program(blocked_host, "systemctl", BLOCKING_SYSTEMCTL).await;
     env.lab.exec(blocked_host, "touch /var/tmp/hold").await;
@@ -83,7 +83,7 @@ async fn rollback_leaves_fresh_hosts_unchanged() {
         assert_eq!(host_state(&env.lab, host).await, FRESH, "on {}", host.name);
     }
     for step in CANCEL_STEPS {
-        tokens.extend(cancel_and_undo(&env, step).await);
+        tokens.extend(cancel_and_roll_back(&env, step).await);
         let expected = if tokens.is_empty() { FRESH } else { FRESH_WITH_DATA_DIR };
         for host in env.lab.hosts() {
             assert_eq!(host_state(&env.lab, host).await, expected, "on {} from {step}", host.name);
@@ -112,7 +112,7 @@ async fn soak_rollback_restores_preexisting_files() {
     let before = host_state(&env.lab, host).await;
     let mut tokens = Vec::new();
     for step in CANCEL_STEPS {
-        tokens.extend(cancel_and_undo(&env, step).await);
+        tokens.extend(cancel_and_roll_back(&env, step).await);
         assert_eq!(host_state(&env.lab, host).await, before, "from {step}");
         assert_eq!(moved_data_dirs(&env.lab, host).await, expected_data_dirs(&tokens), "from {step}");
     }

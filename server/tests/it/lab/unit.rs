@@ -15,8 +15,8 @@ async fn write_file(lab: &Lab, host: &LabHost, path: &str, mode: &str, content: 
     assert!(output.status.success(), "{path}: {output:?}");
 }
 
-/// Returns the commands of the manual's "Install without a package" for this host. They skip the build, and generate a
-/// certificate where an operator would put their own.
+/// Returns the commands of the manual's section "Install without a package", adapted to `address`. The script skips the
+/// build and generates a self-signed certificate.
 fn manual_commands(address: &str) -> String {
     let text = include_str!("../../../../docs/installation.md");
     let section = text.split_once("## Install without a package").expect("the section").1;
@@ -116,7 +116,8 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
     assert_eq!(key, "root 600\nroot 600\n");
     assert_eq!(lab.exec(host, find_foreign_owners).await, "");
 
-    // systemd before version 247 ignores LoadCredential. The manual then gives the key to the service user.
+    // systemd before version 247 ignores LoadCredential. For that case, the manual makes the service user the owner of
+    // the key.
     let old_systemd = "sed -i /^LoadCredential=/d /etc/systemd/system/quorate.service && systemctl daemon-reload";
     let chown = "chown quorate /etc/quorate/master.key";
     assert!(include_str!("../../../../docs/installation.md").contains(chown));
@@ -133,7 +134,7 @@ async fn manual_installation_commands_run_the_console_under_systemd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_system_call_filter_allows_lowering_the_priority() {
+async fn system_call_filter_of_the_unit_allows_nice() {
     let lab = Lab::lease(1).await;
     let filter = include_str!("../../../quorate.service").lines().filter(|line| line.starts_with("SystemCall"));
     let properties: String = filter.map(|line| format!(" --property='{line}'")).collect();

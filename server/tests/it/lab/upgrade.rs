@@ -9,7 +9,7 @@ use quorate_testkit::app::text;
 use quorate_testkit::etcd::{ETCD_3_5, ETCD_3_6};
 use serde_json::{Value, json};
 
-/// The configuration files of every layout, and the binaries.
+/// A script that prints the checksums of the etcd binaries and of the configuration files of every layout.
 const FILES: &str = "find /etc/etcd* /etc/default/etcd /etc/systemd/system/etcd.service* /usr/bin/etcd* \
     /usr/local/bin/etcd* -type f -exec sha256sum {} + 2>/dev/null | sort";
 
@@ -59,7 +59,7 @@ impl LabCluster {
         assert_eq!(staged.concat(), "");
     }
 
-    /// Keeps the member on this host from starting on `version`.
+    /// Makes the member on `host` fail to start if its binary is `version`.
     async fn break_on(&self, host: usize, version: &str) {
         let check = format!("! PATH=/usr/local/bin:/usr/bin etcd --version | grep -qF {version}");
         let script = format!(

@@ -1,4 +1,5 @@
-//! Upgrades with clients that they could break, and the settings that the editor writes for them.
+//! Upgrade checks for clients that a newer etcd could break (v2 API clients and old Patroni versions), and the related
+//! flag edits.
 
 use super::cluster::LabCluster;
 use super::patroni::{LOGIN, Patroni};
@@ -33,7 +34,7 @@ async fn assert_all_run_version(cluster: &LabCluster, members: usize, version: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_live_v2_key_stops_the_upgrade_and_a_deleted_one_is_cleaned_up() {
+async fn v2_key_blocks_the_upgrade_until_it_is_deleted() {
     let cluster = LabCluster::with_hosts(1, 1).await;
     let flags = json!({"enable-v2": "true", "experimental-corrupt-check-time": "1h", "heartbeat-interval": "20", "election-timeout": "200"});
     cluster.run("edit_settings", flag_params(&cluster, flags)).await;
@@ -50,7 +51,7 @@ async fn a_live_v2_key_stops_the_upgrade_and_a_deleted_one_is_cleaned_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_v2_keys_behind_a_disabled_api_stop_the_upgrade_until_it_is_overridden() {
+async fn soak_v2_keys_block_the_upgrade_with_the_v2_api_disabled_unless_checks_are_ignored() {
     let cluster = LabCluster::adopted("rpm", 3, 3).await;
     cluster.env.etcdctl(0, "put kept yes").await;
     cluster.run("edit_settings", flag_params(&cluster, json!({"enable-v2": "true"}))).await;

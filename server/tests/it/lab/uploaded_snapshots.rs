@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 const VERSION_RECORD: &[u8] = b"clusterVersion3.5.0";
 
 impl LabCluster {
-    /// Takes snapshots until one contains the cluster version, and returns its bytes from the vault.
+    /// Takes snapshots until a snapshot contains the cluster version, and returns its bytes from backup storage.
     async fn snapshot_with_version(&self) -> Vec<u8> {
         let app = &self.env.app;
         until_some(TIMEOUT, "a snapshot contains the cluster version", async || {

@@ -106,15 +106,15 @@ async fn soak_failed_url_change_is_fully_rolled_back() {
         operation
     };
 
-    // The member's own file is read-only after etcd has the new URL. The member was not restarted, and the rollback
-    // does not restart it.
+    // Fail at writing the member's own file, after etcd has stored the new peer URL. The member has not been restarted
+    // yet, and the rollback must not restart it.
     let operation = run_until_paused(moved).await;
     cluster.env.app.roll_back(&operation).await;
     cluster.assert_member_ports(moved, 2380, 2379).await;
     assert_eq!(lab.exec(moved, PID).await, pid, "a restart was not needed");
     cluster.wait_healthy(3).await;
 
-    // Another member's file is read-only. By then, the moved member already runs on its new URLs.
+    // Fail at writing another member's file, when the moved member already runs on its new URLs.
     let operation = run_until_paused(other).await;
     assert_ne!(lab.exec(moved, PID).await, pid);
     cluster.wait_healthy(3).await;

@@ -19,10 +19,12 @@ use tokio::process::{Child, Command};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/package/prometheus-rules.yml");
 const SMTP_SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notifications/smtp_server.py");
-/// Longer than the hold time of an alert and than the interval at which Alertmanager gets alerts again.
+/// The timeout for an alert to arrive. It exceeds both the delay before an alert fires and the interval at which alerts
+/// are resent to Alertmanager.
 const ALERT_DEADLINE: Duration = Duration::from_secs(150);
 
-/// A loopback address that the kernel gives to no other test. A server can bind it with `SO_REUSEADDR`.
+/// Reserves a loopback port, so that the kernel assigns it to no other test. A server can still bind it with
+/// `SO_REUSEADDR`.
 fn reserve_address() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().expect("socket");
     socket.set_reuseaddr(true).expect("SO_REUSEADDR");
@@ -108,7 +110,7 @@ async fn email_arrives_with_starttls_implicit_tls_and_plaintext() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alertmanager_gets_an_outage_again_after_its_restart_and_then_the_resolution() {
+async fn alert_is_resent_after_an_alertmanager_restart_and_then_resolved() {
     let (dir, mut etcd) = (tempfile::tempdir().unwrap(), EtcdCluster::start(1).await);
     let app = console(dir.path(), &etcd).await;
     fs::write(dir.path().join("alertmanager.yml"), "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
@@ -136,7 +138,8 @@ async fn alertmanager_gets_an_outage_again_after_its_restart_and_then_the_resolu
     let resent = until_some(ALERT_DEADLINE, "the outage arrives again", &outage).await;
     assert_eq!((&resent["fingerprint"], &resent["startsAt"]), (&first["fingerprint"], &first["startsAt"]));
 
-    // The deadline is shorter than Alertmanager's own resolve_timeout of five minutes.
+    // `ALERT_DEADLINE` is shorter than Alertmanager's `resolve_timeout` of five minutes, so only the console can
+    // resolve the alert in time.
     etcd.member_mut(0).run();
     until(ALERT_DEADLINE, "the outage resolves", async || active("code=unreachable").await == json!([])).await;
 }

@@ -144,7 +144,8 @@ impl Cell {
         self.view_with(None)
     }
 
-    /// Renders the cell. `handler` is the callback for its buttons and the row's key.
+    /// Renders the cell. `handler` holds the callback for action buttons, and the row key that is passed to the
+    /// callback.
     pub(crate) fn view_with(self, handler: Option<(Callback<(String, &'static str)>, String)>) -> AnyView {
         match self {
             Self::Empty => view! { <span class="muted" aria-label="none">"–"</span> }.boxed(),

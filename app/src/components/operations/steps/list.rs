@@ -11,7 +11,7 @@ use leptos::prelude::*;
 use quorate_domain::operations::plan::{PlanStep, PlanView};
 use quorate_domain::operations::{OutputLine, StepState};
 
-/// With `run`, each step also shows its state, duration and output.
+/// Renders the plan's steps. If `run` is set, each step also shows its state, duration and output.
 pub(crate) fn step_list(plan: &PlanView, run: Option<&OperationSignals>) -> AnyView {
     let steps = plan
         .steps
@@ -57,8 +57,8 @@ fn step_row(step: &PlanStep, index: usize, no_return: bool, run: Option<&Operati
 /// Returns the step's targets, unless its title already names all of them.
 fn targets(title: &str, targets: &[String]) -> Option<String> {
     let words = title.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c));
-    let named = |target: &String| words.clone().any(|word| word == target.as_str());
-    (!targets.iter().all(named)).then(|| targets.join(", "))
+    let is_in_title = |target: &String| words.clone().any(|word| word == target.as_str());
+    (!targets.iter().all(is_in_title)).then(|| targets.join(", "))
 }
 
 fn state_and_duration(run: &OperationSignals, index: usize) -> AnyView {
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn omits_targets_that_the_title_names() {
+    fn omits_targets_already_in_the_step_title() {
         let targets_for =
             |title, names: &[&str]| targets(title, &names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         assert_eq!(targets_for("Restart lab5", &["lab5"]), None);

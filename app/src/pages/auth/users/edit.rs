@@ -1,6 +1,6 @@
 //! The admin's dialog for editing a user: role, state, password, second factor and sessions.
 //!
-//! Deletion needs confirmation. Only another admin can change an admin's own account.
+//! Deletion needs confirmation. Admins cannot use this dialog to change their own account.
 
 use super::{InviteLink, role_options, show_link};
 use crate::components::Task;

@@ -301,7 +301,7 @@ mod tests {
             prefix: prefix.into(),
             ..RuleInput::default()
         };
-        let problem = parse_rules(&[input("", "/a/"), input("", "\\q"), input("lab", "/b/")]).expect_err("wrong");
+        let problem = parse_rules(&[input("", "/a/"), input("", "\\q"), input("lab", "/b/")]).expect_err("invalid rules");
         let fields: Vec<&str> = problem.fields.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["rules.1.prefix", "rules.2.cluster"]);
         assert!(
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_a_removed_cluster_that_a_rule_names() {
+    fn offers_a_removed_cluster_that_a_rule_references() {
         let lab = (ClusterId::from_random([1; 10]), "lab".to_owned());
         let removed_id = ClusterId::from_random([2; 10]).to_string();
         let rules = vec![rule(Some(1), b""), rule(Some(2), b"/a"), rule(Some(2), b"/b"), rule(None, b"")];
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_mention_ended_sessions_only_when_they_end() {
+    fn messages_mention_sessions_only_if_saving_ends_sessions() {
         assert!(saved_message(false, false).contains("sessions ended"));
         assert!(!saved_message(false, true).contains("sessions") && !saved_message(true, false).contains("sessions"));
         assert!(session_notice(false).contains("ends all sessions") && !session_notice(true).contains("sessions"));

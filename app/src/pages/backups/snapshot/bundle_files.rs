@@ -1,7 +1,7 @@
 //! The files stored with a snapshot: the manifest and the members' configuration files.
 //!
-//! They may contain secrets, so they are loaded only on request, and each view is recorded in the audit log. They are
-//! rendered as plain text only.
+//! The files may contain secrets, so they are loaded only on request, and each access is recorded in the audit log.
+//! They are rendered as plain text only.
 
 use crate::components::Task;
 use crate::components::display::ProblemBox;

@@ -70,7 +70,7 @@ fn etcd_checksum_status(snapshot: &Snapshot) -> &'static str {
     }
 }
 
-/// Warnings about state that a restore from this snapshot would inherit or lack.
+/// Warnings for a restore from this snapshot: alarms that were active when it was taken, and omitted v2 data.
 fn caveats(snapshot: &Snapshot) -> impl Iterator<Item = String> {
     let alarm = |name| format!("Taken during a {name} alarm. The restore plan shows how the alarm is cleared.");
     let v2 = snapshot.omits_v2_data.then(|| V2_OMITTED.to_owned());

@@ -1,4 +1,4 @@
-//! The form for a cluster's thresholds.
+//! The form for the thresholds at which a cluster's findings are raised.
 
 use crate::components::Task;
 use crate::components::forms::{Button, ButtonVariant, Field, dialog_buttons, form};
@@ -38,7 +38,7 @@ pub(super) fn editor(id: StoredValue<ClusterId>, open: RwSignal<bool>) -> AnyVie
     let submit = Callback::new(move |()| {
         let mut values = Thresholds::default();
         for (field, text) in inputs.get_value() {
-            // The server rejects 0 and names the valid range.
+            // Send invalid input as 0, which the server rejects with an error that names the valid range.
             *(field.value)(&mut values) = text.get_untracked().trim().parse().unwrap_or(0);
         }
         task.run(move || async move {

@@ -1,4 +1,4 @@
-//! The largest and the most written prefixes.
+//! The key prefixes with the largest size and the most writes.
 
 use super::has_alarm;
 use crate::components::Task;
@@ -14,7 +14,8 @@ use quorate_domain::keys::{KeyUsage, PrefixUsage};
 
 const COLUMNS: [Column; 4] =
     [Column::text("Prefix"), Column::number("Keys"), Column::number("Size"), Column::number("Writes")];
-/// A scan reads every value, so a larger database is scanned only on request.
+/// The largest in-use database size that is scanned automatically. A scan reads every value, so a larger database is
+/// scanned only on request.
 const MAX_AUTO_SCAN_BYTES: u64 = 64 << 20;
 
 pub(super) fn panel(view: &ClusterSignal) -> AnyView {
@@ -81,6 +82,6 @@ fn row(id: &ClusterId, usage: &PrefixUsage) -> Row {
         Cell::bytes(usage.bytes.0),
         Cell::count(usage.writes.0),
     ];
-    // A leading character keeps the key nonempty.
+    // The leading colon keeps the row key non-empty for the empty prefix.
     Row { key: format!(":{key}"), cells }
 }

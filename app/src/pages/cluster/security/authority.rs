@@ -1,4 +1,4 @@
-//! The cluster's CA, automatic renewal, and member certificates that were issued elsewhere.
+//! The cluster's CA, automatic renewal, and uploaded member certificates from an external CA.
 
 use super::certificates::{date, status_cell};
 use super::{Fetched, confirm_deletion};
@@ -28,7 +28,7 @@ const COLUMNS: [Column; 5] = [
 ];
 const KEY_HINT: &str = "Unencrypted PEM, RSA or ECDSA. The console stores it encrypted and never shows it.";
 
-/// `on_import` runs after a CA was imported.
+/// Renders the CA panel. `on_import` runs after a CA is imported.
 pub(super) fn panel(view: ClusterSignal, pki: Fetched<ClusterPki>, on_import: Callback<()>, admin: bool) -> AnyView {
     let tls = memo(move || view.with(|v| v.scheme == Scheme::Https));
     let (importing, uploading) = (RwSignal::new(false), RwSignal::new(false));

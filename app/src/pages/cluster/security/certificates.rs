@@ -1,4 +1,4 @@
-//! The certificates that members serve and the console uses, with their expiry.
+//! The members' certificates and the console's client certificate, with their expiry dates.
 
 use super::Fetched;
 use crate::clock::Clock;
@@ -26,7 +26,7 @@ const COLUMNS: [Column; 6] = [
 pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>, admin: bool) -> AnyView {
     let id = served.cluster;
     let ports = memo(move || view.with(plain_ports));
-    let link = move |kind, look, label| link_button(look, kinds::path(&id.get_value(), kind, None), label);
+    let link = move |kind, button_variant, label| link_button(button_variant, kinds::path(&id.get_value(), kind, None), label);
     let actions = move || {
         let (clients, peers) = ports.get();
         view! {
@@ -72,7 +72,7 @@ fn plain_ports(view: &ClusterView) -> (bool, bool) {
     (view.scheme == Scheme::Http, peer_urls.any(|url| url.starts_with("http:")))
 }
 
-/// Names the certificate that expires first, if it has expired or expires within 30 days.
+/// Returns a warning about the certificate that expires first, if it has expired or expires within 30 days.
 fn warning(certificates: &[CertificateStatus], now: Timestamp) -> Option<(Tone, String)> {
     let mut inspection = Inspection::default();
     inspection.set_certificates(certificates);

@@ -119,7 +119,7 @@ fn downloads(request: &NewClientCertificate, issued: &ClientCertificate) -> AnyV
     .boxed()
 }
 
-/// The voters' client URLs. The scheme is the cluster's, because members advertise `http` until `enable_tls` has
+/// The voters' client URLs. They use the cluster's scheme, because members advertise `http` until `enable_tls` has
 /// finished.
 fn endpoints(view: &ClusterView) -> Vec<String> {
     let endpoint = |member: &MemberView| {

@@ -1,4 +1,4 @@
-//! etcd's authentication switch and users.
+//! The panels that enable or disable etcd authentication and manage etcd users.
 
 use super::{Fetched, confirm_deletion, roles};
 use crate::components::Task;
@@ -98,7 +98,8 @@ pub(super) fn dialog_title(kind: &str, name: String) -> String {
     if name.is_empty() { format!("Add a {kind}") } else { format!("Edit {kind} {name}") }
 }
 
-/// The API overwrites an object with the same name, so a creation form must reject existing names itself.
+/// The error for a duplicate name. The API overwrites an object with the same name, so a creation form must reject
+/// existing names itself.
 pub(super) fn name_taken(kind: &str) -> AppError {
     AppError(Problem::field("name", format!("A {kind} with this name exists already")))
 }

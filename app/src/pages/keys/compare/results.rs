@@ -1,6 +1,7 @@
 //! The query and accumulated results of a comparison.
 //!
-//! Both sides stay at the revisions of the first response. The counts are complete even if the list is truncated.
+//! All pages are read at the source and target revisions of the first response. The counts are complete even if the
+//! list is truncated.
 
 use crate::format;
 use crate::pages::keys::input::{parse_prefix, parse_revision};
@@ -131,7 +132,7 @@ mod tests {
     #[test]
     fn query_rejects_the_same_cluster_at_the_same_revision() {
         let fields = |result: Result<CompareQuery, Vec<FieldError>>| {
-            result.expect_err("wrong").into_iter().map(|error| error.field).collect::<Vec<_>>()
+            result.expect_err("invalid query").into_iter().map(|error| error.field).collect::<Vec<_>>()
         };
         let same_cluster = id(1).to_string();
         assert_eq!(fields(query(&id(1), &same_cluster, "/a/", ("", ""))), ["other_revision"]);
@@ -160,7 +161,7 @@ mod tests {
         assert_eq!(
             (results.query.revision, results.query.other_revision),
             (Some(JsonU64(9)), Some(JsonU64(8))),
-            "both stay there"
+            "later pages use the revisions of the first response"
         );
         results.add_page(page(None));
         assert_eq!(

@@ -1,7 +1,7 @@
 //! The confirmation dialog for deleting a key.
 //!
-//! The key is deleted only if it is unchanged since it was displayed. Its value is stored, so that the deletion can be
-//! undone.
+//! The key is deleted only if it is unchanged since it was displayed. The console stores the value, so that the
+//! deletion can be undone.
 
 use super::selected_key::{SelectedKey, conflict_error};
 use crate::components::Task;

@@ -1,7 +1,7 @@
 //! The banner for a selected key that does not exist.
 //!
-//! It is shown on every tab, and offers to restore the last viewed version while etcd still has it. The restore fails
-//! if the key has been recreated.
+//! The banner is shown on every tab, and offers to restore the last viewed version until that version is compacted. The
+//! restore fails if the key has been recreated.
 
 use super::history::restore;
 use super::selected_key::{KeyTab, SelectedKey, conflict_error};
@@ -71,10 +71,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distinguishes_a_deleted_key_from_one_never_viewed() {
+    fn distinguishes_a_deleted_key_from_a_key_that_was_never_found() {
         assert_eq!((title(Some(JsonU64(7))), title(None)), ("This key was deleted", "Key not found"));
         assert!(explanation(Some(JsonU64(7)), true).ends_with("rev 7. You can restore that version."));
-        assert!(explanation(Some(JsonU64(7)), false).ends_with("rev 7."), "whoever may not write is offered nothing");
+        assert!(explanation(Some(JsonU64(7)), false).ends_with("rev 7."), "restore needs write permission");
         assert!(explanation(None, true).contains("history"));
     }
 }

@@ -1,4 +1,4 @@
-//! An edit in progress, and the parsing of its fields.
+//! The draft of a value that is being edited, and the parsing of the editor's fields.
 
 use crate::format;
 use leptos::prelude::*;
@@ -8,7 +8,7 @@ use quorate_domain::keys::{
 };
 use quorate_domain::{LeaseId, Problem};
 
-/// An edit in progress.
+/// The unsaved state of the value editor.
 #[derive(Clone, Copy)]
 pub(crate) struct ValueDraft {
     /// The value when editing began.
@@ -17,7 +17,7 @@ pub(crate) struct ValueDraft {
     pub(crate) expected_revision: RwSignal<JsonU64>,
     pub(crate) text: RwSignal<String>,
     pub(crate) encoding: Encoding,
-    /// `base` and `text` always use LF; this ending is restored on save.
+    /// The value's original line ending, which is restored on save. `base` and `text` always use LF.
     pub(crate) line_ending: RwSignal<LineEnding>,
     /// Whether the stored bytes are gzip-compressed.
     pub(crate) gzip: bool,
@@ -207,7 +207,7 @@ mod tests {
     fn parses_hex_lease_ids_and_rejects_zero() {
         assert_eq!(parse_lease(" 694d "), Ok(LeaseId(0x694d)));
         for invalid in ["", "0", "lease", "-1"] {
-            assert_eq!(parse_lease(invalid).expect_err("wrong").fields[0].field, "lease_id", "{invalid:?}");
+            assert_eq!(parse_lease(invalid).expect_err("invalid lease ID").fields[0].field, "lease_id", "{invalid:?}");
         }
         assert_eq!((lease_choice("drop"), lease_choice("")), (LeaseChoice::Drop, LeaseChoice::Keep));
     }

@@ -72,7 +72,8 @@ pub(crate) fn format_ttl(seconds: i64) -> String {
     }
 }
 
-/// The editor always shows the stored bytes, regardless of the selected display form.
+/// Returns the badge text for a gzip value. The editor always shows the compressed bytes, regardless of the selected
+/// display format.
 fn gzip_label(view: &ValueView, editing: bool) -> Option<&'static str> {
     let label = if editing || view.form == ValueFormat::Base64 { "gzip (compressed)" } else { "gzip (decompressed)" };
     view.gzip.then_some(label)

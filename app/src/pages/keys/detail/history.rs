@@ -1,7 +1,7 @@
 //! The History tab of a key.
 //!
-//! It shows where the history ends, because etcd discards revisions before the last compaction. Restoring a version is
-//! a conditional write: the key must still match the newest row, even if that row is a deletion.
+//! The tab shows where the history ends, because etcd discards revisions before the last compaction. Restoring a
+//! version is a conditional write: the key must still match the newest row, even if that row is a deletion.
 
 use super::selected_key::{SelectedKey, conflict_error};
 use super::value;
@@ -32,7 +32,7 @@ static COLUMNS: [Column; 5] = [
 
 pub(crate) fn tab(selected: SelectedKey) -> AnyView {
     let history = RwSignal::new(None::<HistoryPage>);
-    // The slow request has its own task, so that it does not block the others.
+    // The long-timeout request has its own task, so that it does not block other history requests.
     let (task, slow_task) = (Task::new(), Task::new());
     let load = move |before: Option<JsonU64>, long_timeout: bool| {
         let task = if long_timeout { slow_task } else { task };
@@ -104,7 +104,8 @@ fn ends_with_deletion(page: &HistoryPage) -> Option<bool> {
     page.changes.first().map(|newest| newest.deleted)
 }
 
-/// Updates the pane from the history, because the key may have been deleted or recreated since its value was loaded.
+/// Updates `is_missing` from the history, because the key may have been deleted or recreated since its value was
+/// loaded.
 fn sync_existence(selected: SelectedKey, deleted: bool) {
     let was_missing = selected.is_missing.try_get_untracked();
     let _ = selected.is_missing.try_set(deleted);
@@ -281,7 +282,7 @@ mod tests {
         let page = |last| page(vec![last, first.clone()]);
         assert_eq!(latest_revision(&page(last.clone())), JsonU64(9));
         last.deleted = true;
-        assert_eq!(latest_revision(&page(last)), JsonU64(0), "a key that is gone is made anew");
+        assert_eq!(latest_revision(&page(last)), JsonU64(0), "a deleted key is recreated");
     }
 
     #[test]
@@ -303,7 +304,7 @@ mod tests {
                 .is_some_and(|message| message.contains("before rev 7") && !message.contains("compacted"))
         );
         append_older(&mut timed_out, Some(JsonU64(9)), page(vec![sample::key_change("/a", 8)]));
-        assert_eq!(timed_out.changes.len(), 0, "the page began anew since that was asked");
+        assert_eq!(timed_out.changes.len(), 0, "a response from before the reload is discarded");
         append_older(&mut timed_out, Some(JsonU64(7)), page(vec![sample::key_change("/a", 5)]));
         assert_eq!((timed_out.timed_out_before, timed_out.changes.len()), (None, 1));
     }

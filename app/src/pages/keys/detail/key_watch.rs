@@ -208,7 +208,7 @@ fn status_text(link: StreamState, log: &WatchLog, received_while_paused: Option<
     }
 }
 
-/// If `link_browser` is set, the entry shows its key as a button that selects the key.
+/// Renders a change or a gap. If `link_browser` is set, a change shows its key as a button that selects the key.
 fn entry_view(entry: &WatchEntry, link_browser: Option<KeyBrowser>) -> AnyView {
     match entry {
         WatchEntry::Missed(message) => {
@@ -283,7 +283,7 @@ mod tests {
             ..batch(&[7], "")
         };
         log.append(rest);
-        assert_eq!(log.entries.len(), 4, "the rest of one revision comes in another message");
+        assert_eq!(log.entries.len(), 4, "one revision can span several batches");
     }
 
     #[test]
@@ -301,7 +301,7 @@ mod tests {
     fn status_reports_the_watch_state() {
         let mut log = WatchLog::default();
         log.mark_reconnected();
-        assert!(log.entries.is_empty(), "nothing was heard, so nothing was missed");
+        assert!(log.entries.is_empty(), "no gap before the first batch");
         assert_eq!(status_text(StreamState::Live, &log, None), "Starting watch…");
         log.append(batch(&[5], ""));
         assert_eq!(status_text(StreamState::Live, &log, None), "Watching; up to date at rev 5");
@@ -311,6 +311,6 @@ mod tests {
         log.mark_reconnected();
         log.mark_reconnected();
         assert!(matches!(&log.entries[0].1, WatchEntry::Missed(_)));
-        assert_eq!(log.entries.len(), 2, "one gap is told once");
+        assert_eq!(log.entries.len(), 2, "repeated reconnects record one gap");
     }
 }

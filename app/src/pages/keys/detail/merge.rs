@@ -15,7 +15,7 @@ use crate::{format, rpc};
 use leptos::prelude::*;
 use quorate_domain::keys::{DiffQuery, Encoding, MergeQuery, MergeResult, Syntax, ValueDiff};
 
-/// Renders the user's, the other writer's and the original version, and the editor for the merged text.
+/// Renders the user's version, the concurrent writer's version and the original, and the editor for the merged text.
 pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteConflict, task: Task) -> AnyView {
     let base = draft.base.get_value();
     let mine = draft.text.get_untracked();
@@ -38,7 +38,7 @@ pub(crate) fn merge(selected: SelectedKey, draft: ValueDraft, conflict: WriteCon
     let next_base = StoredValue::new(same_encoding.then(|| theirs.clone()));
     let overwrite = move |syntax: Syntax| {
         draft.expected_revision.set(revision);
-        // A further concurrent change would be based on their version.
+        // Use the concurrent writer's version as the merge base in case this save conflicts again.
         if let Some(theirs) = next_base.get_value() {
             draft.base.set_value(theirs);
         }
@@ -203,10 +203,10 @@ mod tests {
     }
 
     #[test]
-    fn conflict_counts_until_both_markers_are_removed() {
+    fn conflict_is_counted_until_both_markers_are_removed() {
         let conflict_block = "<<<<<<< mine\n2\n=======\n3\n>>>>>>> theirs\n";
         assert_eq!(count_conflicts(&format!("a\n{conflict_block}b\n{conflict_block}")), 2);
-        assert_eq!(count_conflicts("2\n=======\n3\n>>>>>>> theirs\n"), 1, "half a place is one");
+        assert_eq!(count_conflicts("2\n=======\n3\n>>>>>>> theirs\n"), 1, "a single marker counts as a conflict");
         assert_eq!(count_conflicts("2\nsaid <<<<<<< mine\n=======\n"), 0);
     }
 

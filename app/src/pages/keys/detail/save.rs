@@ -30,7 +30,7 @@ pub(crate) fn start_editing(selected: SelectedKey, task: Task) {
 
 /// Loads the full current value for editing, in the `preferred` encoding, or as base64 if it is not text.
 async fn load_full_value(selected: SelectedKey, preferred: Encoding) -> Result<(ValueView, Encoding), AppError> {
-    // Copy these first, because another key or page may be open before the second request.
+    // Copy these values first, because the user may open another key or page before the second request.
     let (cluster, key, reveal) = (selected.browser.cluster(), selected.name(), selected.revealed());
     let fetch = async |form| {
         let query = ValueQuery { key: key.clone(), revision: None, form: Some(form), all: true, reveal };
@@ -88,8 +88,8 @@ pub(crate) fn save(selected: SelectedKey, draft: ValueDraft, task: Task, syntax:
     });
 }
 
-/// Closes the saved draft, unless the user changed it during the request. A draft that was opened later, for any key,
-/// stays unsaved.
+/// Closes the saved draft, unless the user changed it during the request. A draft that was opened after the request was
+/// sent is not affected.
 fn on_saved(selected: SelectedKey, draft: ValueDraft, sent_input: DraftInput, revision: JsonU64) {
     if selected.draft.try_with_untracked(|current| current.is_some_and(|current| current.text == draft.text))
         == Some(true)
@@ -113,7 +113,7 @@ async fn on_conflict(selected: SelectedKey, draft: ValueDraft, response: &EditRe
     let conflict = match theirs {
         None => WriteConflict { theirs: None, encoding: draft.encoding, revision: JsonU64(0) },
         Some((theirs, encoding)) => {
-            // Keep the other writer's change of line endings, too.
+            // Use the concurrent writer's line endings, in case that writer changed them.
             if let Some(ending) = LineEnding::detect(&theirs.text).filter(|_| theirs.text.contains('\n')) {
                 let _ = draft.line_ending.try_set(ending);
             }
@@ -148,9 +148,9 @@ mod tests {
         let mut view = sample::key_value("/a", "x");
         assert_eq!(editable_encoding(&view), Some(Encoding::Text));
         view.form = ValueFormat::Json;
-        assert_eq!(editable_encoding(&view), None, "it was indented for the eye");
+        assert_eq!(editable_encoding(&view), None, "pretty-printed JSON differs from the stored bytes");
         (view.form, view.is_text) = (ValueFormat::Text, false);
-        assert_eq!(editable_encoding(&view), None, "what is inside of gzip is not what is stored");
+        assert_eq!(editable_encoding(&view), None, "decompressed text differs from the stored bytes");
         view.form = ValueFormat::Hex;
         assert_eq!(editable_encoding(&view), None);
         view.form = ValueFormat::Base64;

@@ -33,7 +33,6 @@ impl KeyTab {
     }
 }
 
-/// The state of the selected key.
 #[derive(Clone, Copy)]
 pub(crate) struct SelectedKey {
     pub(crate) browser: KeyBrowser,
@@ -210,8 +209,8 @@ mod tests {
     fn remaining_ttl_counts_down_from_the_read_time() {
         let remaining = |ttl, now| remaining_ttl(ttl, Timestamp(10_000), Timestamp(now));
         assert_eq!((remaining(27, 10_999), remaining(27, 12_500), remaining(27, 99_000)), (27, 25, 0));
-        assert_eq!(remaining(27, 5000), 27, "two clocks give it no more");
-        assert_eq!(remaining(-1, 10_000), 0, "it has ended");
+        assert_eq!(remaining(27, 5000), 27, "clock skew does not extend the TTL");
+        assert_eq!(remaining(-1, 10_000), 0, "the lease has expired");
     }
 
     #[test]
@@ -227,12 +226,12 @@ mod tests {
         let key = Key::raw("/a/b");
         let query = single_key_query(key.clone());
         assert_eq!((&query.prefix, query.limit), (&key, 1));
-        assert!(query.separator.is_empty(), "no folder hides it");
+        assert!(query.separator.is_empty(), "the query must not group keys into folders");
         let revision_in = |names: &[&str]| {
             let entries = names.iter().map(|name| sample::key_entry(name)).collect();
             entry_of(sample::key_page(entries, None), &key).map(|meta| meta.mod_revision)
         };
         assert_eq!(revision_in(&["/a/b"]), Some(JsonU64(5)));
-        assert_eq!(revision_in(&["/a/b2"]), None, "it went, and what comes next is another one");
+        assert_eq!(revision_in(&["/a/b2"]), None, "a key with the same prefix does not match");
     }
 }

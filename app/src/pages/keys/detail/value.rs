@@ -1,7 +1,7 @@
 //! The value viewer.
 //!
-//! The server formats each display form as ready-made text. A masked value is not sent to the page until the user
-//! reveals it, which is recorded in the audit log.
+//! The server renders each display format as text. A masked value is not sent to the page until the user reveals it,
+//! which is recorded in the audit log.
 
 use super::selected_key::SelectedKey;
 use crate::components::display::{Icon, Note, Tone};
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(visible_lines(&lines, &[]), [0, 1, 2, 3, 4]);
         assert_eq!(visible_lines(&lines, &[1]), [0, 1, 3, 4]);
         assert_eq!(visible_lines(&lines, &[0, 1]), [0, 4]);
-        assert_eq!(visible_lines(&lines, &[4]), [0, 1, 2, 3, 4], "what holds nothing hides nothing");
+        assert_eq!(visible_lines(&lines, &[4]), [0, 1, 2, 3, 4], "collapsing a leaf has no effect");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::format;
 use quorate_domain::LeaseId;
 use quorate_domain::keys::LeasePage;
 
-/// The start of a page: the last lease before it, and the number of leases before it.
+/// The start of a page: the ID of the last lease on the previous page, and the number of leases on all previous pages.
 type PageStart = (Option<LeaseId>, u64);
 
 /// The current page and the pages before it.
@@ -16,14 +16,14 @@ pub(super) struct LeasePager {
     previous_pages: Vec<PageStart>,
     start: PageStart,
     page_len: u64,
-    /// The last lease of this page, if others follow.
+    /// The ID of the last lease on this page, if more leases follow.
     next: Option<LeaseId>,
     /// The total number of leases.
     pub(super) total: u64,
 }
 
 impl LeasePager {
-    /// Updates the position with its loaded page.
+    /// Returns this position updated with the length, cursor and total of the loaded `page`.
     pub(super) fn with_page(self, page: &LeasePage) -> Self {
         Self { page_len: page.leases.len() as u64, next: page.next, total: page.total.0, ..self }
     }

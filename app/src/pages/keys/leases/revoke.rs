@@ -1,5 +1,5 @@
-//! The dialog that revokes a lease. It lists the keys that will be deleted, and requires their count to be typed if
-//! there are many.
+//! The dialog that revokes a lease. It lists the keys that will be deleted. If there are many, the user must type the
+//! key count to confirm.
 
 use super::state::{LeasesPageState, key_count_text, key_links};
 use crate::components::Task;
@@ -97,6 +97,6 @@ mod tests {
     fn summarizes_the_deletion_and_how_to_recover() {
         assert_eq!(deletion_summary(0), "No keys attached.");
         assert_eq!(deletion_summary(12), "12 keys will be deleted.");
-        assert!(RECOVERY_HINT.contains("Saved files…"), "where the menu has it");
+        assert!(RECOVERY_HINT.contains("Saved files…"), "the hint names the menu entry");
     }
 }

@@ -74,13 +74,13 @@ mod tests {
         assert_eq!(search.changed_since, Some(Timestamp(3_600_000)));
         assert_eq!((search.min_size, search.max_size), (Some(JsonU64(10)), None));
         let invalid_field =
-            |input: SearchInput| input.to_query(Timestamp(0)).expect_err("wrong").fields[0].field.clone();
+            |input: SearchInput| input.to_query(Timestamp(0)).expect_err("invalid input").fields[0].field.clone();
         assert_eq!(invalid_field(SearchInput { min_size: "1 MiB".into(), ..SearchInput::default() }), "min_size");
         assert_eq!(invalid_field(SearchInput { lease: "none".into(), ..SearchInput::default() }), "lease");
         assert!(SearchInput { lease: " ".into(), ..SearchInput::default() }.is_empty());
         assert!(
             !SearchInput { modified_within: "5".into(), ..SearchInput::default() }.is_empty(),
-            "all that changed lately"
+            "a filter without a pattern is a valid search"
         );
     }
 }

@@ -76,11 +76,11 @@ mod tests {
         assert!(results.add_page(page(&["/a"], 2048, Some("/b")), 3));
         let status = |results: &SearchResults, busy| results.status_text(busy).replace('\u{202f}', " ");
         assert_eq!(status(&results, true), "1 found · searched 1 000 of 4 000 keys, 2 KiB read");
-        assert!(!results.add_page(page(&["/c", "/d"], 0, Some("/d")), 3), "enough");
+        assert!(!results.add_page(page(&["/c", "/d"], 0, Some("/d")), 3), "hit limit reached");
         assert!(status(&results, false).ends_with(" · incomplete"));
-        assert!(!results.add_page(page(&[], 1 << 30, Some("/e")), 9), "too much");
+        assert!(!results.add_page(page(&[], 1 << 30, Some("/e")), 9), "read budget spent");
         assert!(status(&results, false).ends_with("to limit load on etcd"));
-        assert!(!results.add_page(page(&[], 0, None), 9) && status(&results, false).ends_with("read"), "all");
+        assert!(!results.add_page(page(&[], 0, None), 9) && status(&results, false).ends_with("read"), "last page");
     }
 
     #[test]

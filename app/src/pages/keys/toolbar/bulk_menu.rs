@@ -1,7 +1,7 @@
 //! Bulk key actions: the menu above the list, and the card for the current folder.
 //!
-//! Both name the affected prefix, and hide actions that the user may not run on the whole folder. The work itself is
-//! done by an operation or a separate page, which receives the prefix in its URL.
+//! The menu and the card both name the affected prefix, and hide actions that the user may not run on the whole folder.
+//! An action runs as an operation or on a separate page, which receives the prefix in its URL.
 
 use super::sizes::SizeScan;
 use crate::components::display::Icon;
@@ -149,7 +149,7 @@ struct BulkPermissions {
     import: bool,
     copy: bool,
     delete: bool,
-    /// View the saved key files.
+    /// Whether the user may view the saved key files.
     saved_files: bool,
 }
 

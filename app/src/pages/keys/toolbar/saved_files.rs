@@ -139,7 +139,7 @@ pub(crate) fn file_size_text(file: &KeyFile) -> String {
     format!("{keys}, {}", format::bytes(file.bytes.0))
 }
 
-/// The purpose of a file and the operation that saved it, if an operation did.
+/// The file's purpose and the ID of the operation that saved it. `None` if the file was not saved by an operation.
 fn operation_of(file: &KeyFile) -> Option<(String, OperationId)> {
     let (_, operation) = file.origin.rsplit_once(' ')?;
     Some((format::key_file_origin(&file.origin), operation.parse().ok()?))
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_list_explains_what_is_saved() {
+    fn list_status_describes_empty_and_loading_lists() {
         assert!(list_status(Some(&[]), false).starts_with("No saved files."));
         assert_eq!((list_status(None, true), list_status(None, false)), ("Loading…", ""));
     }

@@ -63,7 +63,7 @@ impl SettingsInput {
         }
     }
 
-    /// Lines are not trimmed, because spaces can be part of a key.
+    /// Parses the masked prefixes. Lines are not trimmed, because spaces can be part of a key.
     fn prefixes(&self) -> Result<Vec<Key>, FieldError> {
         let mut prefixes: Vec<Key> = self.mask_all.then(Key::default).into_iter().collect();
         for (index, line) in self.masked.lines().enumerate().filter(|(_, line)| !line.is_empty()) {
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn reports_all_invalid_fields_with_line_numbers() {
-        let problem = input("/a/\n\n\\q", "three").to_settings().expect_err("wrong");
+        let problem = input("/a/\n\n\\q", "three").to_settings().expect_err("invalid settings");
         assert!(problem.message_for("masked").is_some_and(|message| message.starts_with("Line 3 ")), "{problem:?}");
         assert!(problem.message_for("undo_hours").is_some_and(|message| message.contains("720")), "{problem:?}");
         assert!(input("", "-1").to_settings().is_err());

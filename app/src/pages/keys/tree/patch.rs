@@ -33,7 +33,7 @@ impl Tree {
             None => 0,
             Some(after) => match loaded.iter().position(|entry| entry.name == *after) {
                 Some(index) => index + 1,
-                // The entry was removed meanwhile, and its removal triggers another reload.
+                // The `after` entry was removed during the request, and its removal triggers another reload.
                 None => return,
             },
         };
@@ -76,11 +76,11 @@ mod tests {
     fn patch_adds_updates_and_removes_a_key_in_a_partial_list() {
         let mut tree = Tree::from_root_page(page(["a", "c", "e", "g"].map(entry).to_vec(), Some("g")));
         patch_at(&mut tree, "d", vec![entry("d"), entry("e")], Some("e"));
-        assert_eq!(names(&tree), ["a", "c", "d", "e", "g", ""], "and there is still more to read");
+        assert_eq!(names(&tree), ["a", "c", "d", "e", "g", ""], "the More row remains");
         patch_at(&mut tree, "d", vec![entry("e"), entry("g")], Some("g"));
         assert_eq!(names(&tree), ["a", "c", "e", "g", ""]);
         patch_at(&mut tree, "a", vec![entry("c"), entry("e")], Some("e"));
-        assert_eq!(names(&tree), ["c", "e", "g", ""], "the first one went");
+        assert_eq!(names(&tree), ["c", "e", "g", ""], "the first key was deleted");
         let mut written = entry("e");
         written.meta.as_mut().expect("a key").mod_revision = JsonU64(77);
         patch_at(&mut tree, "e", vec![written, entry("g")], Some("g"));
@@ -100,7 +100,7 @@ mod tests {
         patch_at(&mut complete, "x", vec![entry("x")], None);
         assert_eq!(names(&complete), ["a", "c", "x"]);
         patch_at(&mut complete, "y", vec![entry("y"), entry("z")], Some("z"));
-        assert_eq!(names(&complete), ["a", "c", "x", "y", "z", ""], "others wrote more than one answer has");
+        assert_eq!(names(&complete), ["a", "c", "x", "y", "z", ""], "concurrent writes exceed one response");
     }
 
     #[test]

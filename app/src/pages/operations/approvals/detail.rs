@@ -232,7 +232,7 @@ fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: boo
         page_state.reload();
         Ok(())
     });
-    let (explanation, confirm_label, look) = if approve {
+    let (explanation, confirm_label, button_variant) = if approve {
         (
             "The operation starts immediately if the plan has not changed. You are recorded as the approver.",
             "Approve",
@@ -246,7 +246,7 @@ fn reason_form(page_state: ApprovalPageState, open: RwSignal<bool>, approve: boo
         <Field label="Reason" name="decision_reason" value=reason error=task.field_error("reason") hint="Recorded in the audit log"/>
     };
     let buttons = view! {
-        <Button label=confirm_label variant=look submit=true busy=task.busy/>
+        <Button label=confirm_label variant=button_variant submit=true busy=task.busy/>
         {close_button("Cancel", open)}
     };
     form(task, submit, fields.into_any(), buttons.into_any())

@@ -25,7 +25,7 @@ pub struct AwsChain {
     cached: Arc<Mutex<Option<Credential>>>,
 }
 
-// The context would print the environment.
+// Not derived, because `context` would print the environment variables.
 impl std::fmt::Debug for AwsChain {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("AwsChain").field("buckets", &self.buckets).finish_non_exhaustive()
@@ -74,8 +74,8 @@ impl AwsChain {
         Ok(cached.insert(self.resolve().await?).clone())
     }
 
-    /// The library's own chain skips a source that fails. That would hide the cause, and could replace a pod's role
-    /// with its node's.
+    /// Tries each credential source in order, and stops at the first error. The library's own chain skips a source that
+    /// fails, which would hide the cause and could replace a pod's role with its node's role.
     async fn resolve(&self) -> Result<Credential, VaultError> {
         let profile = DefaultCredentialProvider::builder().no_web_identity().no_process().no_ecs().no_imds().build();
         let sources: [(&str, &dyn ProvideCredentialDyn<Credential = Credential>); 5] = [

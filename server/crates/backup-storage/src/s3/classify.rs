@@ -7,7 +7,7 @@ use object_store::client::HttpError;
 use quorate_domain::backups::snapshots::S3Credentials;
 use std::error::Error as _;
 
-/// Error codes of S3 and compatible stores. MinIO's codes start with X.
+/// The error codes with which S3 and compatible stores reject credentials.
 const CREDENTIAL_CODES: [&str; 6] = [
     "InvalidAccessKeyId",
     "SignatureDoesNotMatch",
@@ -21,7 +21,7 @@ const REGION_CODES: [&str; 3] = ["PermanentRedirect", "IllegalLocationConstraint
 const BUSY_CODES: [&str; 5] =
     ["SlowDown", "ServiceUnavailable", "InternalError", "RequestTimeout", "XMinioServerNotInitialized"];
 
-/// The request that failed. `action` completes "cannot …".
+/// The request that failed. `action` is a verb phrase that follows "cannot" in the message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestContext<'a> {
     pub(crate) endpoint: &'a str,
@@ -75,7 +75,7 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
              incomplete uploads too early"
                 .into(),
         },
-        _ if CREDENTIAL_CODES.contains(&code) => rejected(request, code),
+        _ if CREDENTIAL_CODES.contains(&code) => credentials_error(request, code),
         "InvalidRequest" | "MissingContentMD5" if message.to_ascii_lowercase().contains("content-md5") => {
             let message = format!("{location} requires upload checksums ({}). Enable them.", truncate(&summary));
             VaultError::Setting { field: "checksums", message }
@@ -90,8 +90,8 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
     }
 }
 
-/// The store rejected the credentials with this error code.
-fn rejected(request: RequestContext<'_>, code: &str) -> VaultError {
+/// Returns the error for credentials that the store rejected with `code`.
+fn credentials_error(request: RequestContext<'_>, code: &str) -> VaultError {
     let location = request.location.to_owned();
     match request.credentials {
         S3Credentials::AwsChain => VaultError::Chain {
@@ -113,7 +113,7 @@ fn classify_by_kind(error: &Error, request: RequestContext<'_>, summary: &str) -
     let location = request.location.to_owned();
     match error {
         Error::NotFound { .. } => VaultError::NotFound { name: request.name.to_owned() },
-        Error::Unauthenticated { .. } => rejected(request, "401"),
+        Error::Unauthenticated { .. } => credentials_error(request, "401"),
         Error::PermissionDenied { .. } => VaultError::Denied {
             location,
             action: format!(

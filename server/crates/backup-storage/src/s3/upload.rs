@@ -11,9 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// With S3's limit of 10,000 parts, this allows 80 GB. etcd databases are at most 8 to 16 GB.
+/// The size of each part. With S3's limit of 10,000 parts, this allows 80 GB. etcd databases are at most 8 to 16 GB.
 const PART_BYTES: usize = 8 * 1024 * 1024;
-/// The number of parts that upload while the next is filled. All of them are in memory.
+/// The maximum number of parts that are uploaded while the next part is filled. All of them are in memory.
 const MAX_IN_FLIGHT: usize = 2;
 /// How long to wait for an unresponsive store when aborting.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -37,9 +37,9 @@ impl Format {
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     pub(super) database: u64,
-    /// Beyond the size in the database's header. bbolt preallocates about 16 MiB.
+    /// The bytes allowed beyond the size in the database's header. bbolt preallocates about 16 MiB.
     pub(super) padding: u64,
-    /// All other files together, such as the WAL in an archive of a data directory.
+    /// The total size of all other files, such as the WAL in an archive of a data directory.
     pub(super) other_files: u64,
 }
 
@@ -47,7 +47,7 @@ impl Limits {
     pub(super) const DEFAULT: Self = Self { database: 64 << 30, padding: 128 << 20, other_files: 1 << 30 };
 }
 
-/// A part of the database, and the size in its header.
+/// A chunk of the database, with the database's size according to its header.
 pub(super) struct Output {
     pub(super) bytes: Bytes,
     pub(super) size: u64,
@@ -89,7 +89,8 @@ struct Extractor<'a> {
 impl Extractor<'_> {
     fn tar(&mut self, source: impl Read) -> io::Result<()> {
         let mut archive = tar::Archive::new(source);
-        // Raw entries, because the crate would otherwise read long names and PAX headers of any size into memory.
+        // Use raw entries, because the `tar` crate would otherwise read long names and PAX headers of any size into
+        // memory.
         for entry in archive.entries()?.raw(true) {
             self.skipped += 512;
             self.file(&mut entry?)?;

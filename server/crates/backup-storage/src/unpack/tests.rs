@@ -22,7 +22,7 @@ fn chunks(upload: &[u8]) -> Chunks {
     stream::iter(upload.chunks(97).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect::<Vec<_>>()).boxed()
 }
 
-async fn unpacked(upload: &[u8]) -> Result<Vec<u8>, String> {
+async fn unpack_to_vec(upload: &[u8]) -> Result<Vec<u8>, String> {
     let read = async { unpack(chunks(upload)).await?.chunks.map_ok(Vec::from).try_concat().await };
     read.await.map_err(|error| error.to_string())
 }
@@ -31,19 +31,19 @@ async fn unpacked(upload: &[u8]) -> Result<Vec<u8>, String> {
 async fn finds_the_database_in_archives_from_common_tools() {
     let database = bolt::sample_database(3);
     for name in ["db.gz", "db.tar.gz", "folder.zip", "stored-zip64.zip", "piped.zip", "piped-zip64.zip"] {
-        assert!(unpacked(&sample(name)).await.expect(name) == database, "{name}");
+        assert!(unpack_to_vec(&sample(name)).await.expect(name) == database, "{name}");
     }
     let large = bolt::sample_database(200);
     let concatenated = [gzip(&large[..5000]), gzip(&large[5000..])].concat();
-    assert!(unpacked(&concatenated).await.expect("two gzip members") == large);
-    assert!(unpacked(&large).await.expect("not compressed") == large);
+    assert!(unpack_to_vec(&concatenated).await.expect("two gzip members") == large);
+    assert!(unpack_to_vec(&large).await.expect("not compressed") == large);
 }
 
 #[tokio::test]
 async fn refuses_damaged_and_ambiguous_archives() {
     for name in ["db.gz", "db.tar.gz", "folder.zip", "piped.zip"] {
         let archive = sample(name);
-        assert!(unpacked(&archive[..archive.len() / 2]).await.is_err(), "{name}");
+        assert!(unpack_to_vec(&archive[..archive.len() / 2]).await.is_err(), "{name}");
     }
     let mut changed = sample("stored-zip64.zip");
     changed[10_000] ^= 1;
@@ -53,7 +53,7 @@ async fn refuses_damaged_and_ambiguous_archives() {
         (gzip(b"text"), "no etcd database"),
         (b"BZh91AY".to_vec(), "bzip2 is not supported"),
     ] {
-        let error = unpacked(&upload).await.expect_err(message);
+        let error = unpack_to_vec(&upload).await.expect_err(message);
         assert!(error.contains(message), "{error}");
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn for_each_file(
 fn descriptor(source: &mut impl Read) -> io::Result<(u32, u32)> {
     let first = u32_le(source)?;
     let crc = if first == DESCRIPTOR { u32_le(source)? } else { first };
-    // The two sizes have 4 or 8 bytes each, and not every writer announces which.
+    // The two size fields have 4 or 8 bytes each, and not every zip writer indicates the width.
     bytes::<8>(source)?;
     let next = u32_le(source)?;
     if matches!(next, FILE | DIRECTORY) {

@@ -100,9 +100,9 @@ impl Aws {
     }
 }
 
-/// Sends no request.
+/// Opens a vault that uses `chain`, without sending a request.
 fn open(chain: &AwsChain, endpoint: &str, region: &str, bucket: &str) -> Result<Vault, VaultError> {
-    let place = VaultLocation::S3 {
+    let location = VaultLocation::S3 {
         endpoint: endpoint.into(),
         region: region.into(),
         bucket: bucket.into(),
@@ -112,7 +112,7 @@ fn open(chain: &AwsChain, endpoint: &str, region: &str, bucket: &str) -> Result<
         ca_certificate: String::new(),
         checksums: false,
     };
-    Vault::open(&place, None, &VaultSecrets { aws_chain: chain.clone(), ..VaultSecrets::default() })
+    Vault::open(&location, None, &VaultSecrets { aws_chain: chain.clone(), ..VaultSecrets::default() })
 }
 
 fn keys(secret: &str) -> String {
@@ -153,7 +153,7 @@ async fn a_named_profile_can_hold_keys_or_a_credential_process() {
 }
 
 #[tokio::test]
-async fn roles_are_fetched_once_and_again_when_they_expire() {
+async fn role_credentials_are_cached_until_they_expire() {
     let aws = Aws::start().await;
     let token = aws.file("pod-token", "pod-token");
     aws.probe(&aws.chain(&[ROLE, ("AWS_WEB_IDENTITY_TOKEN_FILE", &token)])).await.unwrap();

@@ -9,21 +9,21 @@ use std::process::{Command, Output};
 
 const DIR_VARIABLE: &str = "QUORATE_VAULT_CRASH_DIR";
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
-/// More than the file size limit of `child_on_a_full_disk`.
+/// The size of the test file. It exceeds the file size limit of `child_on_a_full_disk`.
 const BYTES: usize = 6 * 1024 * 1024;
 
 fn run_child(test: &str, dir: &Path, limits: &str) -> Output {
     // The shell sets limits that the test inherits. The command is passed as arguments, so it needs no quoting.
     let script = format!("{limits} exec \"$@\"");
-    let binary = std::env::current_exe().expect("this test");
+    let binary = std::env::current_exe().expect("path of the test binary");
     let mut command = Command::new("sh");
     command.args(["-c", &script, "sh"]).arg(binary).args(["--exact", "--nocapture", test]).env(DIR_VARIABLE, dir);
-    command.output().expect("a child")
+    command.output().expect("run the child process")
 }
 
 /// The child process of the crash test. It aborts after writing all data, before the rename.
 #[tokio::test]
-async fn dying_child() {
+async fn child_aborts_before_the_rename() {
     let Ok(dir) = std::env::var(DIR_VARIABLE) else { return };
     let vault = local_vault(Path::new(&dir));
     let mut writer = vault.writer(NAME, ContentKind::Other, None).await.unwrap();
@@ -37,7 +37,7 @@ async fn dying_child() {
 #[tokio::test]
 async fn crash_before_the_rename_leaves_a_part_file_that_cleanup_removes() {
     let dir = private_dir();
-    assert!(!run_child("crash::dying_child", dir.path(), "ulimit -c 0;").status.success());
+    assert!(!run_child("crash::child_aborts_before_the_rename", dir.path(), "ulimit -c 0;").status.success());
     let vault = local_vault(dir.path());
     let part = format!("{NAME}.part");
     assert_eq!((files(dir.path()), listed_names(&vault).await), (vec![part.clone()], vec![]));
@@ -54,7 +54,7 @@ async fn child_on_a_full_disk() {
     assert!(matches!(error, VaultError::Full { .. }), "{error}");
     assert!(error.to_string().contains("is full"), "{error}");
     assert_eq!(files(Path::new(&dir)), [""; 0]);
-    println!("told and cleaned");
+    println!("full disk reported, no file left");
 }
 
 #[tokio::test]
@@ -62,6 +62,6 @@ async fn full_disk_is_reported_and_leaves_no_file() {
     let dir = private_dir();
     let output = run_child("crash::child_on_a_full_disk", dir.path(), "trap '' XFSZ; ulimit -f 2048;");
     let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains("told and cleaned"), "{text}");
+    assert!(output.status.success() && text.contains("full disk reported, no file left"), "{text}");
     assert_eq!(files(dir.path()), [""; 0]);
 }

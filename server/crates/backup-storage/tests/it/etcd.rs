@@ -27,7 +27,7 @@ async fn put(vault: &Vault, kind: ContentKind, bytes: &[u8]) -> Result<FileSumma
 }
 
 #[tokio::test]
-async fn verifies_real_snapshots_and_rejects_damaged_ones() {
+async fn accepts_intact_and_rejects_damaged_etcd_snapshots() {
     let mut cluster = EtcdCluster::start(1).await;
     let bytes = take_snapshot(&cluster).await;
     let dir = private_dir();
@@ -49,11 +49,11 @@ async fn verifies_real_snapshots_and_rejects_damaged_ones() {
     for (case, kind, damaged, expected_message) in [
         ("empty", ContentKind::Snapshot, &bytes[..0], "the file is empty"),
         ("flipped", ContentKind::Snapshot, &flipped[..], "the checksum that etcd appended"),
-        ("flipped, brought", ContentKind::Database, &flipped[..], "the checksum that etcd appended"),
-        ("cut", ContentKind::Snapshot, &bytes[..half + 7], "the file is truncated: "),
-        ("cut at a page", ContentKind::Database, &bytes[..page], "the file is truncated: "),
-        ("copy cut at a page", ContentKind::Database, &copied[..page], "the file is truncated: "),
-        ("without digest", ContentKind::Snapshot, &bytes[..bytes.len() - 32], "trailing SHA-256 checksum is missing"),
+        ("flipped upload", ContentKind::Database, &flipped[..], "the checksum that etcd appended"),
+        ("truncated", ContentKind::Snapshot, &bytes[..half + 7], "the file is truncated: "),
+        ("truncated at a page boundary", ContentKind::Database, &bytes[..page], "the file is truncated: "),
+        ("copy truncated at a page boundary", ContentKind::Database, &copied[..page], "the file is truncated: "),
+        ("without checksum", ContentKind::Snapshot, &bytes[..bytes.len() - 32], "trailing SHA-256 checksum is missing"),
         ("other", ContentKind::Database, b"PK\x03\x04", "not an etcd database"),
     ] {
         let error = put(&vault, kind, damaged).await.unwrap_err();

@@ -107,7 +107,8 @@ async fn rejects_an_oversized_snapshot_before_writing() {
     let dir = private_dir();
     let vault = local_vault(dir.path());
     let free = async || vault.disk_space().await.unwrap().expect("a disk").free;
-    // Other tests share the disk. If one frees space between the measurement and the check, the snapshot does fit.
+    // Other tests share the disk. If another test frees space between the measurement and the check, the snapshot fits,
+    // so retry.
     let full = until_some(SETTLE_TIMEOUT, "the snapshot is refused", async || {
         match vault.writer(NAME, ContentKind::Snapshot, Some(free().await)).await {
             Ok(writer) => {

@@ -14,7 +14,7 @@ fn vault_on(server: &Server) -> Vault {
 }
 
 const NAME: &str = "20261123-181702-billing-etcd-backup.db";
-/// A little more than three upload parts.
+/// The size of the test object: a little more than three upload parts.
 const BYTES: usize = 26_000_000;
 
 async fn put(vault: &Vault, bytes: &[u8]) -> Result<FileSummary, VaultError> {
@@ -98,7 +98,7 @@ async fn store_outage_during_an_upload_leaves_no_object() {
     let error = put(&s3_vault(proxy.address, BUCKET, SECRET_ACCESS_KEY).unwrap(), &noise(BYTES)).await.unwrap_err();
     assert!(proxy.was_cut() && matches!(error, VaultError::Unreachable { .. }), "{error}");
     assert_eq!(listed_names(&vault_on(&server)).await, [""; 0]);
-    // The name is free.
+    // The failed upload does not block the object name.
     put(&vault_on(&server), b"later").await.unwrap();
 }
 
@@ -110,8 +110,8 @@ async fn abandoned_or_corrupt_upload_is_aborted() {
     for _ in 0..4 {
         writer.write(noise(8 * 1024 * 1024)).await.unwrap();
     }
-    let arrived = async || server.pending_parts() > 0;
-    until(SETTLE_TIMEOUT, "parts arrive", arrived).await;
+    let has_pending_parts = async || server.pending_parts() > 0;
+    until(SETTLE_TIMEOUT, "the server has received a part", has_pending_parts).await;
     writer.abort().await;
     assert_eq!((server.pending_parts(), listed_names(&vault).await), (0, vec![]));
     let error = vault.put(NAME, ContentKind::Snapshot, None, chunks(&noise(9_000_000), 32 * 1024)).await.unwrap_err();

@@ -28,9 +28,9 @@ pub(crate) fn local_vault_with_keys(
     recipient: Option<&str>,
     identity: Option<&str>,
 ) -> Result<Vault, VaultError> {
-    let place = VaultLocation::Local { directory: path.display().to_string() };
+    let location = VaultLocation::Local { directory: path.display().to_string() };
     let identity = identity.map(|text| SecretString::from(text.to_owned()));
-    Vault::open(&place, recipient, &VaultSecrets { identity, ..Default::default() })
+    Vault::open(&location, recipient, &VaultSecrets { identity, ..Default::default() })
 }
 
 /// Deterministic pseudo-random bytes.
@@ -82,7 +82,7 @@ pub(crate) fn s3_vault_with_keys(
     secret: &str,
     recipient: Option<(&str, &str)>,
 ) -> Result<Vault, VaultError> {
-    let place = VaultLocation::S3 {
+    let location = VaultLocation::S3 {
         endpoint: format!("http://{address}"),
         region: String::new(),
         bucket: bucket.to_owned(),
@@ -97,5 +97,5 @@ pub(crate) fn s3_vault_with_keys(
         identity: recipient.map(|(_, identity)| identity.to_owned().into()),
         ..Default::default()
     };
-    Vault::open(&place, recipient.map(|(recipient, _)| recipient), &secrets)
+    Vault::open(&location, recipient.map(|(recipient, _)| recipient), &secrets)
 }

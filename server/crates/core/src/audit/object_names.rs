@@ -41,7 +41,7 @@ impl Audit {
         Ok(join_truncated(keys.iter().map(|key| format_key(&Key(key.clone()), hashed)), MAX_KEY_LIST_CHARS))
     }
 
-    /// An opened snapshot uses the settings of its cluster.
+    /// Whether audit records show key hashes instead of key names. An opened snapshot uses the setting of its cluster.
     async fn hashes_keys(&self, id: &ClusterId) -> Result<bool, CoreError> {
         let Some(cluster) = self.opened.source(id).map_or_else(|| Some(id.clone()), |(_, cluster)| cluster) else {
             return Ok(false);
@@ -104,7 +104,7 @@ mod tests {
     fn key_list_is_truncated_to_fit_a_record() {
         let line = |names: &[&str], limit| join_truncated(names.iter().map(ToString::to_string), limit);
         assert_eq!(line(&["/a", "/b"], 8), "/a, /b");
-        assert_eq!(line(&["/a", "/b", "/c"], 8), "/a, /b…", "no name is cut that could be taken for a whole one");
+        assert_eq!(line(&["/a", "/b", "/c"], 8), "/a, /b…", "later names are omitted, not truncated");
         assert_eq!(line(&["/long"], 4), "/lo…");
         let hashes = (0..50).map(|n| format_key(&Key(vec![n]), true));
         assert!(join_truncated(hashes, MAX_KEY_LIST_CHARS).chars().count() <= MAX_KEY_LIST_CHARS);

@@ -29,7 +29,7 @@ enum SinkClient {
 }
 
 impl Audit {
-    /// One job for each sink, so that a failing sink does not delay the others.
+    /// Starts one forwarding job per sink, so that a failing sink does not delay the others.
     pub(crate) fn start_shipping_jobs(&self, jobs: &Jobs) {
         for (index, sink) in self.config.audit_sinks.iter().enumerate() {
             let sender = match sink {

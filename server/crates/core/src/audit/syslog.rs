@@ -1,8 +1,8 @@
 //! Forwards audit records to a syslog server. Each message is in RFC 5424 format and carries all fields and the hash as
 //! structured data, so the receiver can verify the chain.
 //!
-//! Syslog has no acknowledgements. A TCP batch counts as delivered when the server closes the connection cleanly after
-//! the console's shutdown, which shows that the server read to the end.
+//! Syslog has no acknowledgements. A TCP batch counts as delivered when the console has shut down its side of the
+//! connection and the server then closes cleanly, which shows that the server read to the end.
 
 use crate::config::audit_sinks::{SyslogServer, SyslogTransport, delivery_problem};
 use quorate_domain::Problem;
@@ -24,7 +24,7 @@ use tokio_rustls::TlsConnector;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the server to close the connection. If it stays open, the batch still counts as delivered.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Facility 13 is "log audit".
+/// The syslog facility: 13 is "log audit".
 const FACILITY: u8 = 13;
 /// The structured data ID. RFC 5612 reserves the enterprise number 32473 for examples; Quorate has no registered
 /// number.

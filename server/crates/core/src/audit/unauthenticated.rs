@@ -1,5 +1,6 @@
-//! Rate-limits the audit records that unauthenticated clients can cause: a burst of 100, then one per minute, which
-//! reports how many were dropped. Attempts on an existing user are always recorded; `auth` limits those.
+//! Rate-limits the audit records that unauthenticated clients can cause: a burst of 100, then one record per minute.
+//! The next written record reports how many were dropped. Attempts on an existing user are always recorded; `auth`
+//! rate-limits those attempts.
 
 use super::AuditDraft;
 use crate::audit::Audit;
@@ -8,7 +9,7 @@ use quorate_domain::Timestamp;
 use std::sync::{Mutex, PoisonError};
 
 const BURST: u32 = 100;
-/// The bucket gains one record per interval.
+/// The token bucket gains budget for one record per interval.
 const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
 /// A token bucket for audit records caused by unauthenticated clients.
@@ -75,7 +76,7 @@ mod tests {
         assert_eq!(
             (0..150).filter(|_| limit.take(later).is_some()).count(),
             100,
-            "and no more than that after a quiet day"
+            "the budget refills only up to the burst size"
         );
     }
 }

@@ -8,7 +8,7 @@ use quorate_domain::operations::plan::OperationClass;
 use quorate_domain::{ApprovalId, ClusterId, DrillId, OperationId, Problem, ProblemKind, Scope, SnapshotId};
 
 impl Auth {
-    /// Maps the scope of an opened snapshot to the scope of its cluster. This counts as activity on the snapshot.
+    /// Maps the scope of an opened snapshot to the scope of its cluster, and resets the snapshot's idle timeout.
     fn opened_scope(&self, scope: &Scope) -> Option<Scope> {
         let (Scope::Cluster(id) | Scope::Keys(id, _)) = scope else { return None };
         let (_, cluster) = self.opened.source(id)?;
@@ -86,8 +86,8 @@ impl Auth {
     }
 
     /// The final check before an operation starts. A dangerous operation requires a re-authentication in the last five
-    /// minutes (session) or the `destructive` scope (token). If the plan requires a typed name, it must match. `title`
-    /// identifies the operation in the audit record of a denial.
+    /// minutes (session) or the `destructive` scope (token). If the plan requires the user to type a name, `typed` must
+    /// equal `expected`. `title` identifies the operation in the audit record of a denial.
     pub async fn check_start(
         &self,
         permit: &RunPermit,
@@ -140,8 +140,8 @@ impl Auth {
         Err(problem.into())
     }
 
-    /// Denies account management to tokens that were not created with the CLI. Used where the permit covers a different
-    /// action.
+    /// Denies account management to tokens that were not created with the CLI. Call this if the caller's permit is for
+    /// another action and so does not include this check.
     pub(crate) async fn check_account_access(
         &self,
         actor: &Actor,

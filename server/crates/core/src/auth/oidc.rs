@@ -1,10 +1,10 @@
 //! Single sign-on with OpenID Connect (authorization code with PKCE). A user is identified by issuer and subject, never
-//! by name or email. Groups set the role at each login, and a rejected login is audited.
+//! by name or email. The user's groups set the role at each login, and a rejected login is audited.
 //!
 //! Single sign-on users have no password. They re-authenticate at the provider (`prompt=login`, and the login time is
 //! verified), or with a code if they have enrolled a second factor in the console. The console's `login_policy` applies
-//! only to password logins, so requiring a second factor is the provider's job. A user who has enrolled one in the
-//! console must still enter a code.
+//! only to password logins, so the provider must enforce any second factor. A user who has enrolled a second factor in
+//! the console must still enter a code.
 //!
 //! A user whose groups no longer match loses all sessions at the next login attempt. API tokens stay valid until the
 //! user is disabled or deleted.

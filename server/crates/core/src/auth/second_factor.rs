@@ -1,5 +1,5 @@
-//! TOTP and recovery codes. Each code works once. Attempts are rate-limited from any address, and a correct password
-//! does not reset that limit.
+//! TOTP and recovery codes. Each code works once. Attempts are rate-limited per user across all addresses, and a
+//! correct password does not reset that limit.
 
 mod totp;
 

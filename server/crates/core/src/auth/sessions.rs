@@ -31,16 +31,16 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5 * 60);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoggedIn {
     pub user: UserId,
-    /// The session ends when the user's epoch changes.
+    /// The session ends when the user's `auth_epoch` no longer equals this value.
     pub auth_epoch: i64,
 }
 
-/// A login that has passed the first factor and must still enter or enroll a second factor. The server stores it
-/// separately from sessions, because it is valid only for that step.
+/// A login that has passed the first factor and must still enter or enroll a second factor. The server stores pending
+/// logins separately from sessions, because they are valid only for the second-factor step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingLogin {
     pub user: UserId,
-    /// The pending login becomes invalid when the user's epoch changes.
+    /// The pending login becomes invalid when the user's `auth_epoch` no longer equals this value.
     pub auth_epoch: i64,
     /// When the first factor was verified.
     pub at: Timestamp,

@@ -134,7 +134,7 @@ impl Auth {
     }
 }
 
-/// Service accounts do not count, because they cannot log in to set up the console.
+/// Whether no user can log in. Service accounts do not count, because they cannot set up the console.
 fn has_no_login_user(users: &[UserRow]) -> bool {
     !users.iter().any(|user| user.kind.can_log_in())
 }

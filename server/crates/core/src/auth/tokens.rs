@@ -1,5 +1,5 @@
-//! API tokens. A token is shown once and stored as a hash. It never exceeds its owner's current role, and stops working
-//! when it expires, is revoked or its owner is disabled. The first use after that is audited.
+//! API tokens. A token is shown once and stored as a hash. A token never exceeds its owner's current role, and becomes
+//! inactive when it expires, is revoked or its owner is disabled. The first use of an inactive token is audited.
 
 use crate::actor::{Actor, AuthMethod, token_label};
 use crate::audit::AuditDraft;
@@ -21,7 +21,7 @@ use secrecy::SecretString;
 
 /// The prefix of every token, so that secret scanners can recognize it.
 pub const PREFIX: &str = "quorate_";
-/// The time of last use is written at most this often.
+/// The minimum interval between writes of a token's last-used time.
 const LAST_USED_INTERVAL_MILLIS: u64 = 60_000;
 
 /// The actor that creates a token, and its limits.
@@ -198,7 +198,7 @@ impl Auth {
         Ok(Ok(self.token_actor(presented, source).await?))
     }
 
-    /// Checks a token that has an open connection, which was authorized as `original`. Returns the reason to close the
+    /// Checks a token again for an open connection that was authorized as `original`. Returns the reason to close the
     /// connection, or `None` if the token's rights are unchanged. This does not count as a use of the token.
     pub async fn token_changed(&self, token: &str, original: &Actor) -> Result<Option<String>, CoreError> {
         let Some(presented) = self.look_up_token(token).await? else {

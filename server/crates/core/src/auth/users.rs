@@ -352,7 +352,7 @@ impl Auth {
     }
 }
 
-/// Returns whether these cluster roles make an admin less than an admin in any cluster.
+/// Returns whether any of these cluster roles is lower than admin.
 fn restricts_admin(roles: &[RoleAssignment]) -> bool {
     roles.iter().any(|cluster_role| cluster_role.role != ClusterRole::Admin)
 }

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LISTED: u32 = 50;
 /// The object name in all audit records about console backups.
 const AUDIT_OBJECT: &str = "console";
-/// An unfinished CLI backup older than this is considered interrupted.
+/// The age after which an unfinished CLI backup counts as interrupted.
 const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
 /// The error stored for a backup that was interrupted by a console stop.
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
@@ -119,7 +119,7 @@ impl Backups {
         self.run_console_backup(self.at_current_location(vault).await?, actor.label(), draft, None).await
     }
 
-    /// Creates a verified copy of the database next to it, for the caller to write elsewhere.
+    /// Creates a verified copy of the database in the same directory. The caller writes the copy to its destination.
     pub async fn copy_database(&self) -> Result<DatabaseBackup, CoreError> {
         let stamp = BackupStamp { at: self.clock.now(), release: self.config.version.clone() };
         self.store.create_backup(&stamp).await.map_err(|error| match error {

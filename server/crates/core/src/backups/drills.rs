@@ -1,5 +1,5 @@
-//! Restore drills: a snapshot is restored into a temporary etcd, one at a time. A drill that a console restart
-//! interrupts starts again.
+//! Restore drills. Each drill restores a snapshot into a temporary etcd, and only one drill runs at a time. A drill
+//! that was interrupted by a console restart is started again.
 
 mod on_hosts;
 mod verify_content;
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 const MAX_LISTED: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// The errors stored for a drill that was interrupted by a console stop.
+/// The error stored for a drill that was interrupted by a console stop and then restarted.
 const RESTARTED_MESSAGE: &str = "The console stopped during the drill; the drill was restarted";
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the drill; run the drill again";
 
@@ -114,7 +114,7 @@ impl Backups {
         let etcd = self.start_temp_etcd(snapshot, &|_| {}).await?;
         let recovery_time = started.elapsed();
         let read = content(etcd.client(), Some(etcd.revision())).await;
-        // Remove this etcd before releasing the slot, because the next one needs the disk space.
+        // Remove this etcd before releasing the slot, because the next temporary etcd needs the disk space.
         if let Err(error) = etcd.stop().await {
             tracing::warn!(error = %error, "cannot remove a temporary etcd");
         }
@@ -232,9 +232,9 @@ impl Backups {
         Ok(mismatch)
     }
 
-    /// Ends the drills that a console stop interrupted and restarts them, because an interruption says nothing about
-    /// the snapshot. A drill is not restarted twice, since it may be what crashes the console. Nothing is restarted if
-    /// the database was restored from a console backup.
+    /// Ends the drills that a console stop interrupted and restarts them, because an interruption does not indicate a
+    /// bad snapshot. A drill is not restarted twice, since the drill itself may be crashing the console. Nothing is
+    /// restarted if the database was restored from a console backup.
     pub(crate) async fn recover_interrupted_drills(&self, is_restored_database: bool) -> Result<(), CoreError> {
         for mut drill in self.store.drills_running().await? {
             let restart = if is_restored_database { None } else { self.restart_spec(&drill).await? };

@@ -57,13 +57,13 @@ pub(crate) struct SnapshotTracker {
     waiting_runs: Mutex<BTreeMap<ScheduleId, (Timestamp, Timestamp)>>,
     /// Downloads that were audited, by client and snapshot. Later range requests count as the same download.
     audited_downloads: Mutex<BTreeMap<(String, SnapshotId), Timestamp>>,
-    /// Incremented whenever a snapshot leaves the state `Taking`. Operations wait on it.
+    /// Incremented whenever a snapshot leaves the state `Taking`. Operations that need a snapshot wait for changes.
     ended: watch::Sender<u64>,
 }
 
 impl SnapshotTracker {
-    /// Wakes the tasks that wait for a snapshot to end. Call it after the record is updated, because they read the
-    /// record.
+    /// Wakes the tasks that wait for a snapshot to finish. Call this after updating the snapshot's record, because
+    /// those tasks read the record.
     fn notify_ended(&self) {
         self.ended.send_modify(|ended| *ended = ended.wrapping_add(1));
     }
@@ -177,8 +177,8 @@ impl Backups {
         self.require_vault_of(row, &vault.vault, &storage).await?;
         // An open local file stays readable after it is unlinked, so readers need not block the deletion.
         let is_local = matches!(vault.vault.location, VaultLocation::Local { .. });
-        // Register the deletion before checking the record. Readers also register first, so one of the two always sees
-        // the other.
+        // Register the deletion before checking the record. Readers also register first, so a concurrent read and
+        // deletion always detect the conflict.
         let _guard = self.lock_for_deletion(row, is_local)?;
         self.mark_deleting(row, draft).await?;
         if let Err(error) = budget::delete_own_files(&storage, &row.id, &row.name).await {

@@ -26,7 +26,8 @@ const DEFAULT_DIRECTORY: &str = "vault";
 #[derive(Clone, Default)]
 pub struct NewVaultSecrets {
     pub secret_access_key: Option<SecretString>,
-    /// The session token of a temporary access key. A new secret access key without one deletes the stored token.
+    /// The session token of a temporary access key. Setting a new secret access key without a token deletes the stored
+    /// token.
     pub session_token: Option<SecretString>,
     /// The age identity that decrypts the vault's snapshots.
     pub identity: Option<SecretString>,
@@ -207,8 +208,8 @@ impl Backups {
             .ok_or_else(|| Problem::field("vault", "No backup storage is configured: add backup storage first").into())
     }
 
-    /// Returns the vault for an operation's safety snapshot: the oldest one without a problem, or else the oldest. A
-    /// lost vault remains the oldest as long as its snapshot records exist.
+    /// Returns the vault for an operation's safety snapshot: the oldest vault without a problem, or else the oldest
+    /// vault. Age alone is not enough, because a lost vault cannot be deleted while its snapshot records exist.
     pub(crate) async fn healthy_vault(&self) -> Result<VaultRow, CoreError> {
         let healthy = self.store.vaults().await?.into_iter().find(|row| row.vault.problem.is_empty());
         if let Some(row) = healthy { Ok(row) } else { self.default_vault().await }
@@ -254,11 +255,11 @@ impl Backups {
         if !errors.is_empty() {
             return Err(Problem::invalid(errors).into());
         }
-        let NewVault { name, location: place, budget, recipient } = new;
+        let NewVault { name, location: vault_location, budget, recipient } = new;
         Ok(Vault {
             id: VaultId::from_random(self.random()),
             name: name.trim().to_owned(),
-            location: place,
+            location: vault_location,
             budget,
             used: JsonU64(0),
             snapshots: 0,
@@ -318,11 +319,11 @@ fn same_location(old: &VaultLocation, new: &VaultLocation) -> bool {
     }
 }
 
-pub(crate) fn describe_location(place: &VaultLocation) -> String {
-    match place {
+pub(crate) fn describe_location(vault_location: &VaultLocation) -> String {
+    match vault_location {
         VaultLocation::Local { directory } => directory.clone(),
         VaultLocation::S3 { endpoint, bucket, prefix, .. } => {
-            let credentials = if place.uses_aws_chain() { ", with the AWS credential chain" } else { "" };
+            let credentials = if vault_location.uses_aws_chain() { ", with the AWS credential chain" } else { "" };
             format!("{bucket}/{prefix} at {endpoint}{credentials}")
         }
     }
@@ -352,19 +353,19 @@ mod tests {
     async fn healthy_vault_prefers_the_oldest_without_a_problem() {
         let (dir, console) = test_console().await;
         let store = &console.store;
-        console.backups.ensure_default_vault().await.expect("the first");
-        let first = console.backups.default_vault().await.expect("the oldest").vault.id;
-        let place = VaultLocation::Local { directory: dir.path().join("second").display().to_string() };
-        let new = NewVault { name: "second".into(), location: place, budget: None, recipient: None };
+        console.backups.ensure_default_vault().await.expect("default vault created");
+        let first = console.backups.default_vault().await.expect("default vault").vault.id;
+        let vault_location = VaultLocation::Local { directory: dir.path().join("second").display().to_string() };
+        let new = NewVault { name: "second".into(), location: vault_location, budget: None, recipient: None };
         let second =
             VaultRow { vault: console.backups.new_vault_record(new).expect("a vault"), secret: None, identity: None };
         let mut tx = store.begin().await.expect("begins");
-        tx.insert_vault(&second).await.expect("kept");
+        tx.insert_vault(&second).await.expect("inserted");
         tx.commit().await.expect("commits");
         let second = second.vault.id;
         for (failing, expected) in [(None, &first), (Some(&first), &second), (Some(&second), &first)] {
             if let Some(failing) = failing {
-                console.backups.set_vault_problem(failing, "its disk is gone").await.expect("noted");
+                console.backups.set_vault_problem(failing, "its disk is gone").await.expect("problem stored");
             }
             assert_eq!(console.backups.healthy_vault().await.expect("a vault").vault.id, *expected);
         }

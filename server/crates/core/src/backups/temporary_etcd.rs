@@ -1,5 +1,5 @@
-//! Runs snapshots in a temporary etcd on the console's machine. Its files are below the data directory and are removed
-//! at shutdown and at start. Drills and content checks run one at a time.
+//! Restores snapshots into a temporary etcd on the console's machine. The temporary files are below the data directory
+//! and are removed at shutdown and at startup. Drills and content checks run one at a time.
 
 use crate::backups::Backups;
 use crate::error::CoreError;
@@ -59,7 +59,7 @@ impl Default for TemporaryEtcdState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TempEtcdFailure {
     pub(crate) reason: String,
-    /// Whether etcd rejected the snapshot, which makes it unusable for a restore. Other failures say nothing about the
+    /// Whether etcd rejected the snapshot, which makes it unusable for a restore. Other failures do not indicate a bad
     /// snapshot.
     pub(crate) rejected_by_etcd: bool,
     /// Whether the snapshot has authentication enabled and accepts none of the console's credentials.
@@ -181,8 +181,8 @@ impl Backups {
         Binaries::fetch(release, base, &cache, &install_dir).await.map_err(temp_etcd_error)
     }
 
-    /// The best release in the download source for a snapshot of `version`. If the source has none, the best
-    /// release anyway, so that its download reports the reason.
+    /// Returns the best release that the download source has for a snapshot of `version`. If the source has no suitable
+    /// release, returns the preferred release, so that the failed download reports the reason.
     pub(crate) async fn release_for(&self, version: Option<Version>, arch: Arch) -> Version {
         let releases_to_try = candidates(version);
         let available = match releases_to_try.len() {
@@ -241,11 +241,11 @@ mod tests {
         let patches = candidates(Some(line));
         assert_eq!((patches.first(), patches.last()), (Some(&newest), Some(&line)));
         let newer = candidates(Some(Version::new(3, 6, 0)));
-        assert!(newer.iter().all(|version| version.minor == 6), "nothing older reads it: {newer:?}");
-        assert!(newer.contains(&Version::new(3, 6, 5)), "a mirror may have any release of the line");
+        assert!(newer.iter().all(|version| version.minor == 6), "older releases cannot read the snapshot: {newer:?}");
+        assert!(newer.contains(&Version::new(3, 6, 5)), "every patch release is a candidate");
         let unknown = Version::new(3, 9, 0);
         assert_eq!(candidates(Some(unknown)), [unknown]);
         let older = candidates(Some(Version::new(3, 4, 0)));
-        assert_eq!(older.first(), Some(&newest), "the line after it does");
+        assert_eq!(older.first(), Some(&newest), "etcd 3.5 opens a 3.4 snapshot");
     }
 }

@@ -1,5 +1,5 @@
-//! Client certificates and logins of clusters. They are validated, stored encrypted and referenced by ID. Those that
-//! nothing has used for a day are deleted.
+//! Client certificates and logins of clusters. They are validated, stored encrypted and referenced by ID. Credentials
+//! that have been unused for a day are deleted.
 
 use crate::audit::AuditDraft;
 use crate::clusters::Clusters;

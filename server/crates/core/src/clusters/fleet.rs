@@ -121,7 +121,8 @@ impl Clusters {
         trend.ok_or_else(|| CoreError::not_found("cluster", &id))
     }
 
-    /// Starts polling the stored clusters. A query per cluster would exhaust the database connections in a large fleet.
+    /// Starts polling all stored clusters. Loads their labels and maintenance windows in bulk, because a query per
+    /// cluster would exhaust the database connections in a large fleet.
     pub(crate) async fn watch_all_clusters(&self) -> Result<(), CoreError> {
         let mut notes = self.store.all_notes().await?;
         let with_notes = |record: ClusterRecord| {

@@ -1,5 +1,5 @@
-//! Reads and follows the journals of a cluster's members. New lines are fetched only after the previous ones were
-//! delivered, so a slow browser uses no extra memory.
+//! Reads and follows the systemd journals of a cluster's members. New lines are fetched only after the previous lines
+//! were delivered, so a slow browser causes no extra memory use.
 
 use crate::clusters::Clusters;
 use crate::error::CoreError;
@@ -54,7 +54,8 @@ impl Clusters {
         Ok(join_all(selected.iter().map(|member| self.journal(member, &from))).await)
     }
 
-    /// Follows the journals of the permit's cluster on a tab's stream, replacing any that it followed before.
+    /// Sends new journal lines of the permit's cluster to a browser tab's stream. Replaces any earlier journal
+    /// subscription of that stream.
     pub async fn follow_journals(
         &self,
         permit: &Permit<act::CheckHosts>,

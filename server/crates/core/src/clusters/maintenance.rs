@@ -24,8 +24,8 @@ impl Clusters {
         });
     }
 
-    /// Sets a maintenance window for the actor on the permit's cluster, replacing the actor's own. Returns `Conflict`
-    /// while another user has a window.
+    /// Sets a maintenance window for the actor on the permit's cluster, replacing any window that the actor set
+    /// earlier. Returns `Conflict` while another user has a window.
     pub async fn set_maintenance(
         &self,
         permit: &Permit<act::ConfigureClusters>,

@@ -6,7 +6,8 @@ use crate::permit::{Permit, act};
 use quorate_domain::ClusterId;
 use quorate_domain::backups::snapshots::BackupHealth;
 
-/// With more clusters than this, the cached status is used, because querying it for every page would be too slow.
+/// The maximum number of clusters whose backup status is queried for each page. Larger fleets use the cached status,
+/// because the query would be too slow.
 const QUERY_LIMIT: usize = 100;
 
 impl Console {

@@ -13,7 +13,7 @@ use quorate_domain::hosts::HostSummary;
 use quorate_domain::{HostId, Problem};
 
 impl Hosts {
-    /// Lists the hosts that match a filter, by name.
+    /// Lists the hosts that match a filter, sorted by name.
     pub async fn filtered_hosts(
         &self,
         permit: &Permit<act::ViewHosts>,
@@ -23,7 +23,7 @@ impl Hosts {
         Ok(selection.select(self.hosts(permit).await?))
     }
 
-    /// Lists all hosts, or the registered hosts in `only`, by name. File contents are removed from their facts.
+    /// Lists all hosts, or the registered hosts in `only`, sorted by name. File contents are removed from their facts.
     pub async fn listed_hosts(
         &self,
         permit: &Permit<act::ViewHosts>,

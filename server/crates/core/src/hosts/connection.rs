@@ -50,8 +50,8 @@ impl Hosts {
         }
     }
 
-    /// Returns the known_hosts entries for a host that is trusted through `ca`: the CA, and the keys that pasted lines
-    /// revoke.
+    /// Returns the known_hosts entries for a host that is trusted through `ca`: the CA, and the keys from pasted
+    /// `@revoked` lines.
     pub(super) async fn pinned_keys_for_ca(&self, host: &HostId, ca: &HostCaRow) -> Result<Vec<String>, CallError> {
         let pasted = self.store.pasted_keys(host).await?;
         let mut pinned = vec![authority(&ca.key.line)];

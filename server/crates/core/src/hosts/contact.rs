@@ -19,7 +19,7 @@ use secrecy::SecretString;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The limits of [`Hosts::reachable`], which a page waits for.
+/// The timeout per host in [`Hosts::reachable`]. It is short, because a page waits for the result.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PINGED_HOSTS: usize = 16;
 

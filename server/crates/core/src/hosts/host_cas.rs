@@ -16,7 +16,7 @@ use quorate_remote::known_hosts::KnownHostsLine;
 use quorate_store::{HostCaRow, Tx};
 
 impl Hosts {
-    /// Lists all CAs by name, each with the hosts that are trusted through it.
+    /// Lists all CAs, sorted by name, each with the hosts that are trusted through it.
     pub async fn host_cas(&self, _permit: &Permit<act::ManageHosts>) -> Result<Vec<HostCa>, CoreError> {
         let (rows, hosts) = (self.store.host_cas().await?, self.store.hosts().await?);
         Ok(rows.into_iter().map(|row| to_host_ca(row, &hosts)).collect())
@@ -67,8 +67,8 @@ impl Hosts {
         HostCaRow { id: HostCaId::from_random(self.random()), name, patterns, key, created_at: self.clock.now() }
     }
 
-    /// Removes a CA. If hosts are trusted through it, `distrust` must be set, and a user must trust them again unless
-    /// another CA has also signed their keys. Returns `Conflict` while an operation uses such a host.
+    /// Removes a CA. If hosts are trusted through the CA, `distrust` must be set. A user must then trust those hosts
+    /// again, unless another CA has also signed their keys. Returns `Conflict` while an operation uses such a host.
     pub async fn remove_host_ca(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -123,8 +123,8 @@ fn is_same_ca(a: &HostCaRow, b: &HostCaRow) -> bool {
     (&a.key.line, &a.patterns) == (&b.key.line, &b.patterns)
 }
 
-/// Names the CA of a pasted line after its comment if that is a valid, unused name, and otherwise after its
-/// fingerprint.
+/// Chooses a name for the CA in a pasted line: the line's comment if that is a valid, unused name, and otherwise a name
+/// based on the fingerprint.
 fn ca_name_for(line: &KnownHostsLine, existing: &[HostCaRow]) -> String {
     let is_unused = |name: &str| existing.iter().all(|ca| !ca.name.eq_ignore_ascii_case(name));
     if check_name(&line.comment).is_ok() && is_unused(&line.comment) {

@@ -16,7 +16,7 @@ use quorate_remote::KnownHosts;
 use quorate_remote::known_hosts::{KnownHostsLine, Marker};
 use quorate_store::{PastedKeys, Tx};
 
-/// A file with a thousand hosts is a few hundred KiB.
+/// The size limit for pasted text. A file with a thousand hosts is a few hundred KiB.
 const MAX_TEXT_BYTES: usize = 1 << 20;
 const MAX_REPORTED_LINES: usize = 5;
 

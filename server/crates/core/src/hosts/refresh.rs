@@ -9,8 +9,9 @@ use quorate_domain::operations::OperationSummary;
 use quorate_domain::{HostId, Timestamp};
 
 impl Hosts {
-    /// Probes the hosts in the background. Unlike a check, this writes nothing to them, because the next operation may
-    /// already be running. A failure changes nothing: operations often end with a host that is known to be down.
+    /// Probes the operation's hosts in the background. Unlike a host check, this writes nothing to the hosts, because
+    /// the next operation may already be running. A failure is only logged: operations often end with a host that is
+    /// known to be down.
     pub(crate) async fn refresh_facts_after(&self, operation: &OperationSummary) {
         let ids = self.store.hosts_of_operation(&operation.id).await;
         let ids = ids.inspect_err(|error| tracing::warn!(error = chain(error), "cannot list an operation's hosts"));
@@ -34,7 +35,7 @@ impl Hosts {
         let fresh = fresh.map_err(|error| CoreError::caused("the host probe failed", error))?;
         let mut tx = self.store.begin().await?;
         let before = history::load_host(&mut tx, id).await?;
-        // A change of address clears the facts, and these would describe the previous machine.
+        // An address change has cleared the facts, so the new facts would describe the previous machine.
         if before.facts.is_none() {
             return Ok(tx.rollback().await?);
         }

@@ -10,7 +10,8 @@ use quorate_domain::operations::install::check_download_url;
 use quorate_remote::releases;
 use std::time::Duration;
 
-/// A slower source counts as not having the version, because a user is waiting for the result.
+/// The timeout per version, after which the version counts as unavailable. It is short, because a user is waiting for
+/// the result.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Hosts {

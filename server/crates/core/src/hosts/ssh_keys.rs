@@ -26,7 +26,7 @@ pub struct NewSshKey {
 }
 
 impl Hosts {
-    /// Lists all SSH keys by name, including the keys that each agent currently offers.
+    /// Lists all SSH keys, sorted by name, including the keys that each agent currently offers.
     pub async fn ssh_keys(&self, _permit: &Permit<act::ViewHosts>) -> Result<Vec<SshKey>, CoreError> {
         let (rows, hosts) = (self.store.ssh_keys().await?, self.store.hosts().await?);
         Ok(futures::future::join_all(rows.into_iter().map(|row| to_ssh_key(row, &hosts))).await)

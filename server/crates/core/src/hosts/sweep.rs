@@ -1,4 +1,4 @@
-//! Checks many hosts in one sweep. All background requests to hosts, including key scans, share the limit
+//! Bulk host checks ("sweeps"). All background requests to hosts, including key scans, share the limit
 //! `MAX_CONCURRENT_HOSTS`, so that many new hosts do not flood the network or a jump host. Checking a single host does
 //! not wait for that limit.
 //!
@@ -153,7 +153,8 @@ impl Hosts {
 }
 
 impl HostTasks {
-    /// A separate method, so that the lock is released before the host is checked.
+    /// Returns the next host to check. This is a separate method so that the lock is released before the host is
+    /// checked.
     fn next_in_sweep(&self) -> Option<(u64, HostId)> {
         self.sweep().next()
     }
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(in_flight.len(), MAX_CONCURRENT_HOSTS);
         let mut last = BulkCheckProgress::default();
         while let Some((run, host)) = in_flight.pop_front() {
-            last = sweep.finish_host(run, &host, host == self::host(7)).expect("it goes on");
+            last = sweep.finish_host(run, &host, host == self::host(7)).expect("the sweep is running");
             in_flight.extend(sweep.next());
             assert!(in_flight.len() <= MAX_CONCURRENT_HOSTS);
         }
@@ -193,7 +194,7 @@ mod tests {
         let (run, first) = sweep.next().expect("a host");
         assert_eq!(sweep.add((0..4).map(host)), progress(0, 4, 0, true));
         assert_eq!(sweep.finish_host(run, &first, false), Some(progress(1, 4, 0, true)));
-        assert_eq!(sweep.add([first].into_iter()), progress(1, 5, 0, true), "it was asked before the press");
+        assert_eq!(sweep.add([first].into_iter()), progress(1, 5, 0, true), "a host that was already checked is queued again");
     }
 
     #[test]
@@ -205,6 +206,6 @@ mod tests {
         assert_eq!(sweep.cancel(), Some(progress(0, 3, 0, false)));
         assert_eq!((sweep.finish_host(run, &first, true), sweep.next()), (None, None));
         assert_eq!(sweep.add([host(9)].into_iter()), progress(0, 1, 0, true));
-        assert_eq!(sweep.finish_host(run, &first, true), None, "it is of the one before");
+        assert_eq!(sweep.finish_host(run, &first, true), None, "a result from the previous sweep is ignored");
     }
 }

@@ -18,14 +18,14 @@ use quorate_store::{PastedKeys, Tx};
 use std::fmt::Write;
 use std::time::Duration;
 
-/// A key scan needs one TCP connection per key type.
+/// The timeout of a host key scan, which needs one TCP connection per key type.
 const SCAN_DEADLINE: Duration = Duration::from_secs(8);
 
 /// The result of scanning a host's keys.
 pub(super) struct KeyScan {
     pub host: HostSummary,
     pub newly_trusted: bool,
-    /// Set if the host was unreachable, or is trusted but cannot be used.
+    /// The error message, if the host was unreachable, or is trusted but cannot be used.
     pub failure: Option<String>,
 }
 
@@ -156,7 +156,8 @@ impl Hosts {
         let pool = self.pool()?;
         let target = self.unpinned_target(row.clone()).await?;
         let keys = pool.scan_host_keys(&target, SCAN_DEADLINE).await;
-        // A direct scan names the address, and a scan through a jump host names the host.
+        // The error message starts with the address for a direct scan, and with the host name for a scan through a jump
+        // host. Remove either prefix.
         let keys = keys
             .map_err(|error| quorate_remote::strip_host_prefix(&row.name, error.message_without_host(&row.address)))?;
         Ok(PresentedKeys { keys, certificate: self.certificate_status(row).await })

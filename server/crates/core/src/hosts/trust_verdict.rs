@@ -27,7 +27,7 @@ pub(super) enum CertificateStatus {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TrustVerdict {
     pub trust: Trust,
-    /// Set if the host has just become trusted through this source.
+    /// The source of trust, if the host has just become trusted.
     pub new_source: Option<TrustSource>,
     /// Explains why a pasted line or a certificate did not match as expected.
     pub warning: Option<String>,
@@ -131,12 +131,12 @@ mod tests {
         HostKey { algorithm: "ssh-ed25519".into(), fingerprint: format!("SHA256:{n}"), public_key: n.into() }
     }
 
-    fn presenting(keys: &[&str], certificate: CertificateStatus) -> PresentedKeys {
+    fn presented_keys(keys: &[&str], certificate: CertificateStatus) -> PresentedKeys {
         PresentedKeys { keys: keys.iter().map(|n| key(n)).collect(), certificate }
     }
 
     fn without_certificate(keys: &[&str]) -> PresentedKeys {
-        presenting(keys, CertificateStatus::Missing)
+        presented_keys(keys, CertificateStatus::Missing)
     }
 
     fn pasted(keys: &[&str], revoked: &[&str]) -> PastedKeys {
@@ -156,7 +156,7 @@ mod tests {
         HostCaId::from_random([n; 10])
     }
 
-    const NEW: Trust = Trust::Waiting { offered: Vec::new() };
+    const NEW_HOST_TRUST: Trust = Trust::Waiting { offered: Vec::new() };
 
     #[test]
     fn changed_key_blocks_the_host_until_the_pinned_key_returns() {
@@ -166,14 +166,14 @@ mod tests {
         assert_eq!(changed.trust, Trust::Changed { pinned: vec![key("a")], offered: vec![key("b")] });
         let recovered = evaluate(&changed.trust, &["a", "c"]);
         assert_eq!((&recovered.trust, recovered.newly_trusted()), (&pinned("a"), false));
-        assert_eq!(evaluate(&NEW, &["b"]).trust, waiting("b"));
+        assert_eq!(evaluate(&NEW_HOST_TRUST, &["b"]).trust, waiting("b"));
     }
 
     #[test]
     fn trusts_only_keys_from_the_pasted_lines() {
-        let matching = evaluate_trust(&NEW, &pasted(&["a", "x"], &[]), &without_certificate(&["b", "a"]));
+        let matching = evaluate_trust(&NEW_HOST_TRUST, &pasted(&["a", "x"], &[]), &without_certificate(&["b", "a"]));
         assert_eq!((&matching.trust, &matching.new_source), (&pinned("a"), &Some(TrustSource::KnownHosts)));
-        let mismatch = evaluate_trust(&NEW, &pasted(&["a"], &[]), &without_certificate(&["b"]));
+        let mismatch = evaluate_trust(&NEW_HOST_TRUST, &pasted(&["a"], &[]), &without_certificate(&["b"]));
         assert_eq!((&mismatch.trust, mismatch.newly_trusted()), (&waiting("b"), false));
         assert!(
             mismatch.warning.is_some_and(|reason| reason.contains("does not match") && reason.contains("SHA256:a"))
@@ -184,9 +184,9 @@ mod tests {
 
     #[test]
     fn revoked_key_is_never_trusted() {
-        let both = evaluate_trust(&NEW, &pasted(&["a", "b"], &["a"]), &without_certificate(&["a", "b"]));
-        assert_eq!(both.trust, pinned("b"), "its other key is good");
-        let only_revoked = evaluate_trust(&NEW, &pasted(&[], &["a"]), &without_certificate(&["a"]));
+        let both = evaluate_trust(&NEW_HOST_TRUST, &pasted(&["a", "b"], &["a"]), &without_certificate(&["a", "b"]));
+        assert_eq!(both.trust, pinned("b"), "the second key is not revoked");
+        let only_revoked = evaluate_trust(&NEW_HOST_TRUST, &pasted(&[], &["a"]), &without_certificate(&["a"]));
         assert_eq!(only_revoked.trust, waiting("a"));
         assert!(only_revoked.warning.is_some_and(|reason| reason.contains("revoke")));
         assert_eq!(
@@ -199,37 +199,37 @@ mod tests {
     fn valid_certificate_trusts_any_host_key() {
         let (none, signed_by) = (PastedKeys::default(), |n| CertificateStatus::Valid(ca(n), "corp".into()));
         let certified = |n: &str, signed_by: u8| Trust::Trusted { keys: vec![key(n)], ca: Some(ca(signed_by)) };
-        let first = evaluate_trust(&NEW, &none, &presenting(&["a"], signed_by(1)));
+        let first = evaluate_trust(&NEW_HOST_TRUST, &none, &presented_keys(&["a"], signed_by(1)));
         assert_eq!((&first.trust, first.newly_trusted()), (&certified("a", 1), true));
-        let rekeyed = evaluate_trust(&certified("a", 1), &none, &presenting(&["b"], signed_by(1)));
+        let rekeyed = evaluate_trust(&certified("a", 1), &none, &presented_keys(&["b"], signed_by(1)));
         assert_eq!((&rekeyed.trust, rekeyed.newly_trusted()), (&certified("b", 1), false));
-        let other = evaluate_trust(&certified("a", 1), &none, &presenting(&["a"], signed_by(2)));
+        let other = evaluate_trust(&certified("a", 1), &none, &presented_keys(&["a"], signed_by(2)));
         assert_eq!((&other.trust, other.newly_trusted()), (&certified("a", 2), true));
         assert_eq!(
-            evaluate_trust(&pinned("a"), &none, &presenting(&["a"], signed_by(1))).trust,
+            evaluate_trust(&pinned("a"), &none, &presented_keys(&["a"], signed_by(1))).trust,
             pinned("a"),
-            "a person's word stays"
+            "a key pinned by a user takes precedence"
         );
         assert_eq!(
-            evaluate_trust(&pinned("a"), &none, &presenting(&["b"], signed_by(1))).trust,
+            evaluate_trust(&pinned("a"), &none, &presented_keys(&["b"], signed_by(1))).trust,
             certified("b", 1),
-            "it was reinstalled"
+            "the host was reinstalled"
         );
     }
 
     #[test]
-    fn expired_certificate_keeps_trust_but_a_missing_one_resets_it() {
+    fn expired_certificate_keeps_trust_but_missing_certificate_resets_trust() {
         let none = PastedKeys::default();
         let certified = Trust::Trusted { keys: vec![key("a")], ca: Some(ca(1)) };
         let expired =
-            evaluate_trust(&certified, &none, &presenting(&["a"], CertificateStatus::Invalid("it has expired".into())));
+            evaluate_trust(&certified, &none, &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())));
         assert_eq!((&expired.trust, expired.warning.as_deref()), (&certified, Some("it has expired")));
-        assert_eq!(evaluate_trust(&certified, &none, &presenting(&["a"], CertificateStatus::Unknown)).trust, certified);
+        assert_eq!(evaluate_trust(&certified, &none, &presented_keys(&["a"], CertificateStatus::Unknown)).trust, certified);
         let missing = evaluate_trust(&certified, &none, &without_certificate(&["a"]));
-        assert_eq!(missing.trust, waiting("a"), "its bare key was never pinned");
+        assert_eq!(missing.trust, waiting("a"), "the host key was never pinned");
         assert!(missing.warning.is_some_and(|reason| reason.contains("certificate")));
         let never_trusted =
-            evaluate_trust(&NEW, &none, &presenting(&["a"], CertificateStatus::Invalid("it has expired".into())));
+            evaluate_trust(&NEW_HOST_TRUST, &none, &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())));
         assert_eq!((&never_trusted.trust, never_trusted.warning.as_deref()), (&waiting("a"), Some("it has expired")));
     }
 }

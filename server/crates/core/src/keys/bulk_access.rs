@@ -138,7 +138,7 @@ impl Keys {
         for number in 0..stored.parts {
             let records = self.key_file_records(file, number).await?;
             if records.iter().any(|record| !may_access_key(actor, Action::WriteKeys, cluster, record.key.as_bytes())) {
-                // The audit record does not name the key: in a misread file, a key can be a secret.
+                // The audit record omits the key, which can be a secret if the file was parsed in the wrong format.
                 let message = format!("File {file} has keys that your key rules do not allow you to write");
                 self.audit
                     .record_denial(actor, "key.import", &self.audit.cluster_object(cluster).await?, &message)
@@ -150,8 +150,9 @@ impl Keys {
     }
 }
 
-/// The part of an import's common key prefix that the audit log may keep: the leading folders of an absolute path, as
-/// far as they are plain names. The rest comes from the file and, if the file was misread, can be a secret.
+/// Returns the part of an import's common key prefix that may be written to the audit log: the leading folders of an
+/// absolute path that contain only letters, digits and `._-`. The rest comes from the file and can be a secret if the
+/// file was parsed in the wrong format.
 fn audited_folder(prefix: &Key) -> Key {
     let plain = prefix.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(byte)).count();
     let last_slash = prefix.0[..plain].iter().rposition(|byte| *byte == b'/').filter(|_| prefix.0.starts_with(b"/"));

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader election before trying another member.
 pub(super) const ELECTION_WAIT: Duration = Duration::from_millis(600);
-/// How many members are tried.
+/// The maximum number of members to try for one request.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The client of one member for key requests. Clones share their state.
@@ -307,7 +307,7 @@ mod tests {
             member(4, Learner, true),
         ]);
         assert_eq!(order(&cluster, None), [3, 1, 2]);
-        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "whoever was silent just now comes last");
+        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "the member that just failed comes last");
     }
 
     #[tokio::test]

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 /// The timeout for reading one page from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_DIFFERENCES_PER_CALL: usize = 500;
-/// Counts the bytes of both sides together.
+/// The maximum number of bytes that one call reads from both sides together.
 const MAX_BYTES_PER_CALL: usize = 16 << 20;
 const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
 
@@ -166,7 +166,7 @@ impl Keys {
     }
 }
 
-/// Returns the smaller key, and whether it is on this side only (`Less`), on the other side only (`Greater`) or on
+/// Returns the smaller key, and whether it is only on the left side (`Less`), only on the right side (`Greater`) or on
 /// both.
 fn smaller_key(left: Option<&[u8]>, right: Option<&[u8]>) -> Option<(Vec<u8>, Ordering)> {
     match (left, right) {

@@ -348,7 +348,7 @@ mod tests {
     #[test]
     fn base64_error_does_not_reveal_the_value() {
         let invalid = PutKey { encoding: Encoding::Base64, ..put("AA§A") };
-        let (field, message) = field_and_title(decode_value(&invalid).expect_err("no base64"));
+        let (field, message) = field_and_title(decode_value(&invalid).expect_err("invalid base64"));
         assert_eq!(
             (field.as_str(), message.contains("offset 2"), message.contains('§')),
             ("value", true, false),
@@ -365,7 +365,7 @@ mod tests {
         let set = |lease_id| PutKey { lease: Some(LeaseChoice::Set), lease_id, ..put("") };
         assert_eq!(lease_of(&set(Some(LeaseId(u64::MAX))), true).expect("set"), PutLease::Id(-1));
         for missing in [None, Some(LeaseId(0))] {
-            assert_eq!(field_and_title(lease_of(&set(missing), true).expect_err("which?")).0, "lease_id");
+            assert_eq!(field_and_title(lease_of(&set(missing), true).expect_err("no lease ID")).0, "lease_id");
         }
     }
 

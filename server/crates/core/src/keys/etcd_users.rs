@@ -64,7 +64,8 @@ impl EtcdChange {
     async fn send(&self, name: &str, auth: &EtcdAuth, etcd: &MemberClient) -> Result<(), EtcdError> {
         match self {
             Self::PutUser { password, roles } => {
-                // Not `--no-password`, because etcd would then ignore every later password.
+                // Use a random password instead of `--no-password`, with which etcd would ignore every password set
+                // later.
                 let initial_password = password.clone().unwrap_or_else(|| hex::encode(random::bytes::<20>()).into());
                 let added = auth.user(name).is_none() && etcd.add_user(name, &initial_password).await?;
                 let before = auth.user(name).map(|user| user.roles.as_slice()).unwrap_or_default();
@@ -75,7 +76,8 @@ impl EtcdChange {
                 for role in roles_not_in(before, after) {
                     etcd.revoke_role(name, role).await?;
                 }
-                // Last, because it ends the console's own session if this is its user.
+                // Set the password last: changing the password of the console's own etcd user ends the console's
+                // session.
                 match password {
                     Some(password) if !added => etcd.set_password(name, password).await,
                     _ => Ok(()),
@@ -121,7 +123,7 @@ impl Keys {
         self.auth.check_dangerous(permit.actor(), &format!("{}: change etcd users and roles", record.name)).await?;
         let (action, detail) = change.audit_entry(&name);
         let (service, draft) = (self.clone(), AuditDraft::by(permit.actor(), action, &record.name).detail(&detail));
-        // A caller that disconnects must not separate the change from the stored password and the audit record.
+        // Spawn a task, so that the password is stored and the change is audited even if the caller disconnects.
         let task = tokio::spawn(async move { service.apply_etcd_change(&record, &name, &change, draft).await });
         task.await.map_err(|error| CoreError::caused("the task that changes etcd users failed", error))?
     }

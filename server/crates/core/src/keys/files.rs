@@ -238,8 +238,8 @@ struct FileSummary {
     parsed: Option<ParseReport>,
 }
 
-/// Parses an upload with at most `key_limit` keys and sends its records on in parts. Errors never quote a key, because
-/// in a misread file a key can be a secret.
+/// Parses an upload with at most `key_limit` keys and sends its records to `parts`. Errors never quote a key, which can
+/// be a secret if the file was parsed in the wrong format.
 fn parse_upload(
     input: impl Read,
     name: &str,
@@ -274,7 +274,7 @@ fn parse_upload(
     Ok(FileSummary { bytes: writer.bytes(), keys: writer.keys(), prefix: writer.prefix(), parsed })
 }
 
-/// Identifies a key in little memory. At 96 bits, a collision within one file is negligible.
+/// Returns a short hash of a key for duplicate detection. At 96 bits, a collision within one file is negligible.
 fn fingerprint(key: &Key) -> [u8; 12] {
     let mut truncated = [0; 12];
     truncated.copy_from_slice(&Sha256::digest(key.as_bytes())[..12]);

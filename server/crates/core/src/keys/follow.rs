@@ -210,10 +210,10 @@ struct WatchAccess {
 struct WatchCursor {
     /// The revision to resume at, or 0 before the watch has started.
     next_revision: i64,
-    /// How many events of that revision were already received. etcd splits a revision across responses, always in the
+    /// How many events of `next_revision` were already received. etcd splits a revision across responses, always in the
     /// same order. A single range delete can produce a million events.
     received: usize,
-    /// How many events of that revision the current watch has sent, including repeats.
+    /// How many events of `next_revision` the current watch has sent, including repeats.
     replayed: usize,
 }
 
@@ -358,20 +358,20 @@ mod tests {
         cursor.mark_resumed();
         assert_eq!(cursor.advance(response(&[("a", 7)])), []);
         cursor.advance(WatchBatch { revision: 9, events: Vec::new() });
-        assert_eq!((cursor.next_revision, cursor.last_revision()), (10, 9), "all of it was told");
+        assert_eq!((cursor.next_revision, cursor.last_revision()), (10, 9), "revision 9 is complete");
     }
 
     #[tokio::test]
     async fn counts_changes_that_do_not_fit_in_a_message() {
         let mut batch = PendingMessage::new(Key::default());
-        assert!(batch.take().is_some(), "that it listens is told first");
+        assert!(batch.take().is_some(), "the first message reports that the watch has started");
         assert!(batch.take().is_none());
         batch.add(
-            (0..i64::try_from(MAX_CHANGES_PER_MESSAGE).expect("few") + 3).map(|n| event("a", n)).collect(),
+            (0..i64::try_from(MAX_CHANGES_PER_MESSAGE).expect("fits in i64") + 3).map(|n| event("a", n)).collect(),
             &access(),
             202,
         );
-        let message = batch.take().expect("news");
+        let message = batch.take().expect("a message");
         assert_eq!((message.changes.len(), message.revision.0), (MAX_CHANGES_PER_MESSAGE, 202));
         assert!(message.missed.starts_with("3 more changes"), "{}", message.missed);
         assert!(batch.take().is_none());
@@ -381,7 +381,7 @@ mod tests {
     async fn masked_value_is_not_sent() {
         let mut batch = PendingMessage::new(Key::default());
         batch.add(vec![event("/s/a", 5), event("/t/a", 6)], &access(), 6);
-        let changes = batch.take().expect("news").changes;
+        let changes = batch.take().expect("a message").changes;
         assert_eq!((changes[0].text.as_str(), changes[0].meta.size.map(|s| s.0)), ("", Some(1)));
         assert_eq!(changes[1].text, "v");
     }

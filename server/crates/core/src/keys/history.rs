@@ -21,8 +21,8 @@ use tokio::time::{Instant, interval, timeout_at};
 
 const MAX_PAGE_SIZE: u32 = 200;
 const PREVIEW_BYTES: usize = 2048;
-/// The watch timeout for a `patient` query. etcd scans all changes since the last compaction. The whole request may
-/// take 90 s.
+/// The watch timeout for a query with `long_timeout`. etcd scans all changes since the last compaction. The whole
+/// request may take 90 s.
 const LONG_WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often watch progress is requested. Except in old releases, etcd responds only after it has sent all events.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -270,8 +270,8 @@ mod tests {
         let entries = [entry(pair("c", 9, 1), false), entry(pair("", 7, 0), true), entry(pair("b", 5, 2), false)];
         let changes = to_key_changes(&Key::raw("a"), &entries, 2);
         let summary: Vec<_> = changes.iter().map(|c| (c.revision.0, c.deleted, c.meta.version.0)).collect();
-        assert_eq!(summary, [(9, false, 1), (7, true, 2)], "a deletion tells of what went");
-        assert_eq!(changes[0].before, None, "a key that is made has nothing before it");
+        assert_eq!(summary, [(9, false, 1), (7, true, 2)], "a deletion reports the deleted version");
+        assert_eq!(changes[0].before, None, "a new key has no previous value");
     }
 
     #[test]

@@ -27,7 +27,7 @@ const CONCURRENT_REQUESTS: usize = 16;
 const MAX_KEYS_IN_LIST: usize = 20;
 /// How many keys are returned for a single lease.
 const MAX_KEYS_IN_DETAIL: usize = 1000;
-/// etcd's limit (`lease.MaxLeaseTTL`), in seconds.
+/// The maximum TTL that etcd accepts (`lease.MaxLeaseTTL`), in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
 
 impl Keys {
@@ -210,7 +210,7 @@ fn denial_reason(actor: &Actor, action: Action, cluster: &ClusterId, lease: &Lea
     })
 }
 
-/// etcd lists only the IDs of all leases, in no particular order, so each lease needs its own request.
+/// Reads a page of leases. etcd lists only the lease IDs, in no particular order, so each lease needs its own request.
 async fn read_lease_page(
     client: &MemberClient,
     visible: &VisibleKeys,

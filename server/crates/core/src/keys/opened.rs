@@ -1,5 +1,5 @@
-//! Snapshots opened for browsing. Each has an ID that no cluster has, and only read permits are issued for it. It
-//! closes after ten idle minutes.
+//! Snapshots opened for browsing. Each opened snapshot gets its own unused `ClusterId`, is read-only, and closes after
+//! ten idle minutes.
 
 use crate::audit::AuditDraft;
 use crate::backups::temporary_etcd::TempEtcdStage;
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 /// How long a snapshot stays open after its last use.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Each open snapshot runs its own etcd, with all keys in memory.
+/// The maximum number of open snapshots. Each runs its own etcd, with all keys in memory.
 const MAX_OPEN_SNAPSHOTS: usize = 2;
 
 /// The snapshots that are open or opening.
@@ -361,12 +361,12 @@ mod tests {
     }
 
     #[test]
-    fn limits_open_snapshots_reuses_open_ones_and_retries_failed_ones() {
+    fn registry_enforces_the_limit_reuses_open_snapshots_and_retries_failures() {
         let (opened, all_visible) = (OpenedSnapshotRegistry::default(), ClusterVisibility::default());
         let hidden = ClusterId::from_random([7; 10]);
         let second = OpenedSnapshot { cluster: Some(hidden.clone()), ..snapshot(2) };
         for status in [snapshot(1), second] {
-            assert!(opened.register(status, &all_visible).expect("room").is_none());
+            assert!(opened.register(status, &all_visible).expect("below the limit").is_none());
         }
         let reopened = OpenedSnapshot { id: ClusterId::from_random([9; 10]), ..snapshot(1) };
         assert_eq!(
@@ -376,14 +376,14 @@ mod tests {
         for (visibility, expected) in
             [(&all_visible, "1.db, 2.db"), (&ClusterVisibility::AllExcept(vec![hidden]), "1.db, another snapshot")]
         {
-            let refused = Problem::from(opened.register(snapshot(3), visibility).expect_err("no room"));
+            let refused = Problem::from(opened.register(snapshot(3), visibility).expect_err("limit reached"));
             assert_eq!((refused.kind, refused.detail.as_str()), (ProblemKind::Conflict, expected));
         }
         opened.finish_opening(&snapshot(1).id, Err("the disk is full".into()));
         let problem = opened.client(&snapshot(1).id).expect("known").err().map(Problem::from).expect("failed");
         assert_eq!(problem.detail, "the disk is full");
         assert!(
-            opened.register(reopened, &all_visible).expect("room").is_none()
+            opened.register(reopened, &all_visible).expect("below the limit").is_none()
                 && opened.source(&snapshot(1).id).is_none()
         );
     }
@@ -391,7 +391,7 @@ mod tests {
     #[test]
     fn closes_idle_snapshots_and_opens_none_after_shutdown() {
         let opened = OpenedSnapshotRegistry::default();
-        opened.register(snapshot(1), &ClusterVisibility::default()).expect("room");
+        opened.register(snapshot(1), &ClusterVisibility::default()).expect("below the limit");
         let later = Instant::now() + IDLE_TIMEOUT;
         assert_eq!(opened.evict_idle(Instant::now()), []);
         opened.with_entry(&snapshot(1).id, |entry| assert!(entry.status_at(Timestamp(5)).until > Timestamp(5)));

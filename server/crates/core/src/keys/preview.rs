@@ -24,9 +24,9 @@ use tokio::time::Instant;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of problems, and of keys, that one response lists.
 const MAX_LISTED: usize = 100;
-/// Checked after each part of the file.
+/// The time limit of one preview call, checked after each part of the file.
 const MAX_TIME_PER_CALL: Duration = Duration::from_secs(3);
-/// Counts keys and values. Checked after each part of the file.
+/// The maximum size of the keys and values in one preview call, checked after each part of the file.
 const MAX_BYTES_PER_CALL: usize = 4 << 20;
 
 impl Keys {
@@ -210,7 +210,7 @@ mod tests {
             assert_eq!(
                 (preview.result.sample.len(), preview.result.sample[0].line),
                 (MAX_LISTED, JsonU64(4)),
-                "the same is no difference"
+                "unchanged keys are not listed"
             );
             let first_unlisted = Some(position(104));
             let (next, unlisted, adds) =

@@ -1,6 +1,6 @@
 //! Determines which keys a user can see, and manages key rules.
 //!
-//! `domain::access` decides from the actor's rules. Ranges that the console's etcd user cannot read are never
+//! `domain::access` evaluates the actor's key rules. Ranges that the console's etcd user cannot read are never
 //! requested.
 
 use crate::actor::Actor;

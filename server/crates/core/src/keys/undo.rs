@@ -189,9 +189,9 @@ mod tests {
     fn only_an_unmodified_key_can_be_undone() {
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(9))), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(10))), UndoStatus::ModifiedSince);
-        assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "somebody deleted it since");
+        assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "the key was deleted later");
         assert_eq!(undo_status(&undo(true, 9), None), UndoStatus::Undoable);
-        assert_eq!(undo_status(&undo(true, 9), Some(&meta(10))), UndoStatus::ModifiedSince, "somebody made it anew");
+        assert_eq!(undo_status(&undo(true, 9), Some(&meta(10))), UndoStatus::ModifiedSince, "the key was recreated");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Space and writes by key prefix.
+//! Reports space usage and write counts by key prefix.
 
 use crate::error::CoreError;
 use crate::keys::Keys;
@@ -7,7 +7,7 @@ use quorate_domain::keys::KeyUsage;
 use quorate_keys::prefix_usage;
 use std::time::Duration;
 
-/// Bounds the load on etcd, and ends well before the HTTP request times out.
+/// The time limit of a usage scan. It bounds the load on etcd and is well below the HTTP request timeout.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl Keys {

@@ -21,7 +21,7 @@ use quorate_etcd::{Pair, Range};
 use quorate_keys::{diff, forms, merge};
 use std::time::Duration;
 
-/// Short, because the value should not wait for its lease's TTL.
+/// The timeout for reading a lease's TTL. It is short, so that a slow lookup does not delay the value.
 const TTL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy)]
@@ -249,7 +249,7 @@ mod tests {
     fn rejects_merging_text_larger_than_a_value() {
         let long = "x".repeat(MAX_MERGE_BYTES);
         let query = |theirs: String| MergeQuery { base: String::new(), mine: "x".into(), theirs };
-        assert_eq!(merge_texts(&query(long.clone())).expect("as long as a value").conflicts, 1);
+        assert_eq!(merge_texts(&query(long.clone())).expect("exactly at the size limit").conflicts, 1);
         match merge_texts(&query(long + "x")) {
             Err(CoreError::Problem(problem)) => assert!(problem.message_for("theirs").is_some(), "{problem}"),
             other => panic!("{:?}", other.map(|merged| merged.conflicts)),
@@ -260,7 +260,7 @@ mod tests {
     fn missing_key_error_names_the_revision() {
         let title = |error| match error {
             CoreError::Problem(problem) => {
-                assert_eq!(problem.message_for("key"), Some(problem.title.as_str()), "it is the key that is missing");
+                assert_eq!(problem.message_for("key"), Some(problem.title.as_str()), "the error is attached to the key field");
                 (problem.kind, problem.title)
             }
             other => panic!("{other:?}"),

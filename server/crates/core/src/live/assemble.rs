@@ -14,7 +14,7 @@ use quorate_domain::{ClusterId, HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::{ListedMember, StatusReply, alarms, bootstrap_member_id};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The reason for a member that has not been polled yet. Its health is unknown.
+/// The unreachability reason of a member that has not been polled yet, and whose health is therefore unknown.
 pub use quorate_domain::clusters::NOT_POLLED;
 
 /// How long responding voters without a leader count as holding an election. After that, they count as partitioned.
@@ -132,7 +132,7 @@ pub struct ViewContext<'a> {
     pub units: &'a BTreeMap<HostId, UnitState>,
     /// The cluster's unfinished operation.
     pub operation: Option<OperationId>,
-    /// `None` if the previous view had a leader.
+    /// When the cluster lost its leader. `None` if the previous view had a leader.
     pub leaderless_since: Option<Timestamp>,
     /// The leadership according to earlier views.
     pub leadership: Option<Leadership>,
@@ -228,9 +228,9 @@ fn reachable_members(members: &[MemberView]) -> impl Iterator<Item = (&MemberVie
 
 /// Returns the leader that most responding voters report in the newest term that has a leader, and that term.
 ///
-/// There is no leader if more voters report none in that term or later, or as many do and one of them is in a newer
-/// term. An isolated member's stale leader therefore never wins, and neither does the inflated term of an isolated
-/// candidate.
+/// Returns `None` if more voters report no leader in that term or later, or if the counts are equal and a leaderless
+/// voter is in a newer term. The result therefore ignores both the stale leader of an isolated member and the inflated
+/// term of an isolated candidate.
 pub(super) fn leader(members: &[MemberView]) -> Option<(MemberId, u64)> {
     let voters = || reachable_members(members).filter(|(m, _)| m.role == MemberRole::Voter).map(|(_, s)| s);
     let mut votes: BTreeMap<(u64, MemberId), usize> = BTreeMap::new();
@@ -244,7 +244,7 @@ pub(super) fn leader(members: &[MemberView]) -> Option<(MemberId, u64)> {
         votes.iter().filter(|((term, _), _)| *term == newest).max_by_key(|&(&(_, id), &count)| (count, id))?;
     let leaderless_terms: Vec<u64> =
         voters().filter(|s| s.leader.is_none() && s.raft_term.0 >= term).map(|s| s.raft_term.0).collect();
-    // Followers notice a dead leader one by one. The election has begun when the first one does.
+    // Followers detect a dead leader at different times. The election starts when the first follower detects it.
     let leader_unreachable = !reachable_members(members).any(|(m, _)| m.id == leader);
     let majority = quorum(members.iter().filter(|m| m.role == MemberRole::Voter).count());
     if leader_unreachable && !leaderless_terms.is_empty() && count < majority {

@@ -1,7 +1,7 @@
 //! Derives timeline events from two consecutive views. Pure functions only.
 //!
-//! Unknown state produces no events: a member that was never polled is neither lost nor back, and the leader is not
-//! reported as lost if no member is reachable.
+//! Unknown state produces no events: a member that was never polled is reported neither as lost nor as recovered, and
+//! the leader is not reported as lost if no member is reachable.
 
 use super::assemble::{NOT_POLLED, leader, name_of};
 use quorate_domain::MemberId;

@@ -38,7 +38,7 @@ pub(super) struct Hub {
     clusters: Mutex<BTreeMap<ClusterId, ClusterSlot>>,
     retained: Mutex<RetainedState>,
     watchers: watch::Sender<usize>,
-    /// Each poller with a shortened tick holds a clone, so the reference count is their number.
+    /// Counts the pollers with a shortened poll interval: each holds a clone of this `Arc`.
     pub fast_pollers: Arc<()>,
 }
 
@@ -70,7 +70,7 @@ struct RetainedState {
     operations: BTreeMap<OperationId, LiveMessage>,
     finished: VecDeque<OperationId>,
     hosts: BTreeSet<HostId>,
-    /// The latest message of the scan of all hosts.
+    /// The latest progress message of the scan of all hosts.
     sweep: Option<LiveMessage>,
     removed_clusters: BTreeSet<ClusterId>,
     /// Snapshots in progress and recently finished ones, ordered by their latest message.
@@ -109,7 +109,7 @@ impl Hub {
             let newer = slot.view.borrow().as_ref().is_none_or(|old| old.seq < view.seq);
             if newer {
                 slot.view.send_replace(Some(view.clone()));
-                // Without subscribers, the message is created later, for the first one.
+                // Without subscribers, the message is not created until the first tab subscribes.
                 slot.message = (self.broadcast.receiver_count() > 0).then(|| message_for_view(&view));
             }
             slot.message.clone().filter(|_| newer)
@@ -142,7 +142,7 @@ impl Hub {
         self.lock_clusters().len()
     }
 
-    /// The number of open subscriptions.
+    /// Returns a receiver for the number of open subscriptions.
     pub fn watchers(&self) -> watch::Receiver<usize> {
         self.watchers.subscribe()
     }
@@ -152,7 +152,7 @@ impl Hub {
         self.lock_clusters().get(cluster).map(|slot| slot.sampler.clone())
     }
 
-    /// The unfinished operations, each with its cluster.
+    /// Returns the cluster of each unfinished operation.
     pub fn unfinished(&self) -> Vec<Option<ClusterId>> {
         let unfinished = |message: &LiveMessage| match message {
             LiveMessage::Operation { summary, .. } if summary.state.is_unfinished() => Some(summary.cluster.clone()),
@@ -401,7 +401,8 @@ impl OutputCursor {
         }
     }
 
-    /// Returns the lines that have not been sent yet. Lines arrive in order, so the others were already replayed.
+    /// Returns the lines that have not been sent yet. Lines arrive in order, so all lines up to `self.after` were
+    /// already sent.
     fn unsent_lines(&mut self, mut lines: Vec<OutputLine>) -> Option<LiveMessage> {
         lines.retain(|line| line.seq > self.after);
         self.after = lines.last()?.seq;

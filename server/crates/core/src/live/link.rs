@@ -13,7 +13,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How often a new connection is tested. An open one survives expired certificates and new firewall rules.
+/// How often the console tests that it can open a new connection. An existing connection keeps working after a
+/// certificate expires or a firewall rule changes, and would hide the problem.
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
 type SharedConnect = Shared<BoxFuture<'static, Result<MemberClient, String>>>;

@@ -12,9 +12,11 @@ pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const FAST_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(30);
 
-/// In a larger fleet, an open browser does not shorten the poll interval: that would take more than a core.
+/// The number of clusters above which an open browser tab no longer shortens the poll interval, because polling would
+/// use more than one CPU core.
 pub(super) const LARGE_FLEET: usize = 400;
-/// The time between the first polls of two clusters at start-up, and the limit for all of them.
+/// The time between the first polls of two clusters at start-up. It is reduced so that all first polls fit in
+/// `START_SPREAD`.
 const START_GAP: Duration = Duration::from_millis(5);
 const START_SPREAD: Duration = Duration::from_secs(10);
 
@@ -65,7 +67,7 @@ pub(super) fn throttled_interval(tick: Duration, fast_pollers: usize, clusters: 
     tick.max(Duration::from_secs_f64(fast_pollers as f64 / per_second).min(IDLE_INTERVAL))
 }
 
-/// How old the member list may get while nothing hints at a change.
+/// The maximum age of a cached member list, as long as no status response contradicts it.
 pub(super) fn max_member_list_age(clusters: usize) -> Duration {
     Duration::from_secs(if clusters > LARGE_FLEET { 30 } else { 3 })
 }
@@ -91,7 +93,8 @@ pub(super) fn first_scrape_delay(cluster: &ClusterId, clusters: usize) -> Durati
     let spread = millis(SCRAPE_SPREAD_PER_CLUSTER)
         .saturating_mul(clusters.saturating_sub(1) as u64)
         .min(millis(SCRAPE_INTERVAL));
-    // A scrape starts with a poll. Without the shuffle, clusters that are due together would also be polled together.
+    // A scrape starts after a poll. Multiplying by 619 permutes the offsets; otherwise, clusters whose scrapes are due
+    // in the same tick would also be polled at the same moment.
     Duration::from_millis(spread * (cluster_offset(cluster) * 619 % 1000) / 1000)
 }
 
@@ -122,11 +125,11 @@ mod tests {
             let mut started = 12_345;
             for _ in 0..5 {
                 let next = next_aligned_time(offset_permille, started, 1000);
-                assert_eq!(next % 1000, offset_permille, "its thousandth");
+                assert_eq!(next % 1000, offset_permille);
                 assert!((started + 500..=started + 1500).contains(&next), "{started} {next}");
                 started = next;
             }
-            assert_eq!(next_aligned_time(offset_permille, started, 1000), started + 1000, "once there, a tick apart");
+            assert_eq!(next_aligned_time(offset_permille, started, 1000), started + 1000, "aligned polls are one tick apart");
         }
     }
 
@@ -140,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn many_unhealthy_clusters_share_the_fast_polls() {
+    fn fast_polling_is_throttled_when_many_clusters_are_unhealthy() {
         assert_eq!(
             [1, 50, 5000].map(|fast_pollers| throttled_interval(FAST_INTERVAL, fast_pollers, 5000)),
             [FAST_INTERVAL, WATCHED_INTERVAL, IDLE_INTERVAL]
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn scrapes_that_are_due_in_the_same_tick_are_spread_over_it() {
+    fn scrapes_due_in_the_same_tick_have_different_offsets() {
         let clusters =
             (0..=255).flat_map(|a| (0..8).map(move |b| ClusterId::from_random([a, b, 0, 0, 0, 0, 0, 0, 0, 0])));
         let due = clusters.filter(|cluster| first_scrape_delay(cluster, 2000) < IDLE_INTERVAL);

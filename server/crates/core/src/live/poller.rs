@@ -35,7 +35,8 @@ use tokio_util::sync::CancellationToken;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a view waits for members that are expected to respond.
 const RESPONSE_WAIT: Duration = Duration::from_millis(200);
-/// The first view waits for all members, so that slow members are not reported as unreachable.
+/// How long the first view waits for responses. It exceeds the request timeout, so that slow members are not reported
+/// as unreachable.
 const FIRST_RESPONSE_WAIT: Duration = Duration::from_millis(1_100);
 /// How long events wait for the term of a new leader. A manually restored cluster can keep the previous term.
 const TERM_WAIT: Duration = Duration::from_secs(2);
@@ -49,7 +50,7 @@ pub(super) struct PollerInputs {
     pub operation: Option<OperationId>,
     pub notes: ClusterNotes,
     pub unfenced: Vec<String>,
-    /// How often new connections were requested.
+    /// The number of reconnect requests so far.
     pub reconnects: u64,
 }
 
@@ -78,14 +79,14 @@ pub(super) struct Poller {
     previous: Option<Arc<ClusterView>>,
     /// The last view that had poll results. Events are derived relative to this view.
     event_baseline: Option<Arc<ClusterView>>,
-    /// Since when the views name a new leader in the previous leader's term.
+    /// When the views began to report a new leader in the previous leader's term.
     term_lags_since: Option<Instant>,
     leaderless_since: Option<Timestamp>,
     leadership: Option<Leadership>,
     /// The number of consecutive views in which no member responded.
     unreachable_views: u32,
     sampler: Sampler,
-    /// When the members' metrics are read next, and the interval that follows; none before the first poll.
+    /// The time of the next metrics scrape, and the interval after it. `None` before the first poll.
     next_scrape: Option<(Instant, Duration)>,
 }
 

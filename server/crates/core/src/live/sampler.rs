@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
-/// Readings that are further apart give no rates or latencies.
+/// The maximum time between two readings for calculating rates and latencies.
 const MAX_READING_GAP: Duration = Duration::from_secs(150);
-/// The samples whose latencies count as recent.
+/// The maximum age, in milliseconds, of the samples used for recent latencies.
 const LATENCY_WINDOW: i64 = 5 * MINUTE;
 /// The shortest time over which growth is measured.
 const GROWTH_WINDOW: u64 = 10 * 60_000;
@@ -40,7 +40,7 @@ pub(super) struct Samples {
 #[derive(Default)]
 struct MemberSamples {
     reading: Option<(Instant, MetricsReading)>,
-    /// The last hour, oldest first.
+    /// The samples of the last hour, oldest first.
     points: VecDeque<SamplePoint>,
 }
 
@@ -122,7 +122,8 @@ impl MemberSamples {
         })
     }
 
-    /// The lower rate of the two halves of the last hour, so that a single import is not extrapolated.
+    /// Returns the database growth in bytes per second. Uses the lower rate of the two halves of the last hour, so that
+    /// a single import is not extrapolated.
     fn growth(&self) -> Option<f64> {
         let (first, middle, last) =
             (self.points.front()?, self.points.get(self.points.len() / 2)?, self.points.back()?);
@@ -142,7 +143,7 @@ mod tests {
     use quorate_domain::monitoring::history::Metric;
 
     /// One sample per minute, from the database size and the total numbers of fast and slow fsyncs.
-    fn sampled(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> (Samples, Timestamp) {
+    fn build_samples(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> (Samples, Timestamp) {
         let (mut samples, start, mut at) = (Samples::default(), Instant::now(), Timestamp(0));
         for (minute, (size, fast, slow)) in (0_u32..).zip(minutes) {
             let (name, all) = ("etcd_disk_wal_fsync_duration_seconds_bucket", fast + slow);
@@ -161,13 +162,13 @@ mod tests {
     }
 
     fn summary(minutes: impl IntoIterator<Item = (u64, u64, u64)>) -> RecentMemberMetrics {
-        let (samples, now) = sampled(minutes);
+        let (samples, now) = build_samples(minutes);
         samples.recent(now).members.remove(0)
     }
 
     #[test]
     fn rates_need_two_readings_and_sizes_need_none() {
-        let (mut samples, at) = sampled([(7, 0, 0), (8, 100, 0)]);
+        let (mut samples, at) = build_samples([(7, 0, 0), (8, 100, 0)]);
         samples.record_sample(at, MemberId(1), "m1".into(), &member_status(), None);
         let values = |metric: Metric| samples.unsaved.iter().map(|s| s.values[metric as usize]).collect::<Vec<_>>();
         assert_eq!(values(Metric::RequestsPerSecond), [None, Some(2.0), None]);
@@ -187,7 +188,7 @@ mod tests {
 
     #[test]
     fn old_samples_and_elections_expire() {
-        let (mut samples, now) = sampled((0..100).map(|_| (0, 0, 0)));
+        let (mut samples, now) = build_samples((0..100).map(|_| (0, 0, 0)));
         assert_eq!(samples.members[&MemberId(1)].points.len(), 60);
         samples.record_election(now);
         assert_eq!(samples.recent(now).elections, 1);

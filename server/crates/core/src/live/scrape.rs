@@ -8,7 +8,7 @@ const WAL_FSYNC_BUCKET: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
 const BACKEND_COMMIT_BUCKET: &str = "etcd_disk_backend_commit_duration_seconds_bucket{";
 const PEER_RTT_BUCKET: &str = "etcd_network_peer_round_trip_time_seconds_bucket{";
 const REQUESTS: &str = "grpc_server_started_total{";
-/// The console's own polling uses these services.
+/// The gRPC services that the console's own polling calls. They are excluded from the request count.
 const POLLING_SERVICES: [&str; 2] = ["\"etcdserverpb.Maintenance\"", "\"etcdserverpb.Cluster\""];
 const QUANTILE: f64 = 0.99;
 
@@ -20,7 +20,7 @@ type Buckets = BTreeMap<u64, u64>;
 pub(super) struct MetricsReading {
     wal: Buckets,
     backend: Buckets,
-    /// Summed over all peers.
+    /// The peer round-trip histogram, summed over all peers.
     rtt: Buckets,
     requests: Option<f64>,
     pub quota: Option<f64>,
@@ -64,8 +64,8 @@ impl MetricsReading {
         }
     }
 
-    /// The p99 of WAL fsyncs, backend commits and peer round trips since `before`, in microseconds; none where there
-    /// were none.
+    /// Returns the p99 of WAL fsyncs, backend commits and peer round trips since `before`, in microseconds. An entry is
+    /// `None` if there were no observations.
     pub fn latencies(&self, before: &Self) -> [Option<u32>; 3] {
         [quantile(&before.wal, &self.wal), quantile(&before.backend, &self.backend), quantile(&before.rtt, &self.rtt)]
     }
@@ -76,14 +76,14 @@ impl MetricsReading {
     }
 }
 
-/// `To="1a",le="0.001"} 12` → (1000, 12).
+/// Parses a bucket's upper bound in microseconds and its count: `To="1a",le="0.001"} 12` → (1000, 12).
 fn bucket(rest: &str) -> Option<(u64, u64)> {
     let (labels, count) = rest.split_once("} ")?;
     let (_, le) = labels.split_once("le=\"")?;
     let (le, _) = le.split_once('"')?;
     let micros = match le {
         "+Inf" => u64::MAX,
-        // Within range: etcd's greatest bound is some minutes.
+        // The cast cannot overflow: etcd's highest bucket bound is a few minutes.
         seconds => (seconds.parse::<f64>().ok()? * 1e6).round() as u64,
     };
     Some((micros, count.trim().parse::<f64>().ok()? as u64))
@@ -139,7 +139,7 @@ mod tests {
     fn latencies_cover_only_the_time_since_the_previous_reading() {
         let before = MetricsReading::parse(&text([0, 1000, 1000], [0, 0]));
         let now = MetricsReading::parse(&text([100, 1100, 1100], [10, 0]));
-        assert_eq!(now.latencies(&before), [Some(990), None, Some(99)], "all of them were fast, whatever was before");
+        assert_eq!(now.latencies(&before), [Some(990), None, Some(99)], "earlier slow fsyncs are ignored");
         let slower = MetricsReading::parse(&text([100, 1200, 1200], [10, 0]));
         assert_eq!(slower.latencies(&now), [Some(1990), None, None]);
         assert_eq!(now.latencies(&now), [None; 3], "nothing happened");
@@ -149,7 +149,7 @@ mod tests {
     fn sums_all_peers_and_caps_at_the_highest_bound() {
         let before = MetricsReading::default();
         let now = MetricsReading::parse(&text([0, 0, 50], [10, 10]));
-        assert_eq!(now.latencies(&before), [Some(2000), None, Some(100)], "half of the round trips went beyond");
+        assert_eq!(now.latencies(&before), [Some(2000), None, Some(100)], "half of the round trips exceed the highest bound");
     }
 
     #[tokio::test]

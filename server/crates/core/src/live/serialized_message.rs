@@ -33,7 +33,8 @@ impl SerializedMessage {
 
     /// This cluster view as a delta from `previous`, or `None` if it must be sent in full.
     ///
-    /// Nearly all streams have the same previous view, so only the first one requested is supported.
+    /// Nearly all streams have the same previous view, so a delta is computed only for the `previous` of the first
+    /// call.
     pub fn delta_from(&self, previous: &Arc<Self>) -> Option<&str> {
         let (LiveMessage::Cluster { view: old }, LiveMessage::Cluster { view: new }) =
             (&previous.message, &self.message)
@@ -55,6 +56,6 @@ mod tests {
         let (name, text) = serialized.text();
         assert_eq!(name, "hello");
         assert_eq!(&serde_json::from_str::<LiveMessage>(text).expect("json"), serialized.message());
-        assert!(std::ptr::eq(text, serialized.text().1), "written once");
+        assert!(std::ptr::eq(text, serialized.text().1), "serialized once");
     }
 }

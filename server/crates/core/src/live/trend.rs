@@ -9,9 +9,10 @@ use quorate_domain::monitoring::trend::Trend;
 use std::collections::{BTreeMap, VecDeque};
 
 const SLOT_MILLIS: i64 = 10_000;
-/// One hour.
+/// The number of slots in one hour.
 const SLOT_COUNT: i64 = 360;
-/// No rate is calculated between revisions that are more steps apart, because the activity in between is unknown.
+/// The maximum number of steps between two revisions for calculating a rate. The activity during a longer gap is
+/// unknown.
 const MAX_GAP_STEPS: i64 = 3;
 
 #[derive(Clone, Copy, Default)]
@@ -156,7 +157,7 @@ mod tests {
         let trend = ring.trend(10, Timestamp(115_000));
         assert_eq!((trend.db_kib.len(), trend.step_seconds, trend.until), (360, 10, Timestamp(120_000)));
         let newest = |n: usize| trend.revision_rate[360 - n..].to_vec();
-        assert_eq!(newest(3), [None, None, Some(1000)], "after a gap, after a restore, again");
+        assert_eq!(newest(3), [None, None, Some(1000)], "no rate after the gap or the restore");
         assert_eq!(trend.revision_rate[360 - 12..360 - 9], [None, Some(10_000), Some(20_000)]);
         assert_eq!(trend.db_kib.iter().flatten().count(), 6);
         assert_eq!(ring.revisions()[4..], [(Timestamp(100_000), JsonU64(50)), (Timestamp(110_000), JsonU64(60))]);
@@ -185,7 +186,7 @@ mod tests {
             (trend.db_kib[119], trend.commit_micros[119], trend.rtt_micros[119]),
             (Some(8), Some(900), Some(50))
         );
-        assert_eq!(ring.latencies(60_000, Timestamp(29_000)), (Some(700), Some(50)), "the newest");
+        assert_eq!(ring.latencies(60_000, Timestamp(29_000)), (Some(700), Some(50)), "the latest latencies");
         assert_eq!(ring.latencies(60_000, Timestamp(200_000)), (None, None), "too old");
     }
 
@@ -199,7 +200,7 @@ mod tests {
         record(&mut ring, 9000, 4, 1);
         assert_eq!(ring.slots.back().map(|slot| slot.number), Some(900));
         let later = ring.trend(10, Timestamp(100_000_000));
-        assert!(later.db_kib.iter().all(Option::is_none), "what is an hour old is gone");
+        assert!(later.db_kib.iter().all(Option::is_none), "slots older than an hour are omitted");
     }
 
     #[test]

@@ -15,12 +15,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tokio::sync::MutexGuard;
 
-/// The stored state, which is read once and then kept in step with the database.
+/// The finding settings and open incidents. They are loaded once and then kept in sync with the database.
 #[derive(Default)]
 pub(super) struct Evaluator {
     loaded: bool,
     pub settings: HashMap<ClusterId, FindingSettings>,
-    /// By cluster; `None` is the console.
+    /// The open incidents of each cluster. The key `None` holds those of the console itself.
     incidents: HashMap<Option<ClusterId>, Incidents>,
 }
 
@@ -108,7 +108,8 @@ impl Monitoring {
                 now,
             };
             let mut evaluation = evaluate(&observed);
-            // The backup status omits a failure during the next attempt, which can fail too.
+            // While a new snapshot is in progress, the backup status hides the previous failure. Leave the findings
+            // undecided, because this attempt can fail too.
             if self.taking_snapshots.borrow().contains(&view.id)
                 && observed.backups.is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
             {
@@ -121,7 +122,7 @@ impl Monitoring {
         let is_watched = |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| watched.contains(id));
         // An installation, for example, can pause before its cluster is registered.
         let others = operations.iter().filter(|operation| !is_watched(&operation.cluster));
-        let mut findings: Vec<Finding> = others.filter_map(|operation| paused_elsewhere(operation, now)).collect();
+        let mut findings: Vec<Finding> = others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
         findings.extend(self.jobs.stopped().into_iter().map(stopped_job));
         add(None, &defaults, Evaluation { findings, undecided: Vec::new() });
 
@@ -142,15 +143,16 @@ fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Findi
     FindingStatus {
         cluster: view.map(|view| view.id.clone()),
         cluster_name: view.map(|view| view.name.clone()).unwrap_or_default(),
-        // Planned work does not make stale data acceptable.
+        // A maintenance window does not silence an unfenced host, which may serve stale data.
         silenced: finding.code != FindingCode::Unfenced && view.is_some_and(|view| view.is_silenced(now)),
         dismissed: settings.dismisses(&finding),
         finding,
     }
 }
 
-/// Everyone sees the console's findings, but not everyone may see an operation on a cluster.
-fn paused_elsewhere(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
+/// Builds the console-level finding for a paused operation without a polled cluster. Every user sees the console's
+/// findings, so the details of a cluster's operation are omitted.
+fn paused_operation_console_finding(operation: &OperationSummary, now: Timestamp) -> Option<Finding> {
     let mut finding = paused_operation(operation, now)?;
     if operation.cluster.is_some() {
         finding.evidence = "An operation needs a decision. Open the operation for details.".to_owned();
@@ -158,7 +160,8 @@ fn paused_elsewhere(operation: &OperationSummary, now: Timestamp) -> Option<Find
     Some(finding)
 }
 
-/// Leaves out the job's error, which can name a cluster that the reader may not see.
+/// Builds the finding for a failing or stalled job. Omits the job's error, which can name a cluster that the user may
+/// not see.
 fn stopped_job((name, state): (String, &str)) -> Finding {
     let evidence = format!("The job {state}. See the console's log for the cause.");
     Finding::new(FindingCode::JobStopped, Severity::Warning, evidence).with_subject(name)

@@ -15,25 +15,27 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// For certificates and drift. Reading the configuration needs sudo, which hosts log.
+/// The interval of certificate and drift checks. It is long because reading the configuration needs sudo, which hosts
+/// log.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 const DEADLINE: Duration = Duration::from_secs(10);
 const CONCURRENCY: usize = 8;
-/// Bounds a run when many hosts time out. The clusters that waited longest come first.
+/// The maximum number of clusters inspected per run, which limits its duration when many hosts time out. The clusters
+/// that waited longest come first.
 const MAX_CLUSTERS_PER_RUN: usize = 256;
 
 /// The latest result for each cluster.
 #[derive(Default)]
 pub(super) struct Inspections {
-    clusters: HashMap<ClusterId, Inspected>,
-    /// The end of the latest operation that was taken into account.
+    clusters: HashMap<ClusterId, InspectionEntry>,
+    /// The end time of the latest operation that has already triggered an inspection.
     operations_seen: Timestamp,
 }
 
-struct Inspected {
+struct InspectionEntry {
     result: Arc<Inspection>,
     at: Instant,
-    /// The time of the last full inspection; none if the next is due now.
+    /// The time of the last full inspection, or `None` if a full inspection is due now.
     full_at: Option<Instant>,
 }
 
@@ -42,7 +44,8 @@ impl Inspections {
         self.clusters.get(cluster).map(|inspected| inspected.result.clone())
     }
 
-    /// A user who looks at a cluster may just have changed its hosts, and should not wait for the next full inspection.
+    /// Schedules a full inspection when a user views a cluster, unless one ran in the last minute. The user may just
+    /// have changed its hosts.
     pub fn viewed(&mut self, cluster: &ClusterId) {
         if let Some(inspected) = self.clusters.get_mut(cluster) {
             inspected.full_at = inspected.full_at.filter(|at| at.elapsed() < DISK_CHECK_INTERVAL);
@@ -85,7 +88,8 @@ impl Monitoring {
         results.into_iter().collect()
     }
 
-    /// A check that fails keeps its previous result: an unreachable member has a finding of its own.
+    /// Inspects a cluster. A failed check keeps its previous result, because an unreachable member is reported by a
+    /// separate finding.
     async fn inspect(&self, view: Arc<ClusterView>, full: bool) -> Result<(), CoreError> {
         let Some(record) = self.store.cluster(&view.id).await? else { return Ok(()) };
         let previous = self.inspections().result(&record.id);
@@ -110,7 +114,7 @@ impl Monitoring {
         let mut inspections = self.inspections();
         let at = Instant::now();
         let full_at = if full { Some(at) } else { inspections.clusters.get(&record.id).and_then(|last| last.full_at) };
-        inspections.clusters.insert(record.id, Inspected { result: Arc::new(result), at, full_at });
+        inspections.clusters.insert(record.id, InspectionEntry { result: Arc::new(result), at, full_at });
         Ok(())
     }
 

@@ -24,9 +24,10 @@ use url::Url;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// Alertmanager resolves alerts that it does not receive again, and forgets them when it restarts.
+/// How often firing alerts are resent to Alertmanager, which resolves alerts that it does not receive again and loses
+/// them when it restarts.
 const RESEND_INTERVAL: Duration = Duration::from_secs(60);
-/// Bounds the queue of a channel that keeps failing.
+/// How long an undelivered notification is kept. This bounds the queue of a channel that keeps failing.
 const EXPIRY_MILLIS: i64 = 24 * 3_600_000;
 
 /// The tasks of all channels, and the channels as last read.
@@ -156,7 +157,8 @@ impl Notifications {
         webhook::deliver(request.body(body)).await
     }
 
-    /// The client that trusts the system's CAs is shared, because loading them is slow.
+    /// Returns an HTTP client that trusts `ca_certificate`, or the system's CAs if it is empty. The client for the
+    /// system's CAs is cached, because loading them is slow.
     fn client(&self, ca_certificate: &str) -> Result<Client, Problem> {
         if !ca_certificate.is_empty() {
             return webhook::client(Some(ca_certificate));

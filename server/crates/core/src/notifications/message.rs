@@ -5,7 +5,7 @@ use quorate_domain::clusters::discovery::prometheus_labels;
 use quorate_domain::monitoring::findings::Alert;
 use serde_json::{Value, json};
 
-/// Evidence can quote long error output. Chat messages show only its beginning.
+/// The maximum length of a text in a chat message. A finding's evidence can quote long error output.
 const MAX_CHAT_TEXT_CHARS: usize = 500;
 
 /// One notification. A test message has no alert.
@@ -59,8 +59,8 @@ pub(super) fn webhook(message: &Message) -> Value {
     json!({"id": id, "status": status, "title": title, "text": text, "url": link, "alert": alert})
 }
 
-/// Slack treats `&`, `<` and `>` as markup. The text is also set as code, because Mattermost otherwise renders Markdown
-/// and notifies on a plain `@channel`.
+/// Escapes `&`, `<` and `>`, which Slack treats as markup, and formats the text as inline code. Otherwise Mattermost
+/// would render Markdown and notify users on a plain `@channel`.
 fn chat_code(text: &str) -> String {
     let mut truncated: String = one_line(text).chars().take(MAX_CHAT_TEXT_CHARS).collect();
     truncated.extend(text.chars().nth(MAX_CHAT_TEXT_CHARS).map(|_| '…'));

@@ -34,7 +34,7 @@ impl Secrets {
     }
 }
 
-/// Parses a channel's URL. Errors never repeat it.
+/// Parses a channel's URL. Errors never include the URL, which can be secret.
 pub(super) fn parse_url(kind: ChannelKind, text: &str) -> Result<Url, Problem> {
     let url = text.trim().parse::<Url>().ok().filter(|url| url.host_str().is_some_and(|host| !host.is_empty()));
     if kind != ChannelKind::Smtp {

@@ -1,5 +1,5 @@
-//! Approval requests under the two-person rule. An approval plans again and starts the operation in one transaction, if
-//! both users are still authorized.
+//! Approval requests under the two-person rule. On approval, the operation is planned again and, if both users are
+//! still authorized, started in the same transaction as the approval.
 //!
 //! The only override is `quorate cluster two-person-rule-off` on the console's machine. It is audited and shown on the
 //! cluster's page.
@@ -115,8 +115,8 @@ impl Operations {
         let plan = self.plan_for_both(&requester_access.actor, permit, &row).await?;
         let ready = self.ready_to_start(&plan, is_reviewed(&plan, &row)?, &request.user).await;
         if !matches!(ready, Ok(Some(_))) {
-            // The obstacle may be the operation that another approver has just started. In that case, report that the
-            // request is already approved.
+            // The start may be blocked by the operation that another approver has just started. In that case, report
+            // that the request is already approved.
             ensure_open(&self.approval_row(actor, id).await?.request)?;
         }
         let Some(superseded) = ready? else {

@@ -54,7 +54,7 @@ impl Operations {
         hosts: &[HostId],
     ) -> Result<(), CoreError> {
         let record = self.load_cluster(cluster).await?;
-        // Creating a cluster requires the console role.
+        // Creating a cluster requires the console-wide role.
         self.authorize_scope(permit, &scope_of(record.as_ref().map(|record| &record.id))).await?;
         self.check_hosts(permit, record.as_ref(), hosts).await
     }
@@ -66,7 +66,7 @@ impl Operations {
         })
     }
 
-    /// Hosts without a member of `cluster` require the console role.
+    /// Checks access to `hosts`. A host without a member of `cluster` requires the console-wide role.
     async fn check_hosts(
         &self,
         permit: &RunPermit,

@@ -75,8 +75,9 @@ impl Operations {
         self.reconnect(id).await
     }
 
-    /// Refuses a connection that reaches no voter, loses one that responds now, or has a login that etcd rejects.
-    /// Quorum is not required, because the connection may need repair during an outage.
+    /// Tests new connection settings. Fails if they reach no voter, fail to reach a voter that is currently reachable,
+    /// or use a login that etcd rejects. Quorum is not required, because the connection may need repair during an
+    /// outage.
     async fn verify(&self, record: &ClusterRecord, access: &Access) -> Result<(), CoreError> {
         let view = self.clusters.view_of(&record.id)?;
         let voters: Vec<&MemberView> = view.members.iter().filter(|member| member.role == MemberRole::Voter).collect();
@@ -162,7 +163,7 @@ impl Operations {
         }
 
         let mut tx = self.store.begin().await?;
-        // An operation's steps contain the member records, and would overwrite this one.
+        // An operation's steps contain copies of the member records and would overwrite this change.
         if let Some(operation) = tx.unfinished_operation_on(id).await? {
             return Err(CoreError::conflict(format!("Operation {} is in progress; finish it first", operation.id)));
         }
@@ -179,7 +180,7 @@ impl Operations {
         Ok(new)
     }
 
-    /// Replaces the connections to a cluster, and waits for a status that was read through the new ones.
+    /// Reconnects to a cluster and waits for a status that was read through the new connections.
     async fn reconnect(&self, id: &ClusterId) -> Result<(), CoreError> {
         let (live, record) = (self.live()?, self.clusters.record_of(id).await?);
         self.clusters.poll_units_soon(&record);

@@ -1,4 +1,4 @@
-//! The consistency check.
+//! Checks data consistency by comparing the members' KV hashes.
 
 use crate::error::CoreError;
 use crate::operations::Operations;

@@ -16,7 +16,7 @@ use quorate_domain::{ClusterId, MemberId, OperationId, Problem, ProblemKind, Tim
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a run can wait. The user chose a quiet time, so a later run is skipped instead of caught up.
+/// How long a scheduled run may be delayed. After that it is skipped, because the user chose a time with little load.
 const GRACE_MILLIS: u64 = 3_600_000;
 
 #[derive(Debug, PartialEq)]

@@ -1,5 +1,5 @@
-//! Cleanup tasks that member removals and quorum recoveries left for unreachable hosts. When a host returns, the
-//! confirmed task runs once as a `finish_removal` operation if all checks pass; otherwise it waits for a user.
+//! Cleanup tasks that member removals and quorum recoveries left for unreachable hosts. When a host is reachable again,
+//! its task runs once as a `finish_removal` operation if all checks pass; otherwise the task waits for a user.
 
 use crate::audit::{AuditDraft, CONSOLE_ACTOR};
 use crate::error::{CoreError, chain};
@@ -78,9 +78,9 @@ fn task_state(task: &HostTask, host: &HostSummary, restored: bool) -> TaskState 
     }
 }
 
-/// Returns the delay after `outcome`, with exponential backoff, or `None` if there is nothing to wait for. A fence is
-/// not delayed, because its host serves stale data from the moment it returns. Only a fence that fails repeatedly backs
-/// off.
+/// Returns the delay after `outcome`, with exponential backoff, or `None` if there is nothing to wait for. A fencing
+/// task is not delayed, because its host serves stale data as soon as it is reachable again. It backs off only if
+/// fencing fails repeatedly.
 fn next_delay(previous: Option<Duration>, outcome: TaskOutcome, is_fence: bool) -> Option<Duration> {
     let increased = || previous.map_or(POLL_INTERVAL, |delay| (delay * 2).clamp(POLL_INTERVAL, MAX_BACKOFF));
     match outcome {
@@ -236,7 +236,7 @@ impl Operations {
     }
 
     async fn try_task(&self, task: &HostTask) -> Result<TaskOutcome, CoreError> {
-        // A fence protects data, so it ignores maintenance windows.
+        // Fencing protects data, so it ignores maintenance windows.
         if !task.fences_member && self.clusters.maintenance_of(&task.cluster).await?.is_some() {
             self.set_task_problem(task, "Waiting for the cluster's maintenance window to end").await?;
             return Ok(TaskOutcome::Blocked);

@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 const MAX_SNAPSHOTS_OFFERED: usize = 20;
 const MAX_SNAPSHOTS_SCANNED: u32 = 500;
 
-/// The engine's view of the console.
+/// Implements the operation engine's storage and environment traits on top of the console's services.
 pub(crate) struct ConsoleInventory(Operations);
 
 impl ConsoleInventory {
@@ -242,8 +242,8 @@ impl SnapshotStore for ConsoleInventory {
         let engine = self.0.engine()?;
         let client = engine.planner().client(cluster, target).await?;
         let read = match content(&client, revision).await {
-            // After a compaction, only the current revision can be compared. etcdutl bumps from the last stored key, so
-            // a restored cluster can also start below `revision`.
+            // After a compaction, only the current revision can be compared. etcdutl applies the revision bump to the
+            // revision of the last stored key, so a restored cluster can also start below `revision`.
             Err(error) if error.is_compacted() || error.is_future_revision() => content(&client, None).await,
             read => read,
         };

@@ -90,7 +90,7 @@ mod tests {
         assert!(!is_unredacted("delete_keys", json!({"cluster": target, "prefix": "/pay/"})));
         assert!(
             !is_unredacted("delete_keys", json!({"cluster": target, "prefix": ""})),
-            "all keys are more than one's own"
+            "an empty prefix includes hidden keys"
         );
         let copy =
             |from, to| json!({"cluster": target, "from": source, "prefix": from, "to_prefix": to, "mode": "skip"});
@@ -104,15 +104,15 @@ mod tests {
         assert!(
             !is_unredacted("import_keys", import(json!("/"))) && !is_unredacted("import_keys", import(Value::Null))
         );
-        assert!(!is_unredacted("delete_keys", json!({})), "what cannot be read may be about any key");
+        assert!(!is_unredacted("delete_keys", json!({})), "invalid parameters may affect any key");
         let hidden = RoleAssignment { cluster: source.clone(), role: ClusterRole::None };
         let mut from_hidden = plan("copy_keys", copy("/pay/", "/pay/"));
         redact(&Rights { clusters: vec![hidden], ..Rights::from_role(Role::Admin) }, &mut from_hidden);
         let json = serde_json::to_string(&from_hidden).expect("json");
         assert!(
             !json.contains(source.as_str()) && !json.contains("/pay/"),
-            "its keys come from a cluster that is not seen: {json}"
+            "the source cluster is hidden: {json}"
         );
-        assert!(is_unredacted("rolling_restart", json!({"cluster": target})), "others name no keys");
+        assert!(is_unredacted("rolling_restart", json!({"cluster": target})), "other operation kinds name no keys");
     }
 }

@@ -11,13 +11,14 @@ use quorate_domain::operations::{OperationKind, OperationParams};
 use quorate_domain::{Problem, ProblemKind};
 use std::time::Duration;
 
-/// Lets unfinished operations resume first.
+/// The delay before the first check, which lets unfinished operations resume first.
 const FIRST_CHECK_DELAY: Duration = Duration::from_secs(10);
-/// Each check reads the certificates over SSH, and a certificate is due for months before it expires.
+/// The interval between checks. It is long because each check reads the certificates over SSH, and renewal is due
+/// months before a certificate expires.
 const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// The pause after any renewal, so that a user's rollback is not overruled at the next check or restart.
 const PAUSE_MILLIS: u64 = 24 * 3_600_000;
-/// How many of the cluster's latest operations are searched for that renewal.
+/// How many of the cluster's latest operations are searched for a recent renewal.
 const RECENT_OPERATIONS: u32 = 10;
 
 impl Operations {

@@ -274,22 +274,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_rescue_supersedes_a_paused_operation() {
+    async fn only_quorum_recovery_supersedes_a_paused_operation() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
-        console.start().await.expect("up");
+        console.start().await.expect("console starts");
         let cluster = ClusterId::from_random([7; 10]);
-        let engine = console.operations.engine().expect("up");
+        let engine = console.operations.engine().expect("engine is running");
         let other = engine.new_operation(&plan("restore_in_place", &cluster), "ada", cluster.clone()).expect("a row");
         let mut tx = store.begin().await.expect("begins");
         tx.insert_operation(&other).await.expect("accepted");
-        tx.append_log(&other.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("legal");
+        tx.append_log(&other.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("log entry appended");
         tx.commit().await.expect("commits");
         let rescue = plan("rescue_cluster", &cluster);
-        assert_eq!(console.operations.superseded_operations(&rescue).await.expect("read"), [], "it runs");
+        assert_eq!(console.operations.superseded_operations(&rescue).await.expect("read"), [], "a running operation is not superseded");
         assert_eq!(console.operations.conflicting_operation(&rescue, &[]).await.expect("read"), Some(other.id.clone()));
         let mut tx = store.begin().await.expect("begins");
-        tx.append_log(&other.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("legal");
+        tx.append_log(&other.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("log entry appended");
         tx.commit().await.expect("commits");
         assert_eq!(
             console.operations.superseded_operations(&plan("rolling_restart", &cluster)).await.expect("read"),
@@ -301,7 +301,7 @@ mod tests {
         let draft = AuditDraft::by_name("bea", "", "operation.start", &rescue.title);
         let start = AuthorizedStart { plan: &rescue, actor: "bea", draft, superseded, started_by: StartedBy::User };
         let id = console.operations.start_authorized(start).await.expect("accepted");
-        let state = async |id: &OperationId| store.operation(id).await.expect("read").expect("there").state;
+        let state = async |id: &OperationId| store.operation(id).await.expect("read").expect("operation exists").state;
         assert_eq!(state(&other.id).await, OperationState::FinishedManually);
         let rows = store.audit_page(None, 20).await.expect("rows");
         let hand_over = rows.iter().find(|row| row.action == "operation.hand_over").expect("a row");
@@ -310,12 +310,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn paused_operation_can_only_be_ended_during_others_maintenance() {
+    async fn maintenance_window_of_another_user_allows_only_ending_a_paused_operation() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
-        console.start().await.expect("up");
+        console.start().await.expect("console starts");
         let (cluster, now) = (ClusterId::from_random([5; 10]), console.now());
-        let row = console.operations.engine().expect("up").new_operation(
+        let row = console.operations.engine().expect("engine is running").new_operation(
             &plan("rolling_restart", &cluster),
             "ada",
             cluster.clone(),
@@ -324,33 +324,33 @@ mod tests {
         let bea = UserId::from_random([9; 10]);
         let new = NewMaintenance { from: None, until: now.plus_millis(3_600_000), reason: "new disks".into() };
         let mut tx = store.begin().await.expect("begins");
-        tx.set_maintenance(&cluster, Some(&new.into_window("bea".into(), bea.clone(), now).expect("fine")))
+        tx.set_maintenance(&cluster, Some(&new.into_window("bea".into(), bea.clone(), now).expect("valid window")))
             .await
             .expect("set");
         tx.insert_operation(&row).await.expect("accepted");
-        tx.append_log(&row.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("legal");
-        tx.append_log(&row.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("legal");
+        tx.append_log(&row.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("log entry appended");
+        tx.append_log(&row.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("log entry appended");
         tx.commit().await.expect("commits");
         let ada = crate::actor::Actor::cli();
         for choice in [OperationAction::Retry, OperationAction::Skip, OperationAction::Undo, OperationAction::Proceed] {
             let problem =
-                Problem::from(console.operations.apply_action(&ada, &row.id, choice).await.expect_err("kept off"));
+                Problem::from(console.operations.apply_action(&ada, &row.id, choice).await.expect_err("rejected"));
             assert!(problem.title.contains("bea has a maintenance window on demo"), "{choice:?}: {problem:?}");
         }
         console
             .operations
             .apply_action(&ada, &row.id, OperationAction::FinishManually)
             .await
-            .expect("that lets go of the cluster");
-        assert!(console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(), "whoever has it goes on");
+            .expect("finishing manually is allowed");
+        assert!(console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(), "the window's owner is not blocked");
     }
 
     #[tokio::test]
     async fn actions_on_a_started_operation_need_no_second_approval() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
-        console.start().await.expect("up");
-        let engine = console.operations.engine().expect("up");
+        console.start().await.expect("console starts");
+        let engine = console.operations.engine().expect("engine is running");
         for (n, choice) in
             [(1, OperationAction::Retry), (2, OperationAction::Undo), (3, OperationAction::FinishManually)]
         {
@@ -360,8 +360,8 @@ mod tests {
             let mut tx = store.begin().await.expect("begins");
             tx.set_two_person_rule(&cluster, true).await.expect("on");
             tx.insert_operation(&row).await.expect("accepted");
-            tx.append_log(&row.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("legal");
-            tx.append_log(&row.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("legal");
+            tx.append_log(&row.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("log entry appended");
+            tx.append_log(&row.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("log entry appended");
             tx.commit().await.expect("commits");
             let ada = crate::actor::Actor::cli();
             console
@@ -369,7 +369,7 @@ mod tests {
                 .apply_action(&ada, &row.id, choice)
                 .await
                 .unwrap_or_else(|error| panic!("{choice:?}: {error}"));
-            assert!(store.open_approvals().await.expect("read").is_empty(), "{choice:?} asks nobody");
+            assert!(store.open_approvals().await.expect("read").is_empty(), "{choice:?} creates no approval request");
         }
         let cluster = ClusterId::from_random([4; 10]);
         let mut tx = store.begin().await.expect("begins");
@@ -389,12 +389,12 @@ mod tests {
             .operations
             .start_authorized(start)
             .await
-            .expect_err("a rule that was switched on since the plan was made");
+            .expect_err("the two-person rule was enabled after planning");
         assert!(error.to_string().contains("two-person rule"), "{error}");
         console
             .operations
             .start_by_console(&plan, "console", draft)
             .await
-            .expect("the console goes on with what two began");
+            .expect("the console needs no approval");
     }
 }

@@ -64,7 +64,7 @@ fn denial_names_the_required_role() {
 }
 
 #[test]
-fn hidden_cluster_is_indistinguishable_from_a_missing_one() {
+fn hidden_and_missing_clusters_are_indistinguishable() {
     let (hidden_cluster, viewer_cluster) = (ClusterId::from_random([1; 10]), ClusterId::from_random([2; 10]));
     let clusters = vec![
         RoleAssignment { cluster: hidden_cluster.clone(), role: ClusterRole::None },
@@ -82,7 +82,7 @@ fn hidden_cluster_is_indistinguishable_from_a_missing_one() {
             "{action:?}"
         );
         if hidden_cluster_error(&anna, action, &scope).is_none() {
-            assert_eq!(Some(reason), denial_reason(&anna, action, &missing_cluster), "the same words");
+            assert_eq!(Some(reason), denial_reason(&anna, action, &missing_cluster), "the denial messages are identical");
         }
     }
     let reason = denial_reason(&anna, Action::RunGuarded, &Scope::Cluster(viewer_cluster.clone())).expect("refused");
@@ -105,5 +105,5 @@ fn key_rule_denial_lists_allowed_prefixes_but_not_the_key() {
         denial_reason(&anna, Action::WriteKeys, &Scope::Keys(cluster.clone(), b"/app/x".to_vec())).expect("refused");
     assert_eq!(reason, "Key rules do not allow anna to write keys in this cluster");
     assert_eq!(denial_reason(&anna, Action::ReadValues, &Scope::Keys(cluster.clone(), b"/app/x".to_vec())), None);
-    assert_eq!(denial_reason(&anna, Action::ReadValues, &Scope::Cluster(cluster)), None, "somewhere in it");
+    assert_eq!(denial_reason(&anna, Action::ReadValues, &Scope::Cluster(cluster)), None, "some keys in the cluster are readable");
 }

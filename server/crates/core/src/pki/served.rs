@@ -62,7 +62,8 @@ impl Pki {
         CertificateStatus { member: member.name.clone(), url: url.to_owned(), ..self.status(usage, info) }
     }
 
-    /// Falls back to the SSH tunnel, because the peer port is often open only to other members.
+    /// Fetches the certificates served at `url`. Falls back to the SSH tunnel, because the peer port is often open only
+    /// to other members.
     async fn fetch_served_certificates(
         &self,
         member: &ClusterMemberRecord,

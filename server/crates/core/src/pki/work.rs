@@ -1,4 +1,4 @@
-//! The console's side of the certificate effects. Each function is safe to repeat.
+//! Implements the certificate effects of operations that run in the console. Each function is idempotent.
 
 use super::{Pki, no_ca};
 use crate::error::CoreError;
@@ -31,7 +31,8 @@ impl Pki {
         }
     }
 
-    /// Leaves out the chain of an intermediate CA: with its root, etcd would admit every certificate below that root.
+    /// Builds a trust bundle from the CAs in `cas` and the PEM in `also`. Omits the chain of an intermediate CA: with
+    /// the root in the bundle, etcd would accept every certificate issued under that root.
     pub(crate) async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CoreError> {
         let pki = self.stored(cluster).await?;
         let mut cluster_cas = Vec::new();
@@ -80,7 +81,8 @@ impl Pki {
         };
         let change = |material: &mut RawCredentials| {
             if let Some(authority) = authority {
-                // New credentials can have the ID of those that a removed cluster of the same name left behind.
+                // New credentials can reuse the ID of credentials left by a removed cluster with the same name, so
+                // discard the old content.
                 if !in_use {
                     *material = RawCredentials::default();
                 }

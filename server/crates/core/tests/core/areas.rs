@@ -53,7 +53,7 @@ fn check(path: &Path, module: &str, violations: &mut Vec<String>) {
 }
 
 #[test]
-fn no_module_uses_a_later_area() {
+fn service_modules_follow_the_dependency_order() {
     assert_eq!(dependencies("use crate::{a::{b, c}, d}; crate::e::f();"), ["", "a", "d", "e"]);
     let mut violations = Vec::new();
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).unwrap() {

@@ -1,4 +1,4 @@
-//! Alerts of a real cluster, with a clock that the test moves.
+//! Alerts of a real cluster, tested with a manually advanced clock.
 
 use crate::support::{Fixture, expect_problem};
 use quorate_core::act;
@@ -101,7 +101,7 @@ async fn settings_are_validated_and_survive_a_restart() {
     let fixture = fixture.restart().await;
     let view = fixture.permit::<act::ViewClusters>().await;
     assert_eq!(fixture.console.monitoring.settings(&view).await.unwrap(), saved);
-    until(SETTLE_TIMEOUT, "the advice is listed", async || has_finding(&fixture, FindingCode::NoBackup).await).await;
+    until(SETTLE_TIMEOUT, "the NoBackup finding is listed", async || has_finding(&fixture, FindingCode::NoBackup).await).await;
     let findings = fixture.console.monitoring.cluster_findings(&view).unwrap();
     assert!(
         findings.iter().all(|status| status.dismissed == (status.finding.code == FindingCode::NoBackup)),

@@ -28,7 +28,7 @@ fn move_request(from: &str, mod_revision: u64, to: &str, keep: bool) -> MoveKey 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn losing_editor_is_shown_the_winning_value() {
+async fn conflicting_edit_returns_the_current_value() {
     let fixture = Fixture::new(1).await;
     let first = fixture.write("/a", "base").await;
     let (edit_a, edit_b) = (put("/a", first, "one"), put("/a", first, "two"));
@@ -111,7 +111,7 @@ async fn key_audit_records_use_one_object_format_and_honor_hashing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unusual_keys_and_values_round_trip_and_oversized_ones_are_rejected() {
+async fn unusual_keys_and_values_round_trip_within_the_size_limits() {
     let fixture = Fixture::new(1).await;
     let large = "x".repeat(1_400_000);
     fixture.write("/large", &large).await;
@@ -267,7 +267,7 @@ async fn key_rename_and_copy_are_atomic_and_never_overwrite() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moving_a_key_requires_read_access_and_cannot_unmask_it() {
+async fn moving_a_key_requires_read_access_and_cannot_unmask_the_value() {
     let fixture = Fixture::new(1).await;
     let unreadable_revision = fixture.write("/blind/a", "hidden").await;
     let secret_revision = fixture.write("/registry/secrets/a", "hidden").await;

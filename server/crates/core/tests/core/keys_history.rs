@@ -186,7 +186,7 @@ async fn subscriber_receives_changes_under_its_prefix_across_an_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn subscriber_is_told_which_changes_were_lost_to_compaction() {
+async fn subscription_reports_changes_lost_to_compaction() {
     let mut fixture = Fixture::new(1).await;
     let mut subscription = subscribe(&fixture).await;
     fixture.console.keys.follow_keys(&fixture.key_permit("").await, &mut subscription).await.unwrap();

@@ -218,7 +218,7 @@ async fn frozen_member_does_not_delay_the_other_members() {
         }
     };
     let Reachability::Unreachable { reason, since } = &find_member(&view, &name).reachability else {
-        panic!("answers")
+        panic!("the member is still reachable")
     };
     assert_eq!(reason, "timed out after 1 s");
     assert!(*since <= view.taken_at);
@@ -287,7 +287,7 @@ async fn wrong_cluster_record_is_corrected_from_the_members() {
         expected.push(etcd.id(i).await);
     }
     assert_eq!(live.view(&id).unwrap().members.iter().map(|m| m.id).collect::<Vec<_>>(), expected);
-    assert_eq!(*sink.events.lock().unwrap(), [], "correcting a record is no event");
+    assert_eq!(*sink.events.lock().unwrap(), [], "correcting a record produces no event");
 }
 
 #[tokio::test]
@@ -373,7 +373,7 @@ impl EndpointResolver for AuthenticatedEndpoints {
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_noticed_although_the_open_connection_works() {
+async fn expired_certificate_is_detected_while_the_open_connection_still_works() {
     let mut etcd = SecuredEtcd::start().await;
     let url = etcd.process_mut().client_url().to_owned();
     let mut record = record(&EtcdCluster::start(1).await);

@@ -111,7 +111,7 @@ fn small_disk() -> Option<PathBuf> {
 
 /// Runs only as a child process: a console with a vault on a 120 MiB disk that other programs also write to.
 #[tokio::test]
-async fn child_whose_disk_fills_up() {
+async fn child_process_snapshot_and_upload_fail_on_a_full_disk() {
     let Some(folder) = small_disk() else { return };
     let fixture = Fixture::with_data(1, LARGE_DB_MIB).await;
     let (manage, small) = (fixture.global_permit().await, local_vault("small", &folder));
@@ -124,7 +124,7 @@ async fn child_whose_disk_fills_up() {
     let full = fixture.upload_in_chunks(upload_request, &contents, 1 << 20).await.unwrap_err();
     assert!(full.title.contains("is full") && full.title.contains("free some space"), "{full:?}");
     assert_eq!(files(&folder), Vec::<String>::new());
-    // A snapshot that fitted when it started.
+    // A snapshot must also fail cleanly if the disk fills up after it has started.
     fs::remove_file(folder.with_file_name("others")).unwrap();
     let started = fixture.console.backups.take_snapshot(&fixture.permit().await, Some(&vault.id)).await.unwrap();
     let part = folder.join(format!("{}.part", started.name));
@@ -140,5 +140,5 @@ async fn child_whose_disk_fills_up() {
 
 #[test]
 fn full_disk_is_reported_and_leaves_no_snapshot_files() {
-    run_on_small_disk(120, "snapshot_failures::child_whose_disk_fills_up");
+    run_on_small_disk(120, "snapshot_failures::child_process_snapshot_and_upload_fail_on_a_full_disk");
 }

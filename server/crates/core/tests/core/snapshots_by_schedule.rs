@@ -79,19 +79,19 @@ async fn no_snapshot_starts_during_a_restore() {
     tx.append_log(&restore, 0, LogKind::Failed, "", Timestamp(101)).await.unwrap();
     tx.append_log(&restore, 0, LogKind::FinishedManually, "", Timestamp(102)).await.unwrap();
     tx.commit().await.unwrap();
-    let wait_for_good = async |count: usize| {
+    let wait_for_good_runs = async |count: usize| {
         until_some(SETTLE_TIMEOUT, "all runs are good", async || {
             let rows = snapshots_of(&restoring.id).await;
             (rows.len() == count && rows.iter().all(Snapshot::is_good)).then_some(rows)
         })
         .await
     };
-    assert_eq!(wait_for_good(1).await[0].origin, SnapshotOrigin::Schedule { schedule: schedule.id });
+    assert_eq!(wait_for_good_runs(1).await[0].origin, SnapshotOrigin::Schedule { schedule: schedule.id });
 
     // Other operations do not delay a scheduled snapshot.
     let restart = fixture.insert_running_operation(6, "rolling_restart").await;
     fixture.clock.advance(HOUR + 60_000);
-    wait_for_good(2).await;
+    wait_for_good_runs(2).await;
     let row = fixture.store.operation(&restart).await.unwrap().unwrap();
     assert!(row.state.is_unfinished());
     fixture.console.stop().await;
@@ -149,7 +149,7 @@ async fn snapshot_retention_keeps_manual_snapshots_and_open_downloads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_vault_evicts_expired_snapshots_to_fit_the_next_one() {
+async fn full_vault_evicts_expired_snapshots_to_fit_a_new_snapshot() {
     let fixture = Fixture::with_data(1, 3).await;
     let schedule = schedule_hourly(&fixture, 2).await;
     let wait_for_verified = async |count: usize| {
@@ -225,7 +225,7 @@ async fn invalid_snapshot_schedule_is_reported_per_field() {
 }
 
 #[tokio::test]
-async fn drill_on_an_unreachable_host_alarms_and_a_schedule_pins_its_host() {
+async fn drill_on_an_unreachable_host_fails_and_a_scheduled_drill_host_cannot_be_removed() {
     let fixture = Fixture::with_data(1, 0).await;
     let manage = fixture.global_permit::<act::ManageHosts>().await;
     // Nothing listens on this port.

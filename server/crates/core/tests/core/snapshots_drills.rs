@@ -39,7 +39,7 @@ async fn insert_running_drill(fixture: &Fixture, n: u8, snapshot: &Snapshot) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn encrypted_snapshot_is_not_drilled_until_the_vault_has_its_identity() {
+async fn drill_of_an_encrypted_snapshot_requires_the_age_identity() {
     let fixture = Fixture::with_data(1, 0).await;
     let identity = SecretString::from(IDENTITY);
     let recipient = Some(quorate_backup_storage::recipient_of(&identity).unwrap());
@@ -105,7 +105,7 @@ async fn snapshot_rejected_by_etcd_does_not_count_as_last_good() {
     let drill = fixture.wait_for_drill(&started.id).await;
     let expected_errors = ["etcd 3.5.16 rejected the snapshot", "etcd 3.5.16 failed to start"];
     assert!(expected_errors.iter().any(|expected| drill.problem.contains(expected)), "{}", drill.problem);
-    let row = until_some(SETTLE_TIMEOUT, "the request is stored as expired", async || {
+    let row = until_some(SETTLE_TIMEOUT, "the snapshot is marked as rejected by etcd", async || {
         Some(fixture.row(&broken.id).await).filter(|row| row.rejected_by_etcd)
     })
     .await;

@@ -96,7 +96,7 @@ async fn vault_without_a_marker_is_recognized_by_its_files_and_marked() {
 }
 
 #[tokio::test]
-async fn recheck_recovers_an_intact_snapshot_and_explains_a_corrupt_one() {
+async fn recheck_marks_an_intact_snapshot_good_and_reports_corruption() {
     let fixture = Fixture::with_data(1, 1).await;
     let row = fixture.wait_until_verified(fixture.take_snapshot().await).await;
     let path = fixture.vault_dir().join(&row.name);

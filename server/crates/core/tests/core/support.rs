@@ -30,10 +30,10 @@ pub struct Fixture<E = EtcdCluster> {
     pub id: ClusterId,
     pub console: Console,
     pub store: Store,
-    /// Has no effect on a fixture from `with_system_clock`.
+    /// The manually advanced clock. It has no effect on a fixture from `with_system_clock`.
     pub clock: TestClock,
     console_clock: Arc<dyn Clock>,
-    /// The scope of `permit`.
+    /// The scope of the permits that `Fixture::permit` returns.
     scope: Scope,
     pub dir: TempDir,
 }

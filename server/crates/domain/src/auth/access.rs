@@ -8,7 +8,7 @@
 //! - Console-wide resources ([`Scope::Global`]) use the console role: hosts, vaults, users, tokens, the audit log,
 //!   snapshots of clusters that the console never managed, and operations that create a cluster.
 //! - Starting an operation requires the permission for its class in each affected cluster. Hosts belong to the console,
-//!   so a host without a member of that cluster also requires it in the console. Restoring a snapshot requires
+//!   so a host without a member of that cluster also requires that permission console-wide. Restoring requires
 //!   `ReadSnapshots`.
 //! - Continuing, rolling back or cancelling an operation requires only the cluster role, so that hosts are not left
 //!   half changed.

@@ -11,7 +11,7 @@ pub const DEFAULT_LIFETIME_DAYS: u32 = 90;
 /// Maximum lifetime of a token that expires.
 pub const MAX_LIFETIME_DAYS: u32 = 3650;
 pub const MAX_CLUSTERS_PER_TOKEN: usize = 100;
-/// A token is reported as expiring during its last week.
+/// How long before its expiry a token is reported as expiring.
 pub const EXPIRY_WARNING_MILLIS: u64 = 7 * 86_400_000;
 
 const DAY_MILLIS: i64 = 86_400_000;
@@ -162,8 +162,8 @@ mod tests {
         assert_eq!("never".parse(), Ok(TokenExpiry::Never));
         assert_eq!("30d".parse(), Ok(TokenExpiry::Days(30)));
         let date: TokenExpiry = "2027-02-28".parse().expect("a date");
-        let end = date.expires_at(NOW).expect("later").expect("an end");
-        assert_eq!(end.to_utc_text(), "2027-02-28 23:59:59 UTC", "that day is the last one");
+        let end = date.expires_at(NOW).expect("in the future").expect("an expiry time");
+        assert_eq!(end.to_utc_text(), "2027-02-28 23:59:59 UTC", "the date is inclusive");
         for bad in ["", "30", "d", "-1d", "2027-02-30", "Never", "30 d"] {
             assert!(bad.parse::<TokenExpiry>().is_err(), "{bad}");
         }
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!((json(TokenExpiry::Never), json(TokenExpiry::Days(9))), ("\"never\"".into(), "{\"days\":9}".into()));
         let request: CreateToken = serde_json::from_str(r#"{"name":"ci","role":"viewer"}"#).expect("json");
         assert_eq!(request, CreateToken::new("ci", Role::Viewer));
-        assert_eq!(request.expires, TokenExpiry::Days(90), "as long as the page says");
+        assert_eq!(request.expires, TokenExpiry::Days(90), "the default lifetime");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Users, sessions and login settings. Only types whose name says so can contain a password or code, and those do not
-//! implement `Debug`. API tokens are in `tokens`.
+//! Users, sessions and login settings. Types that contain a secret or a one-time code do not implement `Debug`. API
+//! tokens are in `tokens`.
 
 use crate::auth::access::{Rights, Role, RoleAssignment};
 use crate::ids::{SessionId, UserId};
@@ -7,7 +7,7 @@ use crate::keys::KeyRule;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// OWASP ASVS 6.2.1 requires 8 characters and recommends more.
+/// The minimum password length. OWASP ASVS 6.2.1 requires 8 characters and recommends more.
 pub const MIN_PASSWORD_CHARS: usize = 12;
 pub const MAX_PASSWORD_CHARS: usize = 256;
 
@@ -93,7 +93,7 @@ pub enum UserState {
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(feature = "openapi", schema(as = RequiredFor))]
 pub enum TwoFactorRequirement {
-    /// No one. Users who enabled it must still enter a code.
+    /// Two-factor authentication is optional. Users who enabled it must still enter a code.
     #[default]
     Nobody,
     /// Users with the admin role in the console or in any cluster.
@@ -211,10 +211,8 @@ pub struct OneTimeCode {
 /// Actor names that the audit log uses for actions without a user. No user may have them.
 const RESERVED_NAMES: [&str; 3] = ["cli", "console", "nobody"];
 
-/// Checks a new user's login name: 2–40 of letters, digits, `.`, `_`, `-`, `@`, starting with a letter or digit.
-///
-/// # Errors
-/// A sentence for the field.
+/// Checks a new user's login name: 2–40 letters, digits, `.`, `_`, `-` or `@`, starting with a letter or digit. The
+/// error is a message for the form field.
 pub fn check_user_name(name: &str) -> Result<(), String> {
     let ok = (2..=40).contains(&name.len())
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())

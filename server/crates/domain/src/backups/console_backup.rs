@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_backup_is_overdue_after_an_hour_until_one_succeeds() {
+    fn failed_backup_is_overdue_after_an_hour_until_the_next_success() {
         let (daily, old) = (schedule(Some(27 * HOUR), 51 * HOUR, true), backup(3 * HOUR, ""));
         let health = ConsoleBackupHealth::new(Some(&daily), Some(&old), Some(&backup(27 * HOUR, "the disk is full")));
         assert_eq!(health.overdue_since(Timestamp(28 * HOUR)), None);
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(
             recovered.overdue_since(Timestamp(53 * HOUR)),
             Some(Timestamp(51 * HOUR)),
-            "the next one never began"
+            "the next backup never started"
         );
     }
 

@@ -23,9 +23,9 @@ pub struct Capability {
     pub kind: String,
     /// Whether the kind can run. Its plan also checks current conditions, such as quorum.
     pub possible: bool,
-    /// Why the kind cannot run or, if it can, what it leaves to you. Empty if nothing is restricted.
+    /// Why the operation cannot run or, if it can, which steps you must do manually. Empty if nothing is restricted.
     pub reason: String,
-    /// What removes the restriction; empty if there is nothing to do.
+    /// How to remove the restriction; empty if there is nothing to do.
     pub remedy: String,
 }
 
@@ -96,9 +96,9 @@ enum Access {
 /// The number of members on which an operation kind needs that access.
 enum RequiredMembers {
     All,
-    /// At least one; the text says what happens to the others.
+    /// At least one member. The text describes the consequence for members without that access.
     AtLeastOne(&'static str),
-    /// None; the text says what happens to members without it.
+    /// No member is required. The text describes the consequence for members without that access.
     Optional(&'static str),
 }
 
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_unit_can_restart_and_an_old_version_is_only_monitored() {
+    fn unreadable_unit_allows_restart_and_old_version_allows_no_member_changes() {
         let script =
             cluster(Scheme::Http, &[Layout { unmanaged_reason: "it runs a script".into(), ..Layout::default() }]);
         assert!(

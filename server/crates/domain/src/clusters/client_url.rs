@@ -7,15 +7,16 @@ fn is_wildcard(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-/// Whether `url` names no particular machine: its host is a loopback or wildcard address.
+/// Whether the host of `url` is a loopback or wildcard address.
 pub fn is_local_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host) || is_wildcard(&host))
 }
 
-/// The client URL to use for a member; none if the member has not started yet.
+/// Returns the client URL to use for a member, or `None` if the member has not started yet.
 ///
-/// An advertised URL that names the machine comes first. Otherwise the address comes from `recorded`, a URL at which
-/// the member is known to respond, and a wildcard address is replaced by the host of the peer URL.
+/// Prefers an advertised URL whose host is neither a loopback nor a wildcard address. Otherwise uses the address of
+/// `recorded`, a URL at which the member is known to respond. As a last resort, a wildcard address is replaced by the
+/// host of the peer URL.
 pub fn client_url(advertised: &[String], peer_urls: &[String], recorded: Option<&str>) -> Option<String> {
     if let Some(url) = advertised.iter().find(|url| !is_local_url(url)) {
         return Some(url.clone());
@@ -39,26 +40,26 @@ pub fn client_url(advertised: &[String], peer_urls: &[String], recorded: Option<
 mod tests {
     use super::*;
 
-    fn chosen(advertised: &str, peer: &str, recorded: Option<&str>) -> String {
+    fn selected_url(advertised: &str, peer: &str, recorded: Option<&str>) -> String {
         let advertised: Vec<String> = advertised.split_whitespace().map(str::to_owned).collect();
         client_url(&advertised, &[peer.to_owned()], recorded).unwrap_or_default()
     }
 
     #[test]
-    fn a_url_that_names_the_machine_is_preferred() {
+    fn non_loopback_advertised_url_is_preferred() {
         let both = "http://127.0.0.1:2379 http://192.168.0.5:2379";
-        assert_eq!(chosen(both, "http://db1:2380", Some("http://old:2379")), "http://192.168.0.5:2379");
-        assert_eq!(chosen("http://localhost:2379", "http://db1:2380", None), "http://localhost:2379");
-        assert_eq!(chosen("", "http://db1:2380", Some("http://db1:2379")), "");
+        assert_eq!(selected_url(both, "http://db1:2380", Some("http://old:2379")), "http://192.168.0.5:2379");
+        assert_eq!(selected_url("http://localhost:2379", "http://db1:2380", None), "http://localhost:2379");
+        assert_eq!(selected_url("", "http://db1:2380", Some("http://db1:2379")), "");
     }
 
     #[test]
     fn a_wildcard_address_is_replaced() {
-        assert_eq!(chosen("https://0.0.0.0:2479", "http://db1:2380", None), "https://db1:2479");
-        assert_eq!(chosen("http://[::]:2379", "http://[fd00::1]:2380", None), "http://[fd00::1]:2379");
-        assert_eq!(chosen("http://0.0.0.0:2379", "http://localhost:2380", None), "http://127.0.0.1:2379");
+        assert_eq!(selected_url("https://0.0.0.0:2479", "http://db1:2380", None), "https://db1:2479");
+        assert_eq!(selected_url("http://[::]:2379", "http://[fd00::1]:2380", None), "http://[fd00::1]:2379");
+        assert_eq!(selected_url("http://0.0.0.0:2379", "http://localhost:2380", None), "http://127.0.0.1:2379");
         assert_eq!(
-            chosen("https://0.0.0.0:2379", "http://localhost:2380", Some("http://db1:32379")),
+            selected_url("https://0.0.0.0:2379", "http://localhost:2380", Some("http://db1:32379")),
             "https://db1:32379"
         );
     }

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_and_the_bootstrap_method_can_differ() {
+    fn different_paths_and_bootstrap_methods_are_not_drift() {
         let first = settings(&[("discovery-srv", "example.net"), ("cert-file", "/etc/ssl/lab1.pem")]);
         let later = settings(&[("cert-file", "/etc/ssl/lab3.pem"), ("wal-dir", "/wal")]);
         let shared = majority_settings(&[&first, &first, &later]);

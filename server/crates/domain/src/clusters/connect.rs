@@ -10,7 +10,7 @@ pub const CERTIFICATE_FILE: &str = "client.crt";
 /// File name of the client's private key.
 pub const KEY_FILE: &str = "client.key";
 
-/// How a client connects.
+/// The endpoints, TLS file location and login that a client uses to connect to a cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Connection<'a> {
     /// The members' client URLs. The TLS files are configured if one of them is `https`.

@@ -11,7 +11,7 @@ pub use maintenance::{Maintenance, MaintenancePhase, NewMaintenance};
 
 use serde::{Deserialize, Serialize};
 
-/// Limit per cluster or host.
+/// The maximum number of labels per cluster or host.
 const MAX_LABELS: usize = 20;
 /// Maximum length of a label's key, and of its value.
 const MAX_LABEL_PART_CHARS: usize = 63;
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn labels_are_sorted_and_keys_are_unique() {
         assert_eq!(normalize(&[" team=db ", "", "env=prod"]).expect("labels"), ["env=prod", "team=db"]);
-        assert!(normalize(&["env=prod", "env=test"]).expect_err("twice").contains("Duplicate label key env"));
+        assert!(normalize(&["env=prod", "env=test"]).expect_err("duplicate key").contains("Duplicate label key env"));
     }
 
     #[test]
@@ -87,6 +87,6 @@ mod tests {
         let long = format!("k={}", "x".repeat(64));
         assert!(normalize(&[&long]).is_err());
         let many: Vec<String> = (0..21).map(|n| format!("k{n}=v")).collect();
-        assert!(normalize_labels(&many).expect_err("many").contains("at most 20"));
+        assert!(normalize_labels(&many).expect_err("too many labels").contains("at most 20"));
     }
 }

@@ -78,7 +78,7 @@ impl MemberView {
 }
 
 impl ClusterView {
-    /// The current health. Unfenced hosts are named whatever the reason is.
+    /// Returns the current health. The text always names any unfenced hosts, regardless of the health reason.
     pub fn health(&self) -> Health {
         let reason = self.health_reason();
         let mut text = self.health_text(reason);
@@ -122,8 +122,9 @@ impl ClusterView {
         self.members.iter().filter(|m| m.role == MemberRole::Voter)
     }
 
-    /// Unreachable members do not prove quorum loss: DNS, TLS or a firewall can hide a healthy cluster. A leader steps
-    /// down within seconds of losing its majority, so a member that has a leader is part of a quorum.
+    /// Whether there is evidence of quorum loss. Unreachable members are not evidence: DNS, TLS or a firewall can hide
+    /// a healthy cluster. A leader steps down within seconds of losing its majority, so a member that has a leader is
+    /// part of a quorum.
     fn quorum_is_lost(&self) -> bool {
         let stopped = |m: &&MemberView| {
             let inactive = m.unit.as_ref().is_some_and(|unit| matches!(unit.active.as_str(), "inactive" | "failed"));
@@ -164,7 +165,7 @@ impl ClusterView {
         }
     }
 
-    /// For a cluster without quorum: "2 of 4 voters reachable, 3 needed".
+    /// Describes the reachable voters of a cluster without quorum, such as "2 of 4 voters reachable, 3 needed".
     pub fn reachable_text(&self) -> String {
         let (reachable, tolerance) = (self.reachable_voters(), self.tolerance);
         let cause = if reachable < tolerance.quorum {

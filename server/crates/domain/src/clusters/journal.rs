@@ -54,7 +54,7 @@ pub struct JournalLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Explanation {
-    /// The cause.
+    /// The cause of the log message.
     pub cause: String,
     /// The suggested fix.
     pub advice: String,

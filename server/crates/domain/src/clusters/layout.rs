@@ -42,8 +42,8 @@ impl Layout {
         Self { unit: String::new(), conf: String::new(), unmanaged_reason: reason.into() }
     }
 
-    /// Why discovery could not read the unit's configuration. Release 0.1.0 also stored a reason, but no file, for
-    /// variables and flags, which are supported now.
+    /// Why discovery could not read the unit's configuration. A reason without a `conf` path is ignored: release 0.1.0
+    /// stored such reasons for units that use environment variables or flags, which are supported now.
     pub(super) fn unreadable(&self) -> Option<&str> {
         (!self.conf.is_empty() && !self.unmanaged_reason.is_empty()).then_some(&self.unmanaged_reason)
     }

@@ -23,7 +23,7 @@ pub enum LiveMessage {
     },
     /// The complete state of a cluster.
     Cluster {
-        /// The view.
+        /// The cluster's current state.
         view: Box<ClusterView>,
     },
     /// A cluster was removed from the console.
@@ -49,7 +49,7 @@ pub enum LiveMessage {
     Output {
         /// The operation.
         operation: OperationId,
-        /// The lines.
+        /// The new output lines.
         lines: Vec<OutputLine>,
     },
     /// New journal lines from a member of the subscribed cluster, sent at most once per second. The first message
@@ -57,14 +57,14 @@ pub enum LiveMessage {
     Journal {
         /// The cluster.
         cluster: ClusterId,
-        /// The lines.
+        /// The member and its new journal lines.
         journal: MemberJournal,
     },
     /// Key changes under the watched prefix, sent at most five times per second.
     Keys {
         /// The cluster.
         cluster: ClusterId,
-        /// The changes.
+        /// The watch events.
         news: KeyWatchEvents,
     },
     /// An approval request was created or decided.
@@ -98,7 +98,7 @@ pub enum LiveMessage {
     Findings,
     /// The session ended (logout, disabled account, role change or expiry). The stream closes after this message.
     Goodbye {
-        /// The reason.
+        /// Why the session ended.
         reason: String,
     },
 }

@@ -67,7 +67,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn three_of_three_can_lose_one_and_two_of_three_none() {
+    fn fault_tolerance_depends_on_the_number_of_healthy_voters() {
         assert_eq!(Tolerance::new(3, 3).can_lose(), 1);
         assert_eq!((Tolerance::new(3, 2).can_lose(), Tolerance::new(3, 2).has_quorum()), (0, true));
         assert!(!Tolerance::new(3, 1).has_quorum());

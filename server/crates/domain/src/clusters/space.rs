@@ -50,8 +50,8 @@ pub struct ReclaimSpaceParams {
 pub struct RepairCorruptionParams {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The members to rebuild. If empty: those whose hash differs from the majority's, or else those that the alarm
-    /// names.
+    /// The members to rebuild. If empty, the members whose hash differs from the majority's are rebuilt; if no hash
+    /// differs, the members that the CORRUPT alarm names.
     #[serde(default)]
     pub members: Vec<MemberId>,
     /// Unique name for the files and data that the operation saves on hosts; generated if empty.
@@ -65,8 +65,8 @@ pub fn fragmentation(size: u64, in_use: u64) -> u8 {
     u8::try_from(percent).unwrap_or(100)
 }
 
-/// The database size below which a NOSPACE alarm is disarmed. Closer to the quota, clients would raise it again at
-/// once.
+/// The database size below which a NOSPACE alarm is disarmed. With a larger database, client writes would raise the
+/// alarm again immediately.
 pub fn headroom_limit(quota: u64) -> u64 {
     quota / 10 * 9
 }
@@ -107,21 +107,21 @@ pub struct MemberHash {
 }
 
 impl MemberHash {
-    /// Equal for members with the same data; none if the data is unknown.
+    /// The hash and compact revision, which are equal for members with the same data; `None` if the data is unknown.
     fn state(&self) -> Option<(Option<u32>, JsonU64)> {
         (self.hash.is_some() || self.lacks_revision).then_some((self.hash, self.compact_revision))
     }
 }
 
-/// The hashes of all voting members at one revision. Learners do not serve the request.
+/// The hashes of all voting members at one revision. Learners do not serve HashKV requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConsistencyReport {
     /// The compared revision.
     pub revision: JsonU64,
-    /// The result.
+    /// The result of the comparison.
     pub verdict: ConsistencyVerdict,
-    /// The voting members, by name.
+    /// The voting members, sorted by name.
     pub members: Vec<MemberHash>,
 }
 
@@ -149,7 +149,7 @@ impl ConsistencyReport {
         self.members.iter().filter(|member| member.differs)
     }
 
-    /// Whether all members except those named have the same hash, and are a majority.
+    /// Whether the members that are not in `names` form a majority and all have the same hash.
     pub fn agrees_except(&self, names: &[String]) -> bool {
         let others: Vec<_> = self.members.iter().filter(|member| !names.contains(&member.name)).collect();
         let same = |member: &&MemberHash| member.hash.is_some() && member.state() == others[0].state();
@@ -182,7 +182,7 @@ mod tests {
     use super::ConsistencyVerdict::*;
     use super::*;
 
-    /// 0 is an unreachable member, and 9 a member that lacks the revision.
+    /// Compares `hashes`. The value 0 stands for an unreachable member, and 9 for a member that lacks the revision.
     fn compare(hashes: &[u32]) -> (ConsistencyVerdict, Vec<u64>) {
         let member = |(id, &hash): (u64, &u32)| MemberHash {
             id: MemberId(id),

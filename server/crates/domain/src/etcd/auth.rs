@@ -4,11 +4,11 @@ use crate::keys::Key;
 use crate::{ClusterId, Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
 
-/// The user that etcd requires, and the role that allows everything.
+/// The name of etcd's required superuser, and of the role that allows everything.
 pub const ROOT: &str = "root";
 /// The user that the console creates for itself.
 pub const CONSOLE_USER: &str = "quorate";
-/// bcrypt accepts at most 72 bytes.
+/// Maximum password length; bcrypt accepts at most 72 bytes.
 const PASSWORD_MAX_BYTES: usize = 72;
 const NAME_MAX_BYTES: usize = 128;
 
@@ -34,9 +34,9 @@ pub struct EtcdAuth {
     pub enabled: bool,
     /// The user that the console authenticates as: its login, or else the Common Name of its certificate.
     pub console_user: Option<String>,
-    /// Users, by name.
+    /// Users, sorted by name.
     pub users: Vec<EtcdUser>,
-    /// Roles, by name.
+    /// Roles, sorted by name.
     pub roles: Vec<EtcdRole>,
 }
 
@@ -70,11 +70,11 @@ pub struct EtcdPermission {
     /// Absent for a prefix. Otherwise as in etcd: the exclusive end, empty for `key` alone, or `\x00` for no end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub range_end: Option<Key>,
-    /// What is allowed.
+    /// The type of access to the keys.
     pub access: EtcdAccess,
 }
 
-/// What a permission allows.
+/// The type of access that a permission grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -83,7 +83,7 @@ pub enum EtcdAccess {
     Read,
     /// Write and delete.
     Write,
-    /// Both.
+    /// Read, watch, write and delete.
     ReadWrite,
 }
 
@@ -111,7 +111,7 @@ impl EtcdPermission {
         if prefix.range().1 == end { prefix } else { Self { range_end: Some(Key(end.to_vec())), ..prefix } }
     }
 
-    /// The key and range end for etcd, which spells "from the first key" and "no end" as a zero byte.
+    /// The key and range end for etcd, which encodes both "from the first key" and "no end" as a zero byte.
     pub fn range(&self) -> (Vec<u8>, Vec<u8>) {
         let key = if self.key.is_empty() { vec![0] } else { self.key.0.clone() };
         (key, self.range_end.clone().or_else(|| self.key.prefix_end()).map_or_else(|| vec![0], |end| end.0))
@@ -219,10 +219,8 @@ fn conflict(title: String) -> Problem {
     Problem::new(ProblemKind::Conflict, title)
 }
 
-/// Checks the name of a new user or role.
-///
-/// # Errors
-/// It is empty, too long, or has characters that cannot be seen.
+/// Checks that the name of a new user or role is not empty, is not too long, and has no control characters or
+/// surrounding spaces.
 pub fn check_name(name: &str) -> Result<(), Problem> {
     let message = if name.is_empty() {
         "Enter a name".to_owned()
@@ -236,10 +234,7 @@ pub fn check_name(name: &str) -> Result<(), Problem> {
     Err(Problem::field("name", message))
 }
 
-/// Checks a new password.
-///
-/// # Errors
-/// It is empty, or too long for bcrypt.
+/// Checks that a new password is not empty and is not too long for bcrypt.
 pub fn check_password(password: &str) -> Result<(), Problem> {
     if (1..=PASSWORD_MAX_BYTES).contains(&password.len()) {
         return Ok(());
@@ -247,10 +242,8 @@ pub fn check_password(password: &str) -> Result<(), Problem> {
     Err(Problem::field("password", format!("The password must be 1 to {PASSWORD_MAX_BYTES} bytes long")))
 }
 
-/// Checks the permissions of a role, so that etcd does not reject one after it has applied others.
-///
-/// # Errors
-/// A range is empty or is listed twice.
+/// Checks that no key range in a role's permissions is empty or repeated. Otherwise etcd could reject a permission
+/// after applying the earlier permissions.
 pub fn check_permissions(permissions: &[EtcdPermission]) -> Result<(), Problem> {
     for (index, permission) in permissions.iter().enumerate() {
         let range = permission.range();

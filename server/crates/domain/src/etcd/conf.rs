@@ -23,8 +23,9 @@ Group=etcd
 WantedBy=multi-user.target
 ";
 
-/// Adds to the standard unit: start after the network is online, restart indefinitely with a delay, and use no start
-/// timeout. A member of a new cluster waits for its peers, because etcd sends READY only when it has quorum.
+/// The drop-in for the standard unit. It starts etcd after the network is online, restarts it indefinitely with a
+/// delay, and disables the start timeout: etcd sends READY only when it has quorum, so a member of a new cluster must
+/// wait for its peers.
 pub const DROP_IN: &str = "# Written by Quorate; the unit itself is untouched.
 [Unit]
 Wants=network-online.target
@@ -35,10 +36,10 @@ RestartSec=5
 TimeoutStartSec=infinity
 ";
 
-/// `initial-cluster-state`.
+/// The value of etcd's `initial-cluster-state` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialState {
-    /// Bootstraps a new cluster together with the others.
+    /// Bootstraps a new cluster together with the other members.
     New,
     /// Joins an existing cluster. Also written after bootstrap, so that a wiped member cannot bootstrap alone.
     Existing,
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_cannot_end_the_scalar() {
+    fn single_quote_is_escaped_in_a_yaml_scalar() {
         assert_eq!(quoted("a'b"), "'a''b'");
     }
 }

@@ -21,7 +21,7 @@ pub struct Setting {
     /// The flag name without dashes. A final `*` stands for all remaining names with that prefix.
     pub name: &'static str,
     pub value: Value,
-    /// Whether etcd reads it from a YAML file under this name.
+    /// Whether etcd reads the setting from a YAML file under this name.
     pub in_yaml: bool,
     since: Version,
     /// The last minor version that has this setting.
@@ -54,7 +54,7 @@ pub fn find(name: &str) -> Option<&'static Setting> {
     })
 }
 
-/// The settings that `edit_settings` can change on `version`, by name.
+/// The settings that `edit_settings` can change on `version`, sorted by name.
 pub fn editable(version: Version) -> Vec<&'static Setting> {
     let is_editable = |setting: &&Setting| setting.exists_in(version) && !matches!(setting.value, Value::Managed(_));
     let mut settings: Vec<&Setting> = SETTINGS.iter().filter(is_editable).collect();
@@ -94,10 +94,8 @@ pub fn check(name: &str, value: &str, version: Version) -> Result<(), String> {
     setting.value.check(value, version).map_err(|expected| format!("Invalid value “{value}” for {name}: {expected}"))
 }
 
-/// Checks the settings of one member for combinations that etcd does not start with.
-///
-/// # Errors
-/// The first such combination.
+/// Checks the settings of one member for combinations that prevent etcd from starting. The error describes the first
+/// invalid combination.
 pub fn check_combination(settings: &Settings) -> Result<(), String> {
     let get = |name: &str| settings.get(name).map(String::as_str);
     let gates = value::parse_gates(get(FEATURE_GATES).unwrap_or_default());

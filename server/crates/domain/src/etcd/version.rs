@@ -56,7 +56,8 @@ impl Version {
         self.latest_patch().is_some_and(|newest| self <= newest)
     }
 
-    /// The known issues, most severe first. An unknown release gets a note, so only a known release can have none.
+    /// Returns the known issues, most severe first. An unknown release gets a note, so the list is empty only for a
+    /// known release without issues.
     pub fn known_issues(self) -> Vec<KnownIssue> {
         let affects = |ranges: &[AffectedPatches]| {
             let mut ranges = ranges.iter();
@@ -68,7 +69,7 @@ impl Version {
         end_of_life.into_iter().chain(issues).chain((!self.is_known()).then_some(UNKNOWN_RELEASE)).collect()
     }
 
-    /// Whether a keys-only range comes from the in-memory index, which has no leases.
+    /// Whether a keys-only range response omits lease IDs, because etcd serves it from its in-memory index.
     pub fn omits_leases(self) -> bool {
         self.major_minor() >= (3, 7)
     }

@@ -60,13 +60,13 @@ pub struct HostEvent {
     /// The related operation.
     #[serde(default)]
     pub operation: Option<OperationId>,
-    /// The state of that operation.
+    /// The state of the related operation.
     #[serde(default)]
     pub state: Option<OperationState>,
 }
 
-/// A pagination cursor for the merged list of events and operations. A timestamp alone would skip entries that share
-/// it.
+/// A pagination cursor for the merged list of events and operations. A cursor with only a timestamp would skip entries
+/// that have the same timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HistoryCursor {
     pub at: Timestamp,
@@ -77,7 +77,7 @@ pub struct HistoryCursor {
 }
 
 impl HistoryCursor {
-    /// Sorts after every entry.
+    /// A cursor that sorts after every entry.
     pub const END: Self = Self { at: Timestamp(i64::MAX), is_operation: true, seq: i64::MAX };
 }
 
@@ -274,7 +274,7 @@ mod tests {
              10.77.0.11"
         );
         let unknown = HostFacts { data_size: JsonU64(0), ..before.clone() };
-        assert_eq!(machine_change(&unknown, &before), "", "facts from before the size was kept");
+        assert_eq!(machine_change(&unknown, &before), "", "older facts have no disk size");
     }
 
     #[test]

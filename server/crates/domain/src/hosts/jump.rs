@@ -7,8 +7,8 @@ use crate::ids::HostId;
 /// Maximum number of jump hosts between the console and a host.
 pub const MAX_JUMP_HOSTS: usize = 3;
 
-/// Returns the jump hosts of `host`, from its own jump host to the one that the console connects to. A cycle is cut off
-/// after `MAX_JUMP_HOSTS` + 1 hosts.
+/// Returns the jump hosts of `host`, starting with its own jump host and ending with the host that the console connects
+/// to directly. A cycle is truncated after `MAX_JUMP_HOSTS` + 1 hosts.
 pub fn jump_chain<'a>(hosts: &'a [HostSummary], host: &HostSummary) -> Vec<&'a HostSummary> {
     let find = |id: &HostId| hosts.iter().find(|h| h.id == *id);
     let mut chain: Vec<&HostSummary> = Vec::new();
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(names(&jump_chain(&hosts, &hosts[4])), [""; 0]);
         assert_eq!(names(&hosts_behind(&hosts, &id(2))), ["lab3", "lab4"]);
         let cycle = vec![host(1, Some(2)), host(2, Some(1))];
-        assert_eq!(jump_chain(&cycle, &cycle[0]).len(), MAX_JUMP_HOSTS + 1, "even a circle ends");
+        assert_eq!(jump_chain(&cycle, &cycle[0]).len(), MAX_JUMP_HOSTS + 1, "a cycle is truncated");
     }
 
     #[test]
@@ -105,7 +105,7 @@ mod tests {
         assert!(error(1, 1).contains("its own jump host"));
         assert!(error(1, 4).starts_with("lab4 is itself reached through lab1"));
         assert!(error(5, 4).starts_with("lab5 would be reached through more than 3 jump hosts"));
-        assert!(error(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"), "others move with it");
+        assert!(error(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"), "the chains of dependent hosts also get longer");
         assert!(error(5, 9).contains("no longer registered"));
         for (n, jump) in [(5, Some(3)), (4, Some(5)), (4, None), (6, Some(3))] {
             assert_eq!(check_jump_host(&hosts, &host(n, jump)), Ok(()), "{n} {jump:?}");
@@ -116,7 +116,7 @@ mod tests {
     fn jump_host_removal_error_names_the_dependent_hosts() {
         let hosts = chained_hosts();
         assert_eq!(removal_blocker(&hosts, &hosts[3]), None);
-        let message = removal_blocker(&hosts, &hosts[2]).expect("needed");
+        let message = removal_blocker(&hosts, &hosts[2]).expect("a removal blocker");
         assert_eq!(message, "lab4 is reached through lab3; change its jump host first");
         let with_second_dependent = [hosts, vec![host(6, Some(3))]].concat();
         assert!(

@@ -16,7 +16,6 @@ pub enum PackageManager {
 }
 
 impl PackageManager {
-    /// Returns the package manager's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Apt => "apt",
@@ -169,7 +168,7 @@ pub(crate) mod tests {
         let specs: Vec<String> = pins.iter().map(|pin| format!("{}={}", pin.name, pin.version)).collect();
         assert_eq!(specs, ["etcd-server=3.5.16-4", "etcd-client=3.5.16-4"]);
         assert_eq!(split_packages.for_release(Version::new(3, 5, 30)), None, "the client is missing");
-        assert_eq!(split_packages.releases(), [V3_5_16], "3.4 is not installed");
+        assert_eq!(split_packages.releases(), [V3_5_16], "3.4 is not installable");
         let single_package =
             apt(vec![package("etcd", None, &["3.5.16-1"]), package("etcd-client", None, &["3.5.15-1"])]);
         assert_eq!(single_package.for_release(V3_5_16).expect("offered").len(), 1);
@@ -178,7 +177,7 @@ pub(crate) mod tests {
     #[test]
     fn installed_package_counts_even_if_no_longer_offered() {
         let packages = apt(vec![package("etcd", Some("3.5.16-1"), &["3.5.30-1"])]);
-        assert_eq!(packages.for_release(V3_5_16).expect("there")[0].installed.as_deref(), Some("3.5.16-1"));
+        assert_eq!(packages.for_release(V3_5_16).expect("the installed package")[0].installed.as_deref(), Some("3.5.16-1"));
         assert_eq!(packages.releases(), [Version::new(3, 5, 30), V3_5_16]);
     }
 

@@ -19,10 +19,11 @@ use crate::operations::plan::{Check, Verdict};
 pub const MIN_DATA_FREE_BYTES: u64 = 1 << 30;
 /// Minimum free space in the binary directory, for three binaries of up to 30 MB and the archive.
 pub const MIN_BIN_FREE_BYTES: u64 = 200 << 20;
-/// etcd's peer prober (rafthttp) warns when clocks differ by more than one second. Half of that leaves a margin.
+/// Maximum offset between a host's clock and the console's. etcd's peer prober (rafthttp) warns when clocks differ by
+/// more than one second; half of that leaves a margin.
 pub const MAX_CLOCK_OFFSET_MILLIS: i64 = 500;
-/// etcd's hardware recommendations require a WAL fsync p99 below 10 ms. A disk whose mean is above that is certainly
-/// too slow.
+/// The mean write latency above which a disk is certainly too slow. etcd's hardware recommendations require a WAL fsync
+/// p99 below 10 ms.
 pub const DISK_SLOW_MICROS: u32 = 10_000;
 
 fn check(name: &str, subject: &str, verdict: Verdict, message: impl Into<String>, advice: &str) -> Check {
@@ -33,8 +34,9 @@ fn pass_or(ok: bool, otherwise: Verdict) -> Verdict {
     if ok { Verdict::Pass } else { otherwise }
 }
 
-/// Returns the checks for a host's page. A free host is also checked for conflicts with the default data directory and
-/// ports. On a host with a cluster or an operation, the existing etcd belongs to the console and is not a conflict.
+/// Returns the checks for a host's page. A host without a cluster or an operation is also checked for conflicts with
+/// the default data directory and ports. On other hosts, the existing etcd belongs to the console and is not a
+/// conflict.
 pub fn host_checks(host: &HostSummary, facts: &HostFacts) -> Vec<Check> {
     let mut checks = machine_checks(host, facts);
     checks.extend(facts.disk.as_ref().map(|disk| disk_check(&host.name, disk)));

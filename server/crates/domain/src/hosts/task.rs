@@ -37,8 +37,8 @@ pub struct HostTask {
     /// The operation that removed or excluded the member.
     #[serde(rename = "left_by")]
     pub created_by_operation: OperationId,
-    /// Whether the task fences a member that a quorum recovery excluded. Its etcd could serve stale data, so it is
-    /// stopped regardless of the state that it reports.
+    /// Whether the task fences a member that a quorum recovery excluded. Such a member could serve stale data, so its
+    /// etcd is stopped regardless of the state that it reports.
     #[serde(default)]
     #[serde(rename = "rescued")]
     pub fences_member: bool,

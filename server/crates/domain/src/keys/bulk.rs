@@ -103,7 +103,6 @@ pub struct CopyKeysParams {
 }
 
 impl CopyKeysParams {
-    /// Returns the destination prefix.
     pub fn destination_prefix(&self) -> &Key {
         self.to_prefix.as_ref().unwrap_or(&self.prefix)
     }
@@ -199,7 +198,7 @@ pub struct FileCursor {
 pub struct PreviewQuery {
     /// How existing keys are handled.
     pub mode: ImportMode,
-    /// The `next` or `first_unlisted` value of the previous response; null to start at the beginning.
+    /// The `next` or `unnamed` cursor of the previous response; null to start at the beginning.
     #[serde(default)]
     pub from: Option<FileCursor>,
     /// Stop scanning once the next 100 keys have been listed.
@@ -276,7 +275,7 @@ impl CompareValueQuery {
 pub struct CompareQuery {
     /// Key prefix; empty for all keys.
     pub prefix: Key,
-    /// Revision of this side; null for the current revision.
+    /// The revision at which `prefix` is read; null for the current revision.
     #[serde(default)]
     pub revision: Option<JsonU64>,
     /// The cluster to compare with; null for the same cluster.
@@ -285,7 +284,7 @@ pub struct CompareQuery {
     /// The prefix to compare with; null for the same prefix.
     #[serde(default)]
     pub other_prefix: Option<Key>,
-    /// Revision of the other side; null for the current revision.
+    /// The revision at which `other_prefix` is read; null for the current revision.
     #[serde(default)]
     pub other_revision: Option<JsonU64>,
     /// The `next` value of the previous response.
@@ -305,9 +304,9 @@ impl CompareQuery {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceKind {
-    /// The key exists only on this side.
+    /// The key exists only under the request's `prefix`.
     OnlyHere,
-    /// The key exists only on the other side.
+    /// The key exists only under the request's `other_prefix`.
     OnlyThere,
     /// The key exists on both sides with different values.
     Differs,
@@ -321,9 +320,9 @@ pub struct KeyDifference {
     pub key: Key,
     /// Type of difference.
     pub kind: DifferenceKind,
-    /// Key metadata on this side.
+    /// Metadata of the key under the request's `prefix`.
     pub here: Option<KeyMeta>,
-    /// Key metadata on the other side.
+    /// Metadata of the key under the request's `other_prefix`.
     pub there: Option<KeyMeta>,
 }
 
@@ -337,8 +336,8 @@ pub struct ComparePage {
     pub same: JsonU64,
     /// The `after` value for the next request; null if the comparison is complete.
     pub next: Option<Key>,
-    /// Revision of this side.
+    /// The revision at which the request's `prefix` was read.
     pub revision: JsonU64,
-    /// Revision of the other side.
+    /// The revision at which the request's `other_prefix` was read.
     pub other_revision: JsonU64,
 }

@@ -128,7 +128,7 @@ pub struct RestoreKey {
 pub enum EditOutcome {
     /// The change was applied.
     Done,
-    /// Compare-and-swap conflict; nothing was changed. `current` contains the current value.
+    /// Compare-and-swap conflict; nothing was changed. The result's `theirs` field contains the current value.
     #[serde(rename = "lost")]
     Conflict,
 }
@@ -185,7 +185,8 @@ pub struct Lease {
     pub granted: i64,
     /// The first attached keys that the caller can view.
     pub keys: Vec<Key>,
-    /// Number of attached keys; null if etcd withholds it because the console's etcd user cannot access one of them.
+    /// Number of attached keys; null if etcd withholds the keys because the console's etcd user cannot access all of
+    /// them.
     pub key_count: Option<u64>,
 }
 
@@ -193,7 +194,7 @@ pub struct Lease {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeasePage {
-    /// The leases, each at the time it was queried.
+    /// The leases. Each lease is queried separately, so the TTLs are from slightly different times.
     pub leases: Vec<Lease>,
     /// The `after` value for the next page; null on the last page.
     pub next: Option<LeaseId>,

@@ -147,7 +147,7 @@ pub struct ParseReport {
     pub decode: Option<ImportDecoding>,
     /// Backslashes were read as ordinary characters.
     pub literal_backslashes: bool,
-    /// Reasons why the result may not be the intended one.
+    /// Reasons why the file may not have been parsed as intended.
     pub warnings: Vec<ParseWarning>,
 }
 
@@ -165,7 +165,7 @@ impl ParseReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ParseWarning {
-    /// The cause, for scripts.
+    /// Machine-readable cause of the warning.
     pub kind: ParseWarningKind,
     /// The cause and the remedy. Never quotes the file.
     pub message: String,

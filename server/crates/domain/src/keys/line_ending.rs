@@ -1,4 +1,5 @@
-//! A browser's text area converts every line ending to LF, so the editor has to restore the original ones.
+//! Line endings of text values. A browser's text area converts every line ending to LF, so the editor has to restore
+//! the original line endings.
 
 /// The line ending of a text value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +19,7 @@ impl LineEnding {
         }
     }
 
-    /// Converts all line endings of `text` to this one.
+    /// Converts all line endings of `text` to `self`.
     pub fn apply(self, text: &str) -> String {
         let text = text.replace("\r\n", "\n");
         if self == Self::Crlf { text.replace('\n', "\r\n") } else { text }

@@ -155,7 +155,7 @@ mod tests {
         };
         assert!(allowed(Action::ReadValues, 1, "/app/x") && !allowed(Action::WriteKeys, 1, "/app/x"));
         assert!(!allowed(Action::ReadValues, 1, "/other") && !allowed(Action::ViewKeys, 1, "/app"));
-        assert!(allowed(Action::WriteKeys, 2, "/other"), "the role's rights stay where no rule concerns the cluster");
+        assert!(allowed(Action::WriteKeys, 2, "/other"), "the role applies in a cluster without rules");
         assert!(!allows_any_key(Role::Operator, &rules, Action::DeleteKeys, &cluster(1)));
     }
 
@@ -226,7 +226,7 @@ mod tests {
                         let grants = |rule: &KeyRule| rule.grants(action) && key.starts_with(&rule.prefix.0);
                         prop_assert_eq!(allowed, applicable.any(grants));
                     }
-                    prop_assert!(allowed_on_any_key || !allowed, "what may be done with a key may be done somewhere");
+                    prop_assert!(allowed_on_any_key || !allowed, "access to a key implies access at cluster scope");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The prefixes that take the most space and the most writes.
+//! Key usage statistics: the prefixes that use the most space and receive the most writes.
 
 use super::Key;
 use crate::json_u64::JsonU64;
@@ -24,7 +24,7 @@ pub struct PrefixUsage {
 pub struct KeyUsage {
     /// Number of keys that were read.
     pub keys: JsonU64,
-    /// Bytes of those keys and their values.
+    /// Total bytes of the keys that were read and of their values.
     pub bytes: JsonU64,
     /// False if the time limit ended the scan before the last key.
     pub complete: bool,

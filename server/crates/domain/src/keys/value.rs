@@ -188,9 +188,9 @@ pub struct HistoryPage {
     /// The changes.
     pub changes: Vec<KeyChange>,
     /// The `before` value for the next request; null if there is no older history or reading it timed out (see
-    /// `timed_out_before`).
+    /// `untold`).
     pub next: Option<JsonU64>,
-    /// Reading the history before this revision timed out. Retry with this value as `before` and with `long_timeout`.
+    /// Reading the history before this revision timed out. Retry with this value as `before` and with `patient` set.
     /// Null if there was no timeout.
     #[serde(default)]
     #[serde(rename = "untold")]

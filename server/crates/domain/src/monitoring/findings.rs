@@ -106,7 +106,7 @@ impl FindingCode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Finding {
-    /// The rule.
+    /// The rule that produced the finding.
     pub code: FindingCode,
     /// Urgency.
     pub severity: Severity,
@@ -124,7 +124,6 @@ impl Finding {
         Self { code, severity, subject: String::new(), evidence: evidence.into(), fix: None }
     }
 
-    /// Sets the subject.
     pub fn with_subject(self, subject: impl Into<String>) -> Self {
         Self { subject: subject.into(), ..self }
     }
@@ -150,7 +149,7 @@ pub struct FindingStatus {
     pub cluster_name: String,
     /// The finding.
     pub finding: Finding,
-    /// Whether a maintenance window prevents its alert.
+    /// Whether a maintenance window suppresses the alert for this finding.
     pub silenced: bool,
     /// Whether a user dismissed this code for the cluster.
     pub dismissed: bool,
@@ -168,7 +167,7 @@ impl FindingStatus {
 pub struct FleetFindings {
     /// Findings that need attention, worst first and silenced ones last.
     pub findings: Vec<FindingStatus>,
-    /// The number of such findings that are left out.
+    /// The number of findings that need attention but are omitted from `findings`.
     pub more: usize,
 }
 
@@ -202,6 +201,6 @@ pub enum AlertState {
     Firing,
     /// Alerts that resolved in the last 90 days.
     Resolved,
-    /// Both.
+    /// Firing and resolved alerts.
     All,
 }

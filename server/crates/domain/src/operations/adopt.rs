@@ -52,9 +52,6 @@ impl AdoptParams {
 }
 
 /// Converts endpoints, as etcdctl accepts them, to client URLs with a scheme and a port. The result is never empty.
-///
-/// # Errors
-/// A sentence for the field.
 pub fn client_urls(endpoints: &str, default_scheme: Scheme) -> Result<Vec<String>, String> {
     let endpoints =
         endpoints.split(|c: char| c == ',' || c.is_whitespace()).map(|endpoint| endpoint.trim_matches(['"', '\'']));

@@ -12,15 +12,16 @@ use crate::operations::plan::{OperationClass, PlanView};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// A request expires after one day.
+/// The lifetime of an approval request: one day.
 pub const REQUEST_TTL_MILLIS: i64 = 86_400_000;
 const MAX_REASON_CHARS: usize = 300;
-/// Limit per cluster.
+/// Maximum number of open approval requests per cluster.
 pub const MAX_OPEN_REQUESTS: usize = 50;
-/// The `kind` of a request to turn the rule off. It is not an operation kind.
+/// The `kind` of a request to turn off the two-person rule. It is not an operation kind.
 pub const RULE_OFF_KIND: &str = "two_person_rule_off";
 
-/// Whether the rule covers an operation: it is dangerous, needs a typed confirmation, or deletes or replaces keys.
+/// Whether the two-person rule covers an operation: it is dangerous, needs a typed confirmation, or deletes or replaces
+/// keys.
 pub fn requires_approval(class: OperationClass, needs_typed_confirmation: bool, deletes_keys: bool) -> bool {
     class == OperationClass::Dangerous || needs_typed_confirmation || deletes_keys
 }
@@ -220,7 +221,7 @@ mod tests {
                 && requires_approval(Guarded, true, false)
                 && requires_approval(Guarded, false, true)
         );
-        assert!(!requires_approval(Guarded, false, false), "moving a leader needs nobody else");
+        assert!(!requires_approval(Guarded, false, false), "a leadership transfer needs no approval");
     }
 
     #[test]

@@ -29,7 +29,7 @@ impl Default for DefragSettings {
 }
 
 impl DefragSettings {
-    /// The voting members that reach both thresholds. Learners do not serve the request.
+    /// The voting members that reach both thresholds. Learners do not serve Defragment requests.
     pub fn fragmented(&self, view: &ClusterView) -> Vec<MemberId> {
         let exceeds_thresholds = |member: &&MemberView| {
             member.role != MemberRole::Learner
@@ -51,7 +51,7 @@ pub struct DefragSchedule {
     pub settings: DefragSettings,
     /// Time of the next run.
     pub next_at: Option<Timestamp>,
-    /// The last run; null before the first.
+    /// The last run; null if the schedule has not run yet.
     pub last_run: Option<DefragRun>,
 }
 
@@ -61,7 +61,7 @@ pub struct DefragSchedule {
 pub struct DefragRun {
     /// Time of the run.
     pub at: Timestamp,
-    /// The `defragment` operation that it started; null if it was skipped.
+    /// The `defragment` operation that the run started; null if the run was skipped.
     pub operation: Option<OperationId>,
     /// Why the run was skipped; otherwise empty.
     pub skipped: String,

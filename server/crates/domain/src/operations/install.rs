@@ -271,10 +271,7 @@ fn check_version(version: Version) -> Result<(), String> {
     }
 }
 
-/// Checks the base of a download URL.
-///
-/// # Errors
-/// A sentence for the field.
+/// Checks that a base download URL uses http or https and contains no credentials or unsafe characters.
 pub fn check_download_url(url: &str) -> Result<(), String> {
     let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
     let has_safe_chars = url.chars().all(|c| c.is_ascii_alphanumeric() || ":/._-~%[]@".contains(c));

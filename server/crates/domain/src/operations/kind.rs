@@ -35,7 +35,7 @@ pub struct KindProperties {
     pub changes_keys: bool,
     /// No other snapshot starts while the operation runs, because the data is being replaced.
     pub blocks_snapshots: bool,
-    /// Starting the operation ends a paused operation on the same cluster, instead of being refused.
+    /// The operation ends a paused operation on the same cluster. Without this property, it could not start.
     pub supersedes_paused: bool,
 }
 
@@ -147,14 +147,14 @@ kinds! {
 }
 
 impl OperationKind {
-    /// The kind with this name. Stored operations can have a kind that only a later release knows.
+    /// Returns the kind with this name. `None` is possible for an operation that a later release stored.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 }
 
-/// The hosts and the snapshot that parameters refer to. The caller must be authorized for them before planning contacts
-/// any of them.
+/// The hosts and the snapshot that an operation's parameters refer to. The caller must be authorized for all of them
+/// before the planner accesses any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct References<'a> {
     pub hosts: Vec<&'a HostId>,
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_references_its_hosts_but_not_a_token_that_looks_like_one() {
+    fn recovery_references_exclude_a_token_that_resembles_a_host_id() {
         let [a, b, c, name] = [1, 2, 3, 4].map(|n| HostId::from_random([n; 10]));
         let source = json!({"from": "database", "host": c});
         let json = json!({"cluster": ClusterId::from_random([1; 10]), "unfenced": [a], "left_out": [b], "way": source, "token": name});

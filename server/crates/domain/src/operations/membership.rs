@@ -199,8 +199,8 @@ impl ClusterSettings {
         errors
     }
 
-    /// Checks a change to only one of heartbeat interval and election timeout against the member's `current` value of
-    /// the other. etcd does not start with an invalid pair.
+    /// If only the heartbeat interval or only the election timeout changes, checks the new value against the member's
+    /// `current` value of the other setting. etcd does not start with an invalid pair.
     pub fn check_raft_timing_for(&self, member: &str, current: &BTreeMap<String, String>) -> Result<(), FieldError> {
         // A missing setting has etcd's default value.
         let current_or =
@@ -340,7 +340,7 @@ impl AddMemberParams {
     /// Returns the errors that can be found without contacting the hosts.
     pub fn validate(&self) -> Vec<FieldError> {
         let mut errors = check_new_members(&self.members, &self.download_url);
-        // `quorum` allows only one learner at a time, so the second member could never be added.
+        // The quorum rules allow only one learner at a time, so the second member could never be added.
         if self.leave_as_learner && self.members.len() > 1 {
             errors.push(FieldError {
                 field: "members".into(),
@@ -399,7 +399,7 @@ mod tests {
             (error_field(&times(None, Some(2000)), slow), error_field(&times(Some(1000), None), slow)),
             (election_field, None)
         );
-        assert_eq!(error_field(&times(Some(1000), Some(5000)), &[]), None, "both change");
+        assert_eq!(error_field(&times(Some(1000), Some(5000)), &[]), None, "the current values are ignored if both settings change");
     }
 
     #[test]

@@ -103,8 +103,8 @@ pub enum EffectView {
     },
 }
 
-/// A flat form for deserialization. serde buffers the input of tagged enums and compiles that code again for each inner
-/// type, which adds 8 KiB of WebAssembly each time.
+/// A flat form of `EffectView` for deserialization. serde buffers the input of tagged enums and compiles that code
+/// again for each inner type, which adds 8 KiB of WebAssembly each time.
 #[derive(Deserialize)]
 struct FlatEffect {
     effect: EffectKind,
@@ -306,7 +306,7 @@ pub struct StartRequest {
     /// The confirmation name, if the plan requires one.
     #[serde(default)]
     pub confirm: Option<String>,
-    /// A one-line reason for the approver. Required only if the plan has `needs_approval` set.
+    /// A one-line reason for the approver. Required only if the plan has `second_person` set.
     #[serde(default)]
     pub reason: Option<String>,
 }

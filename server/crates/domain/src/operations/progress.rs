@@ -208,7 +208,7 @@ mod tests {
             available_actions(&progress, &[true; 3], None),
             [OperationAction::Retry, OperationAction::Undo, OperationAction::FinishManually]
         );
-        assert!(!available_actions(&progress, &[true; 3], Some(1)).contains(&OperationAction::Undo), "it was begun");
+        assert!(!available_actions(&progress, &[true; 3], Some(1)).contains(&OperationAction::Undo), "the irreversible step has started");
         let retried = [&stopped[..], &[(1, K::Retried), (1, K::Started), (1, K::Succeeded)]].concat();
         assert_eq!(replay(3, &retried).expect("legal").state, O::Running);
         let rolled_back = [&stopped[..], &[(1, K::UndoRequested), (1, K::UndoStarted)]].concat();
@@ -246,7 +246,7 @@ mod tests {
         assert_eq!(
             replay(2, &[&waiting[..], &rollback].concat()).expect("legal").state,
             O::RolledBack,
-            "it never began"
+            "the waiting step needs no rollback"
         );
         assert_eq!(
             replay(2, &[&waiting[..], &[(1, K::FinishedManually)]].concat()).expect("legal").state,
@@ -265,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn console_restore_pauses_an_operation_and_keeps_its_direction() {
+    fn console_restore_pauses_an_operation_and_retry_resumes_its_rollback() {
         let waiting =
             replay(2, &[(0, K::Started), (0, K::Succeeded), (1, K::Paused), (1, K::Restored)]).expect("legal");
-        assert_eq!((waiting.state, waiting.steps[1]), (O::Stuck, StepState::Waiting), "a retry asks before it begins");
+        assert_eq!((waiting.state, waiting.steps[1]), (O::Stuck, StepState::Waiting), "a retry still requires the confirmation");
         let interrupted = replay(2, &[(0, K::Started), (0, K::Restored)]).expect("legal");
         assert_eq!((interrupted.state, interrupted.steps[0]), (O::Stuck, StepState::Stopped));
         assert_eq!(
@@ -280,7 +280,7 @@ mod tests {
         assert_eq!((rolling_back.state, rolling_back.steps[0]), (O::Stuck, StepState::UndoFailed));
         let mut retried = rolling_back;
         retried.apply(0, K::Retried).expect("legal");
-        assert_eq!(retried.state, O::Undoing, "it goes on in the direction that it had");
+        assert_eq!(retried.state, O::Undoing, "the retry continues the rollback");
     }
 
     fn any_kind() -> impl Strategy<Value = K> {

@@ -31,8 +31,8 @@ pub struct RenewParams {
     pub token: String,
 }
 
-/// Whether automatic renewal replaces `certificate` now. No certificate outlives its CA, so renewing one that expires
-/// with `ca` would gain nothing.
+/// Whether automatic renewal replaces `certificate` now. A certificate that expires together with `ca` is not renewed,
+/// because its replacement could not be valid for longer than the CA.
 pub fn is_renewal_due(certificate: &CertificateInfo, ca: &CertificateInfo, now: Timestamp) -> bool {
     let (remaining, lifetime) = (certificate.not_after.since(now), certificate.not_after.since(certificate.not_before));
     certificate.issued_by_console && remaining <= lifetime / 3 && ca.not_after > certificate.not_after
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renewal_is_due_in_the_last_third_if_the_ca_outlives_it() {
+    fn renewal_is_due_in_the_last_third_of_the_lifetime_if_the_ca_expires_later() {
         let until = |end| CertificateInfo {
             not_before: Timestamp(0),
             not_after: Timestamp(end),

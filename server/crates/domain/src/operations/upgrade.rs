@@ -29,10 +29,10 @@ pub struct UpgradeParams {
     /// Base download URL, with the upstream release layout; defaults to the console's setting if empty.
     #[serde(default)]
     pub download_url: String,
-    /// Start although a check predicts that a client stops working or loses its v2 data.
+    /// Start the operation even if a check predicts that a client will stop working or lose its v2 data.
     #[serde(default)]
     pub ignore_client_checks: bool,
-    /// Names the directory on each host that keeps the replaced files; generated if empty.
+    /// Unique name for the directory on each host that keeps the replaced files; generated if empty.
     #[serde(default)]
     pub token: String,
 }
@@ -52,8 +52,8 @@ impl UpgradeParams {
     }
 }
 
-/// Returns the required intermediate releases between two versions, in order. A later patch of the same minor version
-/// can replace each.
+/// Returns the required intermediate releases between two versions, in order. Each release can be replaced by a later
+/// patch of the same minor version.
 ///
 /// etcd changes one minor version at a time. A downgrade needs the same releases as the upgrade that it reverses.
 pub fn intermediate_releases(from: Version, to: Version) -> Result<Vec<Version>, String> {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn upgrade_passes_the_required_patch_of_each_minor_version() {
+    fn intermediate_releases_include_the_required_patch_of_each_minor_version() {
         for (from_to, expected) in [
             ("3.5.16 3.5.36", ""),
             ("3.4.23 3.5.16", ""),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn upgrade_path_is_validated_and_skips_passed_releases() {
+    fn upgrade_path_is_validated_and_skips_releases_outside_the_version_range() {
         let (from, to) = (Version::new(3, 5, 33), Version::new(3, 7, 4));
         assert_eq!(upgrade_path(from, &versions("3.5.32 3.6.17"), to), Ok(versions("3.6.17 3.7.4")));
         assert_eq!(upgrade_path(to, &versions("3.6.17"), from), Ok(versions("3.6.17 3.5.33")));

@@ -27,7 +27,7 @@ pub(super) fn env(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
                 let escapes = quote == '"' && !sink.report.literal_backslashes;
                 let text = std::iter::once(&rest.trim_start()[1..]).chain(lines.by_ref().map(|(_, line)| line));
                 let (value, suspicious) =
-                    quoted(text, quote, escapes).map_err(|reason| ImportError::at(number, reason))?;
+                    read_quoted_value(text, quote, escapes).map_err(|reason| ImportError::at(number, reason))?;
                 if suspicious {
                     warn_about_backslash(number, sink);
                 }
@@ -44,7 +44,7 @@ pub(super) fn env(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
 }
 
 /// Reads up to the closing quote. Also returns whether the value has unusual escapes, as a Windows path does.
-fn quoted<'a>(
+fn read_quoted_value<'a>(
     lines: impl Iterator<Item = &'a str>,
     quote: char,
     escapes: bool,
@@ -96,7 +96,7 @@ pub(super) fn properties(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportEr
             escaped = escapes && !escaped && c == '\\';
             is_separator
         });
-        // Java would make such a line a key, but it is more often a stray part of a value.
+        // Java would read a line without a separator as a key, but such a line is more often a stray part of a value.
         let (name, rest) = line.split_at(separator.ok_or_else(|| ImportError::at(number, "expected name=value."))?);
         let rest = rest.trim_start_matches(SPACE);
         let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(SPACE);

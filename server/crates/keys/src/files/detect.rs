@@ -111,7 +111,7 @@ fn json_format(head: &str) -> Option<ImportFormat> {
     let from_etcd = key.zip(position("create_revision")).is_some_and(|(key, revision)| {
         value.is_none_or(|value| revision < value) && (revision == key + 1 || is_base64_text(fields[key].1.as_bytes()))
     });
-    // A long first field can hide the others from `head`.
+    // A long first field can push the remaining fields beyond the end of `head`.
     let is_record = key.and(value).is_some() || (fields.len() == 1 && key.or(value).is_some());
     Some(if from_etcd || is_range_response(head) {
         ImportFormat::Etcdctl

@@ -24,7 +24,7 @@ pub(super) enum Dialect {
     Consul,
 }
 
-/// The fields of one record, in the order of `NAMES`. A null is an empty field.
+/// The fields of one record, in the order of `NAMES`. A null value is stored as an empty field.
 #[derive(Default)]
 pub(super) struct Fields {
     known: [Option<Vec<u8>>; NAMES.len()],

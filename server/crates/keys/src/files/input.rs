@@ -7,11 +7,11 @@ use flate2::read::MultiGzDecoder;
 use quorate_domain::keys::{MAX_DOCUMENT_BYTES, MAX_FILE_BYTES};
 use std::io::{self, BufRead, BufReader, Cursor, Read, Take};
 
-/// Format detection sees this many bytes.
+/// The number of leading bytes that format detection inspects.
 const HEAD_BYTES: u64 = 64 << 10;
-/// Any input may expand to this size, so that a small file is never refused for its ratio.
+/// The size to which any input may expand, so that a small file is never refused for its expansion ratio.
 const MIN_EXPANSION_LIMIT: u64 = 16 << 20;
-/// Key files compress by 10 to 50 times. Deflate's maximum is about 1,000.
+/// The maximum gzip expansion ratio. Key files compress by 10 to 50 times; Deflate's maximum is about 1,000.
 const GZIP_RATIO: u64 = 200;
 
 /// The size to which `bytes` of input may expand.
@@ -47,7 +47,7 @@ fn peek<R: Read>(mut input: R, length: u64) -> io::Result<(Vec<u8>, impl Read)> 
 }
 
 struct Gunzip<R> {
-    /// `Take` only counts the compressed bytes.
+    /// The gzip decoder. `Take` is used only to count the compressed bytes.
     decoder: MultiGzDecoder<Take<R>>,
     expanded: u64,
 }

@@ -31,7 +31,7 @@ pub(super) fn records(
     Ok(())
 }
 
-/// A line, from 1, and the number of bytes before the position on that line.
+/// A position in the input: the line number, starting at 1, and the byte offset within that line.
 #[derive(Clone, Copy)]
 pub(super) struct Position {
     pub line: u64,
@@ -46,7 +46,8 @@ impl Position {
         }
     }
 
-    /// The error in a JSON value that begins here. serde's type errors quote the input, so they are replaced.
+    /// Converts an error in the JSON value that begins at this position. serde's type errors quote the input, so they
+    /// are replaced.
     pub fn error(self, error: &serde_json::Error) -> ImportError {
         if error.is_data() {
             return ImportError::at(self.line, SHAPE_ERROR);
@@ -168,7 +169,7 @@ impl<R: BufRead> Stream<R> {
     }
 }
 
-/// The content of a JSON value. Anything but a string or null keeps its spelling, so `1.10` stays `1.10`.
+/// Returns a JSON value as text. Values other than strings and null keep their original form, so `1.10` stays `1.10`.
 pub(super) fn content(json: &str) -> Result<String, serde_json::Error> {
     match json {
         "null" => Ok(String::new()),
@@ -210,7 +211,7 @@ struct ValueEndFinder {
 }
 
 impl ValueEndFinder {
-    /// How many of these bytes belong to the value, and whether it ends with them.
+    /// Returns how many of `bytes` belong to the value, and whether the value ends within `bytes`.
     fn find(&mut self, bytes: &[u8]) -> (usize, bool) {
         for (index, byte) in bytes.iter().enumerate() {
             if self.in_string {

@@ -1,5 +1,5 @@
-//! Reads the plain output of `etcdctl get`: a key line, then a value line. Nothing marks a value with several lines, so
-//! every key line is checked for signs that the alternation has slipped.
+//! Reads the plain output of `etcdctl get`: a key line, then a value line. Multi-line values are not delimited, so
+//! every key line is checked for signs that it continues the previous value.
 
 use super::ImportError;
 use super::detect::is_name;
@@ -61,7 +61,8 @@ pub(super) fn read(input: impl BufRead, sink: &mut Sink<'_>) -> Result<(), Impor
 struct Lines<R> {
     input: R,
     number: u64,
-    /// Only key lines decide, because a value in a file with LF line ends can end with a carriage return.
+    /// Whether the file has CRLF line endings. This is detected only on key lines, because a value in a file with LF
+    /// line endings can end with a carriage return.
     crlf: bool,
 }
 

@@ -82,13 +82,14 @@ impl Sink<'_> {
         self.push(line, KeyRecord { key: Key(key.into()), value: value.into(), ..KeyRecord::default() })
     }
 
-    /// An error in the next record. Minified JSON has all records on one line, so the message also counts them.
+    /// Creates an error for the next record. Minified JSON has all records on one line, so the message then includes
+    /// the record number.
     pub fn invalid(&self, line: u64, reason: &str) -> ImportError {
         let minified = line == 1 && self.records > 0;
         ImportError::at(line, if minified { at_record(self.records + 1, line, reason) } else { reason.to_owned() })
     }
 
-    /// Adds a warning, unless there already is one of its kind.
+    /// Adds a warning, unless a warning of the same kind was already added.
     pub fn warn(&mut self, kind: ParseWarningKind, line: Option<u64>, message: &str) {
         if self.report.warnings.iter().all(|warning| warning.kind != kind) {
             let message = ImportError { line, message: message.to_owned() }.to_string();

@@ -9,14 +9,16 @@ use quorate_domain::keys::{ImportFormat, ParseWarningKind};
 use std::io::Read;
 
 pub(super) const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
-/// The header must be among this many rows.
+/// The number of leading rows that are searched for the header.
 const SAMPLE_ROWS: usize = 20;
-/// The parser needs 8 bytes per cell, so a row of only delimiters takes 8 times this size.
+/// The maximum size of a row in bytes. The parser needs 8 bytes per cell, so a row of only delimiters takes 8 times
+/// this much memory.
 const ROW_MAX: u64 = 16 << 20;
-/// A row that is appended to the file. The parser accepts an unclosed quote, which then swallows this row.
+/// The content of a sentinel row that is appended to the file to detect an unclosed quote. The parser accepts an
+/// unclosed quote, and then reads the sentinel as part of the quoted cell.
 const END_MARKER: u8 = 0;
 
-/// Where the keys and values of a table are.
+/// The delimiter, header row, and key and value columns of a table.
 pub(super) struct Layout {
     delimiter: u8,
     /// The index of the header among the rows that are not blank.
@@ -38,12 +40,12 @@ impl Layout {
                 (delimiter, rows.filter(|row| !is_blank(row)).take(SAMPLE_ROWS).collect())
             })
             .collect();
-        let named = samples.iter().find_map(|(delimiter, rows)| Self::with_header(*delimiter, rows));
-        named.or_else(|| samples.iter().find_map(|(delimiter, rows)| Self::with_two_columns(*delimiter, rows)))
+        let layout_with_header = samples.iter().find_map(|(delimiter, rows)| Self::with_header(*delimiter, rows));
+        layout_with_header.or_else(|| samples.iter().find_map(|(delimiter, rows)| Self::with_two_columns(*delimiter, rows)))
     }
 
     fn with_header(delimiter: u8, rows: &[ByteRecord]) -> Option<Self> {
-        // Below a path, an assignment or a YAML block indicator, such a row is part of a value in another format.
+        // A header-like row below a path, an assignment or a YAML block indicator is part of a value in another format.
         let above_data = rows.iter().take_while(|row| {
             let first = String::from_utf8_lossy(&row[0]);
             !first.starts_with('/')
@@ -149,7 +151,7 @@ fn parser<R: Read>(input: R, delimiter: u8, terminator: u8) -> csv::Reader<R> {
     builder.from_reader(input)
 }
 
-/// Excel's "CSV (Macintosh)" ends rows with a carriage return only.
+/// Detects the row terminator. Excel's "CSV (Macintosh)" ends rows with a carriage return only.
 fn terminator(head: &str) -> u8 {
     let first = head.find(['\r', '\n']).map_or("", |at| &head[at..]);
     if first.starts_with('\r') && !first.trim_start_matches('\r').starts_with('\n') { b'\r' } else { b'\n' }

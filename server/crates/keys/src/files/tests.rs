@@ -67,7 +67,7 @@ fn record(key: &[u8], value: &[u8]) -> KeyRecord {
 }
 
 fn text_of(records: &[KeyRecord], format: FileFormat) -> String {
-    String::from_utf8(export(records, format).expect("it can be written")).expect("text")
+    String::from_utf8(export(records, format).expect("the export succeeds")).expect("text")
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn an_invalid_record_is_reported_by_line_without_its_content() {
 }
 
 #[test]
-fn each_record_has_the_line_where_it_begins() {
+fn records_report_their_starting_line_number() {
     let record_json = r#"{"key":"/a","value":"b"}"#;
     for (file, expected) in [
         (format!("{record_json}\n\n{record_json}\n").as_str(), [1, 3]),
@@ -197,7 +197,7 @@ proptest! {
     fn every_export_format_round_trips(records in proptest::collection::vec(any_record(), 0..5)) {
         let records: Vec<KeyRecord> = records.into_iter().map(|record| record.0).collect();
         for format in [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl] {
-            let file = export(&records, format).expect("it can be written");
+            let file = export(&records, format).expect("the export succeeds");
             prop_assert!(records_in(&file) == records, "{}", String::from_utf8_lossy(&file));
         }
     }

@@ -9,12 +9,12 @@ use quorate_domain::keys::{MAX_KEY_BYTES, ParseWarningKind};
 use std::borrow::Cow;
 use std::rc::Rc;
 
-/// Bounds recursion, including the recursion that drops a tree.
+/// The maximum nesting depth. It bounds recursion, including the recursion that drops a tree.
 pub(super) const DEPTH_MAX: usize = 64;
-/// Bounds the memory of a tree to about 300 MB. A flat map needs two nodes per key.
+/// The maximum number of nodes, which bounds the memory of a tree to about 300 MB. A flat map needs two nodes per key.
 const NODES_MAX: usize = 2_500_000;
-/// How much aliases and repeated key prefixes may enlarge a document.
-const RATIO: u64 = 16;
+/// The maximum factor by which aliases and repeated key prefixes may enlarge a document.
+const MAX_EXPANSION_RATIO: u64 = 16;
 
 /// A node. YAML aliases share nodes instead of copying them.
 pub(super) struct Node<'a> {
@@ -24,7 +24,8 @@ pub(super) struct Node<'a> {
 
 pub(super) enum Content<'a> {
     Scalar(Cow<'a, [u8]>),
-    /// YAML's null, with its spelling. It is empty as a value, but `null` is a valid name.
+    /// YAML's null, with its source text. As a value, null is empty; as a key, the text is used, because `null` is a
+    /// valid key name.
     Null(Cow<'a, [u8]>),
     List(Vec<Rc<Node<'a>>>),
     Map(Vec<(Rc<Node<'a>>, Rc<Node<'a>>)>),
@@ -52,7 +53,7 @@ impl Node<'_> {
 
 /// The size to which a document may expand.
 pub(super) fn size_limit(text: &str) -> u64 {
-    expansion_limit(text.len() as u64, RATIO)
+    expansion_limit(text.len() as u64, MAX_EXPANSION_RATIO)
 }
 
 /// Checks the number of nodes in memory and the depth of the newest node.

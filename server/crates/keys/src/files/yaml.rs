@@ -1,4 +1,5 @@
-//! Reads YAML lists of records and YAML maps. An alias is charged at its expanded size but never copied.
+//! Reads YAML lists of records and YAML maps. An alias counts toward the size limit at its expanded size, but its
+//! target is never copied.
 
 use super::ImportError;
 use super::fields::{Dialect, Fields, SHAPE_ERROR};
@@ -11,7 +12,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
-/// The size charged for a node besides its text, so that aliases of empty nodes are bounded too.
+/// The size that each node adds to the size of its text, so that aliases of empty nodes also count toward the limit.
 const NODE_SIZE: u64 = 8;
 
 /// A complete node with its size and height after alias expansion.
@@ -38,7 +39,7 @@ pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     let mut alias_budget = sink.bytes_left;
     let mut anchors: HashMap<usize, MeasuredNode<'_>> = HashMap::new();
     let mut open: Vec<OpenCollection<'_>> = Vec::new();
-    // Nodes in memory, and those of them that anchors may keep alive.
+    // `nodes` counts the nodes in memory, and `retained` counts those that an anchor may keep alive.
     let (mut nodes, mut retained) = (0, 0);
     let mut has_anchor = false;
     for event in events(text) {
@@ -116,7 +117,8 @@ fn scalar<'a>(text: Cow<'a, str>, style: ScalarStyle, tag: Option<&Tag>) -> Opti
     Some(if is_null { Content::Null(bytes) } else { Content::Scalar(bytes) })
 }
 
-/// Pairs names with values and applies merge keys (`<<`). A map's own entries win, then the earlier merged ones.
+/// Pairs names with values and applies merge keys (`<<`). A map's own entries take precedence over merged entries, and
+/// earlier merged maps over later ones.
 fn map(children: Vec<Rc<Node<'_>>>) -> Result<Content<'_>, ImportError> {
     let (mut entries, mut sources) = (Vec::new(), Vec::new());
     let mut children = children.into_iter();

@@ -3,7 +3,7 @@
 
 use serde::de::IgnoredAny;
 
-/// Deeper documents are shown as text.
+/// The maximum nesting depth for the JSON view. Deeper documents are shown as text.
 const MAX_DEPTH: usize = 512;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -39,7 +39,7 @@ fn detects_text_json_yaml_and_binary() {
 }
 
 #[test]
-fn only_forms_that_apply_are_offered() {
+fn only_applicable_display_formats_are_offered() {
     let forms = |value: &[u8]| view(value, None, false).forms;
     assert_eq!(forms(b"\xff"), [ValueFormat::Hex, ValueFormat::Base64]);
     assert_eq!(forms(b"x"), [ValueFormat::Text, ValueFormat::Hex, ValueFormat::Base64]);
@@ -53,7 +53,7 @@ fn only_forms_that_apply_are_offered() {
 }
 
 #[test]
-fn json_keeps_its_numbers_its_order_and_repeated_fields() {
+fn json_view_preserves_number_literals_field_order_and_duplicate_fields() {
     let rendered =
         view(br#"{"z":18446744073709551615,"a":[1.0,1e400,{}],"z":"a,{b\"","e":[]}"#, Some(ValueFormat::Json), false);
     let expected = "{\n  \"z\": 18446744073709551615,\n  \"a\": [\n    1.0,\n    1e400,\n    {}\n  ],\n  \"z\": \"a,{b\\\"\",\n  \"e\": []\n}";
@@ -181,7 +181,7 @@ fn syntax_error_has_the_position_but_not_the_value() {
     assert_eq!(message("any: [", Syntax::Any), Ok(()));
     let json = message("{\n  \"pass\": \"hunter2\"\n  \"b\": 1\n}", Syntax::Json);
     assert_eq!(json, Err("Invalid JSON: line 3, column 3: expected a comma or a closing brace".into()));
-    let yaml = message("pass: hunter2\nb: c: d\n", Syntax::Yaml).expect_err("no YAML");
+    let yaml = message("pass: hunter2\nb: c: d\n", Syntax::Yaml).expect_err("invalid YAML");
     assert!(yaml.starts_with("Invalid YAML: line 2, column ") && !yaml.contains("hunter2"), "{yaml}");
     assert_eq!(check(b"\xff", Syntax::Json).map_err(|error| error.field), Err("value".into()));
 }

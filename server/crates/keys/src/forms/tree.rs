@@ -10,7 +10,7 @@ const MAX_TEXT_BYTES: usize = 2000;
 
 /// An object or array whose end has not been reached.
 struct OpenCollection {
-    /// The index of its line, unless that line was omitted.
+    /// The index of the collection's line; `None` if the line was omitted.
     line: Option<usize>,
     is_object: bool,
     /// The number of fields or items so far.

@@ -13,7 +13,7 @@ pub(crate) fn events(text: &str) -> impl Iterator<Item = ParseResult<'_>> {
     Parser::new_from_str_with_options(text, options)
 }
 
-/// The parser's message without any character of the input.
+/// The parser's error message, without any quoted input.
 pub(crate) fn reason(error: &ScanError) -> String {
     match error.kind() {
         ErrorKind::UnexpectedCharacter { .. } => "unexpected character".to_owned(),

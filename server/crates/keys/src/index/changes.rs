@@ -1,5 +1,5 @@
-//! Applies watch events to an index. Each affected block is decoded and encoded at most once per batch. A key only
-//! moves to a newer revision, and events before the index's revision are ignored as already applied.
+//! Applies watch events to an index. Each affected block is decoded and encoded at most once per batch. An event never
+//! replaces a newer revision of a key, and events before the index's revision are ignored as already applied.
 
 use super::block::{Block, DecodedKeys, IndexedMeta};
 use super::{BLOCK_KEYS, KeyIndex, MAX_BLOCK_BYTES, MAX_BLOCK_KEYS, MIN_BLOCK_KEYS, indexed_meta_of};
@@ -7,7 +7,7 @@ use quorate_domain::Timestamp;
 use quorate_domain::keys::Key;
 use quorate_etcd::WatchedEvent;
 
-/// A change without the value.
+/// A watch event without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IndexChange {
     pub key: Vec<u8>,

@@ -4,7 +4,7 @@
 use super::KeyIndex;
 use super::block::{DecodedKeys, IndexedMeta};
 
-/// A block and an offset within it. Past the last key, it is the number of blocks and 0.
+/// A block index and an offset within that block. The position past the last key is (number of blocks, 0).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IndexPosition {
     block: usize,

@@ -1,18 +1,20 @@
 //! Maps revisions to times.
 //!
-//! Marks ascend in time and never descend in revision. A mark gives the latest time, within a second, at which a
-//! revision can have been written. A search for recent changes therefore misses none, and has a note if it may include
-//! many more. There are at most `MAX_MARKS`, and old marks are thinned out first.
+//! A mark is a pair of a revision and a time. Marks are sorted by time, and their revisions never decrease. A mark
+//! gives the latest time, within a second, at which a revision can have been written. A search for recent changes
+//! therefore misses no change, and returns a note if it may include many older changes. There are at most `MAX_MARKS`
+//! marks, and old marks are thinned out first.
 
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::current_history;
 use quorate_domain::json_u64::JsonU64;
 
-/// About 300 KiB.
+/// The maximum number of marks, which take about 300 KiB.
 const MAX_MARKS: usize = 20_000;
 /// Revisions received within this time share a mark.
 const MIN_MARK_GAP_MILLIS: u64 = 1000;
-/// A longer gap between marks causes a note. The console normally records one mark per minute.
+/// The longest gap between marks that does not cause a note about missing history. The console normally records one
+/// mark per minute.
 const MAX_NORMAL_GAP_MILLIS: u64 = 120_000;
 
 /// The filter for keys that changed since a given time.
@@ -143,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_history_dates_earlier_changes_and_reports_gaps() {
+    fn revision_history_provides_times_for_earlier_changes_and_reports_gaps() {
         let minute = |n: i64| Timestamp(n * 60_000);
         let history = [
             (minute(10), JsonU64(100)),
@@ -155,7 +157,7 @@ mod tests {
         times.record(220, minute(70));
         assert_eq!(times.since(), Some(minute(10)));
         let changed = |at: i64| times.changed_since(minute(at));
-        assert_eq!(changed(11), ChangedSince { first_revision: 101, note: String::new() }, "a minute more at most");
+        assert_eq!(changed(11), ChangedSince { first_revision: 101, note: String::new() }, "includes at most one extra minute");
         assert_eq!(changed(65), ChangedSince { first_revision: 211, note: String::new() });
         assert_eq!(
             (times.time_of(100), times.time_of(120), times.time_of(205)),
@@ -176,11 +178,11 @@ mod tests {
         let times = RevisionTimes::new(&history, 70, Timestamp(4000));
         assert_eq!((times.since(), first_revision(&times, 3000)), (Some(Timestamp(2000)), 51));
         let times = RevisionTimes::new(&history, 55, Timestamp(4000));
-        assert_eq!((times.since(), first_revision(&times, 0)), (Some(Timestamp(4000)), 56), "it was restored just now");
+        assert_eq!((times.since(), first_revision(&times, 0)), (Some(Timestamp(4000)), 56), "the cluster was restored after the last mark");
     }
 
     #[test]
-    fn marks_are_bounded_and_old_ones_are_thinned_out() {
+    fn mark_count_is_bounded_by_dropping_old_marks() {
         let mut times = RevisionTimes::new(&[], 0, Timestamp(0));
         for second in 1..100_000_u32 {
             times.record(u64::from(second), Timestamp(i64::from(second) * 1000));

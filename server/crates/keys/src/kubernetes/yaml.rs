@@ -11,9 +11,10 @@ use quorate_domain::Timestamp;
 use serde_json::{Map, Value as Json};
 use std::sync::LazyLock;
 
-/// Bounds the memory of a decoded object. etcd's default request limit is 1.5 MiB.
+/// The size of the largest value that is decoded, which bounds memory use. etcd's default request limit is 1.5 MiB.
 const MAX_BYTES: usize = 2 << 20;
-/// Lists the fields that a newer Kubernetes wrote, so that the YAML does not look complete when it is not.
+/// The YAML key that lists unknown fields from a newer Kubernetes release, so that incomplete YAML does not look
+/// complete.
 const UNKNOWN_FIELDS: &str = "(unknown protobuf fields)";
 
 static DEFINITIONS: LazyLock<Option<DescriptorPool>> =
@@ -86,12 +87,12 @@ fn json(value: &Value) -> Json {
         Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
         Value::List(items) => items.iter().map(json).collect(),
         Value::Map(entries) => entries.iter().filter_map(|(key, value)| Some((key.as_str()?, json(value)))).collect(),
-        Value::Message(message) => custom(message).unwrap_or_else(|| fields(message)),
+        Value::Message(message) => custom_json_encoding(message).unwrap_or_else(|| fields(message)),
     }
 }
 
-/// The types that have their own JSON encoding in Kubernetes.
-fn custom(message: &DynamicMessage) -> Option<Json> {
+/// Converts the types that have a custom JSON encoding in Kubernetes. Returns `None` for other types.
+fn custom_json_encoding(message: &DynamicMessage) -> Option<Json> {
     let field = |number| message.get_field_by_number(number);
     let descriptor = message.descriptor();
     Some(match descriptor.full_name().strip_prefix("k8s.io.apimachinery.pkg.")? {
@@ -130,18 +131,18 @@ mod tests {
 
     const SERVICE: &[u8] = include_bytes!("../../tests/kubernetes/service.pb");
 
-    fn stored(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
+    fn encode_object(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
         let type_meta = Some(TypeMeta { api_version: api_version.into(), kind: kind.into() });
         [PROTOBUF_PREFIX, &Unknown { type_meta, raw: raw.to_vec() }.encode_to_vec()].concat()
     }
 
     /// A Deployment with an empty `creationTimestamp`, `spec.replicas` and `spec.paused: false`.
     fn deployment(replicas: u8) -> Vec<u8> {
-        stored("apps/v1", "Deployment", &[0x0a, 2, 0x42, 0, 0x12, 4, 0x08, replicas, 0x38, 0])
+        encode_object("apps/v1", "Deployment", &[0x0a, 2, 0x42, 0, 0x12, 4, 0x08, replicas, 0x38, 0])
     }
 
     #[test]
-    fn stored_objects_decode_to_what_kube_apiserver_served() {
+    fn decoded_objects_match_the_yaml_from_kube_apiserver() {
         let parse = |text: &str| yaml_serde::from_str::<Json>(text).expect("YAML");
         let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kubernetes")).expect("fixtures");
         let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
@@ -168,12 +169,12 @@ mod tests {
 
     #[test]
     fn unknown_fields_are_listed_unless_they_are_empty() {
-        let text = yaml(&stored("v1", "Namespace", &[0x70, 1, 0x7a, 0])).expect("YAML");
+        let text = yaml(&encode_object("v1", "Namespace", &[0x70, 1, 0x7a, 0])).expect("YAML");
         assert_eq!(text, "(unknown protobuf fields):\n- 14\napiVersion: v1\nkind: Namespace\n");
     }
 
     #[test]
-    fn a_diff_compares_yaml_unless_that_hides_the_change() {
+    fn diff_uses_yaml_unless_different_objects_have_identical_yaml() {
         let changed = |from: &[u8], to: &[u8]| -> Vec<String> {
             let lines = diff(from, to).prefer_yaml().lines.into_iter();
             lines.filter(|line| line.change != DiffChange::Same).map(|line| line.text).collect()
@@ -181,7 +182,7 @@ mod tests {
         assert_eq!(changed(&deployment(1), &deployment(2)), ["  replicas: 1", "  replicas: 2"]);
         assert_eq!(changed(b"", &deployment(1))[0], "apiVersion: apps/v1");
         assert!(diff(&deployment(1), &deployment(2)).lines[0].text.starts_with("0000"), "the API's lines stay hex");
-        let unknown = |value| stored("v1", "Namespace", &[0x70, value]);
+        let unknown = |value| encode_object("v1", "Namespace", &[0x70, value]);
         assert!(changed(&unknown(1), &unknown(2))[0].starts_with("0000"));
     }
 
@@ -201,7 +202,7 @@ mod tests {
         };
         assert_eq!(forms(SERVICE, Some(ValueFormat::Yaml)), (ValueFormat::Yaml, true, false));
         assert_eq!(forms(SERVICE, None), (ValueFormat::Hex, true, false), "the API's default");
-        for other in [stored("networking.example.com/v1", "Ingress", b""), stored("v1", "Pod", &[0xff; 9])] {
+        for other in [encode_object("networking.example.com/v1", "Ingress", b""), encode_object("v1", "Pod", &[0xff; 9])] {
             assert_eq!(forms(&other, Some(ValueFormat::Yaml)), (ValueFormat::Hex, false, false));
         }
     }

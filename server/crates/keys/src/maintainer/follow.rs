@@ -1,4 +1,4 @@
-//! Keeps an index up to date from a watch. Changes are applied in order, on a blocking thread. A quiet watch gets a
+//! Keeps an index up to date from a watch. Changes are applied in order, on a blocking thread. An idle watch gets a
 //! progress request, and is abandoned if the member does not respond.
 
 use super::list::task_failure;
@@ -14,9 +14,9 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How long a watch may be quiet before progress is requested.
+/// How long a watch may be idle before a progress notification is requested.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(30);
-/// Events within this time are applied together, so that each block is rewritten once for many changes.
+/// The time for which events are collected into one batch, so that each block is rewritten once for many changes.
 const BATCH_WINDOW: Duration = Duration::from_millis(10);
 const MAX_BATCH_CHANGES: usize = 4096;
 

@@ -18,11 +18,13 @@ use tokio::task::spawn_blocking;
 
 /// The number of keys in the first page, when key sizes are still unknown.
 const FIRST_PAGE_KEYS: usize = 1000;
-/// etcd scans this many keys in a few milliseconds, which bounds the delay for writers.
+/// The maximum number of keys per page. etcd scans this many keys in a few milliseconds, which bounds the delay for
+/// writers.
 const MAX_PAGE_KEYS: usize = 8000;
 /// The size of keys-only pages. Growth is limited, because later keys may be longer.
 const PAGE_SIZE: PageSize = PageSize { bytes: 8 << 20, max_growth: 16, max_keys: MAX_PAGE_KEYS };
-/// How much etcd may read for one page. It reads and discards the values even for a keys-only request.
+/// The maximum number of bytes that etcd should read for one page. etcd reads and discards the values even for a
+/// keys-only request.
 const MAX_READ_BYTES: u64 = 64 << 20;
 /// The memory limit for changes that are buffered during the listing.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
@@ -131,7 +133,7 @@ async fn max_page_keys(client: &MemberClient, keys: u64) -> usize {
     usize::try_from(MAX_READ_BYTES / bytes_per_key.max(1)).unwrap_or(usize::MAX).clamp(FIRST_PAGE_KEYS, MAX_PAGE_KEYS)
 }
 
-/// Runs on a blocking thread, because a page can be large.
+/// Appends a page to the index. Runs on a blocking thread, because a page can be large.
 async fn insert(mut index: KeyIndex, reply: RangeReply) -> Result<KeyIndex, IndexFailure> {
     let appended = spawn_blocking(move || {
         index.append(&reply.pairs);

@@ -10,7 +10,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, KeyEntry, KeyQuery};
 use quorate_etcd::{EtcdError, Pair};
 
-/// The request limit while there may be folders to skip.
+/// The number of keys per request while there may be folders to skip.
 const KEYS_PER_REQUEST: usize = 200;
 const MAX_REQUESTS_PER_PAGE: usize = 20;
 
@@ -67,7 +67,8 @@ pub async fn fill(
                 Some(next) => from = next,
                 None => return Ok(()),
             }
-            // If most keys are entries, there is little to skip, so fewer and larger requests are better.
+            // If most keys become separate entries, there are few folders to skip, so fewer and larger requests are
+            // better.
             request_limit = if dense { KEYS_PER_REQUEST.max(limit - page.entries.len() + 1) } else { KEYS_PER_REQUEST };
             unread = clip(range, &from, None);
         }

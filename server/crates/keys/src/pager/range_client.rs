@@ -14,7 +14,7 @@ pub struct RangeClient<'a> {
     /// After this time, no further request is started once there are results.
     soft_deadline: Instant,
     deadline: Instant,
-    /// Known after the first keys-only range.
+    /// Whether the member omits leases from keys-only ranges; `None` until the first keys-only range.
     omits_leases: Option<bool>,
 }
 
@@ -32,12 +32,12 @@ impl<'a> RangeClient<'a> {
         }
     }
 
-    /// The revision of the responses, or 0 before the first.
+    /// The revision of the responses, or 0 before the first response.
     pub fn revision(&self) -> u64 {
         u64::try_from(self.revision).unwrap_or_default()
     }
 
-    /// Whether half of the time has passed, so that another response might not arrive in time.
+    /// Whether half of the timeout has passed, so that another response might not arrive in time.
     pub fn is_past_soft_deadline(&self) -> bool {
         self.soft_deadline <= Instant::now()
     }

@@ -1,5 +1,5 @@
-//! Scans ranges of keys or values in etcd, one budget at a time. Each request's limit is derived from earlier
-//! responses, so responses stay near a target size. A scan stops at its byte budget or deadline and returns a cursor.
+//! Scans ranges of keys or values in etcd. Each request's limit is derived from earlier responses, so responses stay
+//! near a target size. A scan stops at its byte budget or deadline and returns a cursor.
 
 use super::range_client::RangeClient;
 use crate::index::{ChangedSince, MetaFilter, hit_limit, indexed_meta_of, join_notes, meta_of};
@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 const KEYS_ONLY_PAGE: PageSize = PageSize { bytes: 8 << 20, max_growth: 4, max_keys: 20_000 };
-/// Fewer keys per page, because large values may follow many small ones.
+/// The page size for scans with values. It allows fewer keys, because large values may follow many small values.
 const VALUES_PAGE: PageSize = PageSize { max_keys: 1000, ..KEYS_ONLY_PAGE };
 
 /// Reads ranges in key order.

@@ -94,7 +94,7 @@ async fn index_is_rebuilt_if_missed_changes_were_compacted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn index_is_rebuilt_if_the_cluster_revision_goes_back() {
+async fn index_is_rebuilt_if_the_cluster_revision_decreases() {
     let (mut before, after) = (EtcdCluster::start(1).await, EtcdCluster::start(1).await);
     fill(&before.client(0), 400).await;
     put(&after.client(0), b"/restored", b"1").await;
@@ -153,9 +153,9 @@ async fn index_is_disabled_if_the_etcd_user_cannot_list_all_keys() {
         Ok(())
     });
     add_user.await.expect("a user");
-    let material = RawCredentials { user: "reader".into(), password: "reads".into(), ..etcd.credentials() };
+    let reader_credentials = RawCredentials { user: "reader".into(), password: "reads".into(), ..etcd.credentials() };
     let maintainer =
-        IndexMaintainer::start(TestIndexSource::from_clients(vec![etcd.client(&material)]), large_budget());
+        IndexMaintainer::start(TestIndexSource::from_clients(vec![etcd.client(&reader_credentials)]), large_budget());
     wait_for_phase(&maintainer, IndexPhase::Off).await;
     assert!(maintainer.state().reason.contains("cannot list all keys"), "{}", maintainer.state().reason);
     assert!(maintainer.read(|index| index.len()).is_none());
@@ -165,7 +165,7 @@ async fn index_is_disabled_if_the_etcd_user_cannot_list_all_keys() {
 async fn etcd_pages_match_index_pages_for_unusual_keys() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
-    let awkward: [&[u8]; 16] = [
+    let unusual_keys: [&[u8]; 16] = [
         b"/a",
         b"/a/",
         b"/a/b",
@@ -183,7 +183,7 @@ async fn etcd_pages_match_index_pages_for_unusual_keys() {
         b"plain",
         &[b'k'; 4096],
     ];
-    for key in awkward {
+    for key in unusual_keys {
         put(&client, key, b"v").await;
     }
     fill(&client, 700).await;
@@ -305,7 +305,7 @@ async fn value_search_scans_every_key_of_a_large_cluster() {
 }
 
 #[tokio::test]
-async fn index_shows_a_write_once_it_reaches_its_revision() {
+async fn write_is_visible_after_the_index_reaches_the_write_revision() {
     let cluster = EtcdCluster::start(1).await;
     let client = cluster.client(0);
     let maintainer = start_live(TestIndexSource::from_members(&cluster, &[0])).await;

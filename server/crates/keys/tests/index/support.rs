@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::task::JoinHandle;
 
-/// Provides the first reachable member, or none while it is closed.
+/// An index source that provides the first reachable member. After `close`, it fails until `open` is called.
 pub struct TestIndexSource {
     clients: Mutex<Vec<MemberClient>>,
     closed: AtomicBool,
@@ -45,7 +45,7 @@ impl TestIndexSource {
 impl IndexSource for TestIndexSource {
     async fn client(&self) -> Result<MemberClient, String> {
         if self.closed.load(Ordering::SeqCst) {
-            return Err("the test keeps it away".to_owned());
+            return Err("the test source is closed".to_owned());
         }
         let clients = self.clients.lock().expect("lock").clone();
         for client in clients {
@@ -55,7 +55,7 @@ impl IndexSource for TestIndexSource {
                 return Ok(client);
             }
         }
-        Err("no member answers".to_owned())
+        Err("no member responds".to_owned())
     }
 
     fn now(&self) -> Timestamp {

@@ -53,7 +53,8 @@ const PAIRS: [(Side, &str, &str); 4] = [
 ];
 const TRUST: [(Side, &str); 2] = [(Side::Client, "trusted-ca-file"), (Side::Peer, "peer-trusted-ca-file")];
 
-/// Prints only certificate blocks, because a certificate file can also contain the key.
+/// Prints the ownership and certificates of each file. Only certificate blocks are printed, because a certificate file
+/// can also contain the private key.
 const READ_SCRIPT: &str = r#"set -eu
 for file; do
   stat -L -c '|%U %G %a' -- "$file"

@@ -7,11 +7,11 @@ use quorate_domain::names::is_loopback;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki, Validity};
 
-/// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a
-/// running member. An uploaded certificate takes precedence over the CA until it is about to expire.
+/// Chooses the source of a certificate for `member`. `names` are the hosts in the member's URLs, and `files` are the
+/// TLS files of a running member. An uploaded certificate takes precedence over the CA until that certificate is about
+/// to expire.
 ///
-/// # Errors
-/// A failed check that says what to import.
+/// The error is a failed check that tells the user what to import.
 pub fn issuer(
     pki: &ClusterPki,
     member: &str,
@@ -62,7 +62,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_800_000_000_000);
     const YEAR: i64 = 365 * 86_400_000;
 
-    fn trusting(ca: &Authority) -> TlsFiles {
+    fn tls_files_trusting(ca: &Authority) -> TlsFiles {
         let (ownership, pem) = (Ownership::new("root", "root", 0o644), ca.pair().certificate.clone());
         let file = TrustFile { sides: vec![Side::Peer], path: "/ca.pem".into(), ownership, pem, cas: Vec::new() };
         TlsFiles { pairs: Vec::new(), trust: vec![file] }
@@ -73,10 +73,10 @@ mod tests {
         let [ca, other] = ["a", "b"].map(|name| Authority::generate(name, NOW).expect("a CA"));
         let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), ..ClusterPki::default() };
         let refusal = |pki, files, now| issuer(pki, "m1", &[], &files, now).expect_err("refused").message;
-        assert_eq!(issuer(&pki, "m1", &[], &trusting(&ca), NOW), Ok(Issuer::Ca(CaSlot::Current)));
-        assert!(refusal(&pki, trusting(&other), NOW).contains("/ca.pem"));
-        assert!(refusal(&pki, trusting(&ca), NOW.plus_millis(11 * YEAR)).contains("expired"));
-        assert!(refusal(&ClusterPki::default(), trusting(&ca), NOW).contains("neither"));
+        assert_eq!(issuer(&pki, "m1", &[], &tls_files_trusting(&ca), NOW), Ok(Issuer::Ca(CaSlot::Current)));
+        assert!(refusal(&pki, tls_files_trusting(&other), NOW).contains("/ca.pem"));
+        assert!(refusal(&pki, tls_files_trusting(&ca), NOW.plus_millis(11 * YEAR)).contains("expired"));
+        assert!(refusal(&ClusterPki::default(), tls_files_trusting(&ca), NOW).contains("neither"));
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
         let pair = ca.issue_member("m1", &["10.0.0.1".into()], NOW).expect("issued");
         let supplied = [("m1".to_owned(), inspect(&pair.certificate).expect("readable"))].into();
         let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), supplied, ..ClusterPki::default() };
-        let choose = |name: &str, now| issuer(&pki, "m1", &[name.into(), "localhost".into()], &trusting(&ca), now);
+        let choose = |name: &str, now| issuer(&pki, "m1", &[name.into(), "localhost".into()], &tls_files_trusting(&ca), now);
         assert_eq!(choose("10.0.0.1", NOW), Ok(Issuer::Supplied { member: "m1".into() }));
         assert!(choose("10.0.0.2", NOW).expect_err("refused").message.ends_with("names 10.0.0.2"));
         assert_eq!(choose("10.0.0.1", NOW.plus_millis(YEAR)), Ok(Issuer::Ca(CaSlot::Current)));

@@ -1,5 +1,5 @@
-//! The path from `ExecStart=` to etcd's arguments: systemd's variable expansion, then wrappers such as `bash -c` and
-//! `env`.
+//! Derives etcd's arguments from `ExecStart=`: applies systemd's variable expansion, then unwraps wrappers such as
+//! `bash -c` and `env`.
 
 use super::text::{assignment, file_name, is_variable};
 use super::unit;
@@ -50,14 +50,15 @@ pub(super) fn parse(mut words: Vec<String>, variables: &Variables) -> Result<Inv
         } else if WRAPPERS.contains(&name) {
             name.clone_into(&mut wrapper);
         } else if ["", "exec", "env"].contains(&wrapper.as_str()) || word.starts_with('/') {
-            // Not an option of nice or the like. Options of env would change the environment.
+            // Options of `nice` and similar wrappers are skipped, but this word is a program or an option of `env` or
+            // `exec`. Options of `env` would change the environment.
             return Err(format!("runs {word} instead of etcd"));
         }
     }
     Err("does not run etcd".into())
 }
 
-/// `etcd`, or `etcd` with a version such as `etcd-v3.5.16`.
+/// Whether `name` is `etcd`, or `etcd` with a version such as `etcd-v3.5.16`.
 fn is_etcd(name: &str) -> bool {
     name.strip_prefix("etcd").is_some_and(|version| version.chars().all(|c| c.is_ascii_digit() || "-_.v".contains(c)))
 }
@@ -139,7 +140,8 @@ fn shell_variable<'t>(text: &'t str, variables: &'t Variables) -> (&'t str, &'t 
     }
 }
 
-/// Go's flag syntax: one or two dashes, and the last occurrence wins. A flag without a value is a boolean.
+/// Parses arguments with Go's flag syntax: one or two dashes, and the last occurrence wins. A flag without a value is a
+/// boolean.
 pub(super) fn flags(arguments: impl Iterator<Item = String>) -> Result<BTreeMap<String, String>, String> {
     let (mut arguments, mut flags) = (arguments.peekable(), BTreeMap::new());
     while let Some(argument) = arguments.next() {
@@ -186,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_hides_the_settings_is_refused() {
+    fn command_whose_settings_cannot_be_determined_is_refused() {
         for command in [
             "/usr/bin/docker run --name etcd image",
             "/opt/etcd-start.sh",

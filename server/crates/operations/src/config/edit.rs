@@ -5,7 +5,7 @@
 use super::resolve::variable_of;
 use super::{ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline, text, unit, yaml};
 
-/// Sorts after other drop-ins, so that it overrides them.
+/// The name of the console's override drop-in. It sorts after other drop-ins, so that it overrides them.
 const OVERRIDE_NAME: &str = "zz-quorate.conf";
 const OVERRIDE_HEADER: &str = "# Written by Quorate to override settings without editing the unit.\n";
 
@@ -97,7 +97,7 @@ impl MemberConfig {
         [removed.collect::<Candidate>()].into_iter().chain(base.candidates_to_assign(&variable, "")).collect()
     }
 
-    /// The flag or variable by which the command line sets `name`, if it does.
+    /// The name of the flag or variable that sets `name` on the command line, if any.
     fn inline_name(&self, name: &str) -> Option<&str> {
         let variable = variable_of(name);
         self.resolved.inline.iter().find(|written| *written == name || **written == variable).map(String::as_str)
@@ -110,8 +110,8 @@ impl MemberConfig {
         sources.map(|source| if source.is_flag { 1 } else { -1 }).sum::<i32>() > 0
     }
 
-    /// The editable occurrences of `names`, last first. A packaged `ExecStart=` is copied to the override drop-in for
-    /// this.
+    /// The editable occurrences of `names`, last first. A packaged `ExecStart=` is copied to the override drop-in, so
+    /// that it can be edited.
     fn occurrences(&self, names: &[&str]) -> Vec<(ConfigFile, inline::Occurrence)> {
         let mut files: Vec<ConfigFile> = self.files.iter().rev().filter(|file| !file.packaged).cloned().collect();
         if self.file(&self.resolved.command_file).is_some_and(|file| file.packaged) {
@@ -127,8 +127,8 @@ impl MemberConfig {
         files.iter().flat_map(in_file).collect()
     }
 
-    /// Assigns a variable where it is assigned now, with the other settings, in an environment file, or in the override
-    /// drop-in.
+    /// Returns the candidate edits that assign `variable`, in order of preference: in the file that assigns it now, in
+    /// the main file, in an environment file, or in the override drop-in.
     fn candidates_to_assign(&self, variable: &str, value: &str) -> Vec<Candidate> {
         let current = self.resolved.assigned_in.get(variable).and_then(|path| self.file(path));
         let main = Some(self.main_file()).filter(|main| self.resolved.sources.values().any(|s| s.file == main.path));

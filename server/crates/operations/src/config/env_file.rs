@@ -68,7 +68,8 @@ fn value(text: &str) -> (String, usize) {
     (value, end)
 }
 
-/// Changes the last assignment of `name` in its own quoting style, or appends one in the style of the file's last line.
+/// Changes the last assignment of `name` and keeps its quoting style. If there is none, appends an assignment in the
+/// style of the file's last assignment.
 pub(super) fn set(text: &str, name: &str, value: &str) -> String {
     let assignments = parse(text);
     let written = |like: Option<&Assignment>| match like.map(|like| text[like.raw.clone()].trim_start().chars().next())

@@ -74,7 +74,8 @@ impl Occurrence {
         }
     }
 
-    /// `text` with a new flag after this one, on a line of its own if this one has one.
+    /// Returns `text` with a new flag after this flag. If this flag is on its own line, the new flag also gets its own
+    /// line.
     pub fn add_after(&self, text: &str, name: &str, value: &str) -> String {
         let separator =
             Some(separator(text, self.span.start)).filter(|whitespace| whitespace.contains('\n')).unwrap_or(" ");

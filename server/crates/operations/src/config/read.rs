@@ -10,11 +10,11 @@ use quorate_remote::{Command, Host, RemoteError};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(15);
-/// Exists only during an operation, and is not part of the member's configuration.
+/// The name of a drop-in that exists only during an operation, and is not part of the member's configuration.
 const HOLD_DROP_IN: &str = "quorate-hold.conf";
 
-/// Prints NUL-terminated fields: five for each file, preceded in the mode `unit` by five about the host.
-/// `$1` is `unit`, `pattern` or `paths`.
+/// Prints configuration files as NUL-terminated fields, five for each file. `$1` is the mode: `unit`, `pattern` or
+/// `paths`. In `unit` mode, five fields about the host come first.
 const SCRIPT: &str = r#"export LC_ALL=C
 mode=$1; shift
 packaged() {
@@ -71,9 +71,6 @@ impl From<ReadError> for CallError {
 
 impl MemberConfig {
     /// Reads the configuration of the etcd that `unit` starts.
-    ///
-    /// # Errors
-    /// The host is unreachable, or a file is missing or cannot be interpreted.
     pub async fn read(host: &Host, unit: &str) -> Result<Self, CallError> {
         Self::try_read(host, unit).await.map_err(CallError::from)
     }
@@ -95,7 +92,7 @@ impl MemberConfig {
             if !file.loaded_as.ends_with(".conf") {
                 file.role = FileRole::Unit;
             }
-            // A drop-in in /etc replaces one with the same name elsewhere.
+            // A drop-in in /etc overrides a drop-in with the same name in another directory.
             if file.name() != HOLD_DROP_IN && files.iter().all(|known| known.name() != file.name()) {
                 files.push(file);
             }
@@ -117,7 +114,8 @@ impl MemberConfig {
     /// The configuration before the operation with `token` changed it. `None` if that operation changed none of the
     /// files.
     pub async fn before_operation(&self, host: &Host, token: &str) -> Result<Option<Self>, CallError> {
-        // Release 0.1.0 used another directory, and at first named a copy after the link instead of its target.
+        // Release 0.1.0 stored backups in another directory, and its early builds named a backup after the symbolic
+        // link instead of the link's target.
         let backup_paths = |file: &ConfigFile| {
             [&file.path, &file.loaded_as].map(|path| current_and_legacy(&backup_path(path, token))).concat()
         };

@@ -21,7 +21,7 @@ pub(super) struct Context {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Resolved {
     pub settings: BTreeMap<String, String>,
-    /// Empty if there is a YAML file.
+    /// The source of each setting; empty if etcd uses a YAML file.
     pub sources: BTreeMap<String, Source>,
     pub ignored: Vec<String>,
     pub conflicts: Vec<String>,
@@ -69,7 +69,7 @@ pub(super) fn is_setting(variable: &str) -> bool {
 /// The `[Service]` section after all drop-ins.
 #[derive(Default)]
 struct Service {
-    /// For directives with one value, the last.
+    /// The last value of each single-valued directive.
     values: BTreeMap<String, String>,
     /// Name, value and file, in order of increasing precedence.
     environment: Vec<(String, String, String)>,
@@ -114,8 +114,8 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     variables.extend(invocation.assignments);
     variables.retain(|variable, _| is_setting(variable));
     let mut flags = invocation.flags;
-    let named = [flags.remove("config-file"), variables.remove("ETCD_CONFIG_FILE")];
-    match named.into_iter().flatten().find(|path| !path.is_empty()) {
+    let config_paths = [flags.remove("config-file"), variables.remove("ETCD_CONFIG_FILE")];
+    match config_paths.into_iter().flatten().find(|path| !path.is_empty()) {
         Some(path) => {
             let path = text::absolute(&working_directory, &path);
             let file = lookup(&files, &context, FileRole::Yaml, &path)?.pop().ok_or_else(|| not_found(&path))?;
@@ -170,8 +170,8 @@ fn service(name: &str, files: &[ConfigFile], context: &Context, resolved: &mut R
     service
 }
 
-/// All assignments in order of increasing precedence. Environment files override `Environment=`, wherever they are
-/// named.
+/// Returns all variable assignments in order of increasing precedence. Environment files override `Environment=`,
+/// regardless of the order of the directives.
 fn environment(
     service: &Service,
     files: &[ConfigFile],
@@ -226,8 +226,8 @@ impl Resolved {
             self.settings.insert(name, value);
         }
         for (name, value) in flags {
-            let mentioned = files.iter().rfind(|file| !inline::find(&file.text, &name).is_empty());
-            let file = mentioned.map_or(&self.command_file, |file| &file.path).clone();
+            let file_with_flag = files.iter().rfind(|file| !inline::find(&file.text, &name).is_empty());
+            let file = file_with_flag.map_or(&self.command_file, |file| &file.path).clone();
             self.sources.insert(name.clone(), Source { file, is_flag: true });
             self.settings.insert(name, value);
         }

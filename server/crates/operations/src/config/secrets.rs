@@ -6,7 +6,7 @@ use super::{ConfigFile, FileRole, MemberConfig, env_file, text, unit};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Replaces the rest of a line. `write` restores the line on the host.
+/// The placeholder for a private value and the rest of its line. `write` restores the original line on the host.
 const HIDDEN: &str = "<hidden>";
 const PUBLIC_VARIABLES: [&str; 13] = [
     "DAEMON_ARGS",
@@ -24,7 +24,8 @@ const PUBLIC_VARIABLES: [&str; 13] = [
     "TZ",
 ];
 
-/// A variable that `command` expands is not private: it becomes part of etcd's command line.
+/// Whether the value of the variable `name` must be hidden. A variable that `command` expands becomes part of etcd's
+/// command line, so it is private only if its name suggests a secret.
 pub(super) fn is_private(name: &str, command: &str) -> bool {
     let mut references = command.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
     let expanded = references.any(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next() == Some(name));

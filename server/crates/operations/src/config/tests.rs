@@ -44,7 +44,7 @@ pub(super) fn member(files: &[(&str, &str)]) -> MemberConfig {
 fn edited(before: &MemberConfig, changes: &[(&str, &str)]) -> Vec<(String, String)> {
     let changes: Vec<SettingChange> = changes.iter().map(|(name, value)| (*name, Some((*value).to_owned()))).collect();
     let after = before.with(&changes).expect("the changes apply");
-    assert_eq!(after.with(&changes).as_ref(), Ok(&after), "a second time changes nothing");
+    assert_eq!(after.with(&changes).as_ref(), Ok(&after), "applying the changes again has no effect");
     let changed = after.files.into_iter().filter(|file| !before.files.contains(file));
     changed.map(|file| (file.path, file.text)).collect()
 }
@@ -73,7 +73,7 @@ fn flags_in_daemon_args_are_edited_in_place() {
 }
 
 #[test]
-fn a_flag_whose_value_is_a_variable_changes_through_the_variable() {
+fn flag_that_references_a_variable_is_changed_by_editing_the_variable() {
     let conf = "/etc/etcd/etcd.conf";
     let config = member(&[(PACKAGED, RPM), (conf, "#[Member]\r\nETCD_DATA_DIR=\"a.etcd\"\r\nETCD_NAME=\"a\"")]);
     assert_eq!(config.path("data-dir").as_deref(), Some("/var/lib/etcd/a.etcd"));
@@ -90,7 +90,7 @@ fn variable_shared_by_two_flags_is_not_changed() {
 }
 
 #[test]
-fn kubespray_and_autobase_keep_their_quoting_and_their_other_variables() {
+fn edit_preserves_quoting_and_other_variables_in_kubespray_and_autobase_files() {
     let unit = "[Service]\nUser=root\nEnvironmentFile=/etc/etcd.env\nExecStart=/usr/local/bin/etcd\n";
     for quote in ["", "\""] {
         let text = format!("ETCD_NAME={quote}a{quote}\n\n# CLI\nETCDCTL_KEY={quote}/k.pem{quote}\n");
@@ -121,7 +121,7 @@ fn pigsty_yaml_has_nested_tls_and_overrides_flags_and_variables() {
 }
 
 #[test]
-fn flags_are_edited_in_a_local_unit_and_copied_from_a_packaged_one() {
+fn flags_are_edited_in_a_local_unit_and_overridden_for_a_packaged_unit() {
     let changes = [("name", "n2"), ("log-level", "warn"), ("client-cert-auth", "false"), ("data-dir", "")];
     let command = "ExecStart=/opt/etcd/etcd \\\n  --name n2 \\\n  # --log-level=debug \\\n  --client-cert-auth=false \\\n  \
                    --log-level=warn\n";
@@ -133,7 +133,7 @@ fn flags_are_edited_in_a_local_unit_and_copied_from_a_packaged_one() {
 }
 
 #[test]
-fn drop_ins_apply_in_the_order_of_their_names_and_environment_files_win() {
+fn drop_ins_apply_in_name_order_and_environment_files_take_precedence() {
     let late = ("/etc/systemd/system/etcd.service.d/20.conf", "[Service]\nEnvironment=ETCD_NAME=late ETCD_A=1\n");
     let reset =
         ("/usr/lib/systemd/system/etcd.service.d/10.conf", "[Service]\nEnvironment=\nUnsetEnvironment=ETCD_B\n");
@@ -152,7 +152,7 @@ fn values_cannot_inject_commands_or_specifiers() {
 }
 
 #[test]
-fn private_variables_appear_in_no_action_and_survive_a_write() {
+fn private_variables_are_omitted_from_actions_and_preserved_on_disk() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("etcd.env").display().to_string();
     let text = "#TOKEN=s3cret\nETCDCTL_USER=root:s3cret\r\nETCD_NAME=a\nexport KEY='s3cret\n\ns3cret'\nETCD_X_PASSWORD=s3cret\n";
@@ -182,7 +182,7 @@ fn private_variables_appear_in_no_action_and_survive_a_write() {
 }
 
 #[test]
-fn a_link_is_written_at_its_target_and_only_a_unit_needs_a_reload() {
+fn write_follows_symlinks_and_only_unit_changes_need_a_daemon_reload() {
     let mut linked = MemberConfig::from_yaml("name: a\n");
     linked.files[2].path = "/srv/etcd.yaml".into();
     let renamed = |config: &MemberConfig| config.with(&[("name", Some("b".into()))]).expect("the change applies");

@@ -5,7 +5,7 @@ use super::text::{assignment, double_quoted, insert_line, is_comment, is_plain, 
 use std::iter::repeat_n;
 use std::ops::Range;
 
-/// Stands in for the line breaks and comments within a continued line, so that offsets still match the file.
+/// The placeholder for line breaks and comments within a continued line, so that offsets still match the file.
 const FILLER: char = '\0';
 
 /// One `Key=value` of the `[Service]` section.
@@ -136,7 +136,8 @@ fn assigns(word: &Word, name: &str) -> bool {
     assignment(&word.text).is_some_and(|(assigned, _)| assigned == name)
 }
 
-/// Changes the last assignment of `name` in an `Environment=` line, or adds a line after the last one.
+/// Changes the last assignment of `name` in an `Environment=` line. If there is none, adds a line after the last
+/// `Environment=` line.
 pub(super) fn set_variable(text: &str, name: &str, value: &str) -> String {
     let directives = environment(text);
     let words: Vec<Word> = directives.iter().flat_map(Directive::words).collect();
@@ -156,8 +157,8 @@ pub(super) fn set_variable(text: &str, name: &str, value: &str) -> String {
     }
 }
 
-/// Removes every assignment of `name`, and each `Environment=` line that would be left empty, because that resets the
-/// list.
+/// Removes every assignment of `name`. An `Environment=` line that would become empty is removed too, because an empty
+/// directive resets all earlier assignments.
 pub(super) fn unset_variable(text: &str, name: &str) -> String {
     let mut text = text.to_owned();
     for directive in environment(&text).into_iter().rev() {
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_the_only_variable_of_a_line_does_not_reset_the_list() {
+    fn unsetting_a_variable_leaves_no_empty_environment_directive() {
         let text = "[Service]\nEnvironment=A=1 \"B=2\"\nEnvironment=B=3\nUser=etcd";
         assert_eq!(unset_variable(text, "B"), "[Service]\nEnvironment=A=1\nUser=etcd");
         assert_eq!(set_variable(text, "A", "5%"), text.replace("A=1", "A=5%%"));

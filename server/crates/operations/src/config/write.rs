@@ -5,8 +5,8 @@ use crate::effect::{Action, Condition, Effect, Run};
 use crate::service::systemd;
 use crate::steps::{ReversibleActions, files, undo_dir};
 
-/// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is taken from the old file: the
-/// next line there that starts with the same text.
+/// Replaces the file `$1` with `$1.quorate-edit`. Each line that ends in `<hidden>` is replaced with the next line of
+/// the old file that starts with the same text.
 const MERGE_SCRIPT: &str = r#"set -eu
 trap 'rm -f -- "$1.quorate-new" "$1.quorate-edit"' EXIT
 cp --archive -- "$1" "$1.quorate-new"
@@ -16,7 +16,7 @@ OLD=$1 awk '!sub(/<hidden>$/, "") { print; next }
 sync -- "$1.quorate-new"
 mv -T -- "$1.quorate-new" "$1""#;
 
-/// The marker that an operation leaves instead of a copy when it creates `path`.
+/// The path of the marker file that an operation writes instead of a backup when it creates `path`.
 pub(super) fn absent_marker(path: &str, token: &str) -> String {
     format!("{}.absent", files::backup_path(path, token))
 }
@@ -31,8 +31,8 @@ impl MemberConfig {
         })
     }
 
-    /// A later write in the same operation. It keeps no copy, so it may change only files that [`Self::write`] has
-    /// changed.
+    /// Returns the actions for a later write in the same operation. They make no backup, so they may change only files
+    /// that [`Self::write`] has already changed.
     pub fn overwrite(&self, previous: &Self) -> Vec<Action> {
         self.changes_from(previous, |_| ReversibleActions::default()).actions
     }

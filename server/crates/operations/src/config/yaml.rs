@@ -7,7 +7,7 @@ use yaml_serde::Value;
 
 const CLIENT: &str = "client-transport-security";
 const PEER: &str = "peer-transport-security";
-/// The TLS settings are nested: key, flag for clients, flag for peers.
+/// The TLS settings, which are nested in YAML, as (YAML key, client flag, peer flag).
 const TLS: [(&str, &str, &str); 10] = [
     ("cert-file", "cert-file", "peer-cert-file"),
     ("key-file", "key-file", "peer-key-file"),
@@ -20,16 +20,16 @@ const TLS: [(&str, &str, &str); 10] = [
     ("allowed-hostname", "client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
     ("skip-client-san-verification", "skip-client-san-verification", "peer-skip-client-san-verification"),
 ];
-/// The only top-level key that differs from its flag: key, flag.
+/// The only top-level YAML key whose name differs from its flag, as (YAML key, flag).
 const CATCH_UP_ENTRIES: (&str, &str) =
     ("experimental-snapshot-catch-up-entries", "experimental-snapshot-catchup-entries");
-/// Strings whose values can look like a number or a boolean.
+/// String settings whose values can look like a number or a boolean.
 const STRING_SETTINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compaction-retention", "proxy"];
-/// Comma-separated as flags, sequences in YAML.
+/// List settings, which are comma-separated as flags and are sequences in YAML.
 const LIST_SETTINGS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
 
 /// The section and key of a nested setting.
-fn nested(name: &str) -> Option<(&'static str, &'static str)> {
+fn nested_key(name: &str) -> Option<(&'static str, &'static str)> {
     TLS.into_iter().find_map(|(key, client, peer)| {
         (name == client).then_some((CLIENT, key)).or((name == peer).then_some((PEER, key)))
     })
@@ -37,11 +37,11 @@ fn nested(name: &str) -> Option<(&'static str, &'static str)> {
 
 /// The settings by flag name. Empty values are included.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
-    // A map instead of `Value`, which rejects a repeated key. etcd uses the last one.
+    // Parse into a map, because `Value` rejects a repeated key. etcd uses the last occurrence.
     let top: Option<BTreeMap<String, Value>> = yaml_serde::from_str(text).map_err(|error| error.to_string())?;
     let top = top.unwrap_or_default();
     // etcd ignores a TLS setting outside its section.
-    let flat = top.iter().filter(|(key, _)| ![CLIENT, PEER].contains(&key.as_str()) && nested(key).is_none());
+    let flat = top.iter().filter(|(key, _)| ![CLIENT, PEER].contains(&key.as_str()) && nested_key(key).is_none());
     let mut settings: BTreeMap<String, String> = flat.map(|(key, value)| (key.clone(), flatten(value))).collect();
     if let Some(value) = settings.remove(CATCH_UP_ENTRIES.0) {
         settings.insert(CATCH_UP_ENTRIES.1.into(), value);
@@ -59,7 +59,7 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(settings)
 }
 
-/// etcd reads YAML 1.1, which has more booleans than the library here.
+/// Parses the additional booleans of YAML 1.1. etcd reads them as booleans, but `yaml_serde` reads them as strings.
 fn boolean(word: &str) -> Option<bool> {
     match word.to_lowercase().as_str() {
         "y" | "yes" | "on" => Some(true),
@@ -74,7 +74,7 @@ fn flatten(value: &Value) -> String {
         Value::Number(value) => value.to_string(),
         Value::String(value) => value.trim().to_owned(),
         Value::Sequence(items) => items.iter().map(flatten).collect::<Vec<_>>().join(","),
-        // No flag has this form, and it can contain a password.
+        // A mapping has no equivalent flag and can contain a password, so its content is hidden.
         Value::Mapping(entries) if !entries.is_empty() => "{…}".into(),
         _ => String::new(),
     }
@@ -123,7 +123,7 @@ pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
     if name == CATCH_UP_ENTRIES.1 {
         return edit(&edit_in(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES.0, value);
     }
-    let Some((section, key)) = nested(name) else { return edit_in(text, 0..text.len(), "", name, value) };
+    let Some((section, key)) = nested_key(name) else { return edit_in(text, 0..text.len(), "", name, value) };
     let Some(entry) = entries(text, 0..text.len()).into_iter().rfind(|entry| entry.key == section) else {
         let text = insert_line(text, text.len(), &format!("{section}:"));
         return edit_in(&text, text.len()..text.len(), "  ", key, value);
@@ -137,7 +137,7 @@ pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
     let mut settings = parse(text).unwrap_or_default();
     settings.insert(name.into(), value.unwrap_or_default().into());
     for (name, value) in settings.iter().rev().filter(|(_, value)| !value.is_empty()) {
-        if let Some((_, key)) = nested(name).filter(|(key_section, _)| *key_section == section) {
+        if let Some((_, key)) = nested_key(name).filter(|(key_section, _)| *key_section == section) {
             block = edit_in(&block, at..at, "  ", key, Some(value));
         }
     }
@@ -162,7 +162,7 @@ fn edit_in(text: &str, mapping: Range<usize>, indent: &str, key: &str, value: Op
     }
 }
 
-/// The value in the type that etcd expects. A string keeps the quoting style of `old`.
+/// Formats `value` as the YAML type that etcd expects. A string keeps the quoting style of `old`.
 fn scalar(key: &str, value: &str, old: &str) -> String {
     let single_quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
     if LIST_SETTINGS.contains(&key) {

@@ -29,11 +29,11 @@ pub(crate) struct MemberLocation {
     pub process: Result<Option<EtcdServer>, CallError>,
 }
 
-/// Inspects each host at most once.
+/// Finds the hosts of members. Each host is inspected at most once.
 pub(crate) struct Locator<'p> {
     planner: &'p Planner,
     hosts: &'p [HostSummary],
-    /// The host that the user named. Loopback URLs can identify a member only there.
+    /// The host that the user selected. Loopback URLs can identify a member only on this host.
     chosen: Option<HostId>,
     running: BTreeMap<HostId, Result<Vec<EtcdServer>, CallError>>,
 }
@@ -89,7 +89,8 @@ impl<'p> Locator<'p> {
         self.running.extend(results);
     }
 
-    /// The host whose running etcd advertises one of `urls`. Among several, only the chosen host counts.
+    /// The host whose running etcd advertises one of `urls`. If several hosts match, only the host that the user
+    /// selected is returned.
     fn advertising_host(&self, urls: &[String]) -> Option<&'p HostSummary> {
         let runs = |host: &&HostSummary| {
             let mut processes = self.running.get(&host.id).into_iter().flatten().flatten();
@@ -133,15 +134,15 @@ async fn inspect(
     (host.id, result)
 }
 
-/// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so these
-/// count only if `local` is set and the member has no others.
+/// Whether `process` advertises one of a member's URLs. Any member can advertise a loopback or wildcard URL, so such
+/// URLs count only if `local` is set and the member has no other URLs.
 fn advertises(process: &EtcdServer, urls: &[String], local: bool) -> bool {
     let local = local && urls.iter().all(|url| is_local_url(url));
     let mut advertised = process.peer_urls.iter().chain(&process.client_urls);
     advertised.any(|url| urls.contains(url) && (local || !is_local_url(url)))
 }
 
-/// The addresses of the names in `urls`, on the host `peer` or else on the console.
+/// Resolves the host names in `urls` on the host `peer`, or on the console's machine if that gives no result.
 async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String]) -> Vec<String> {
     let mut addresses = Vec::new();
     for name in addresses_of(urls) {

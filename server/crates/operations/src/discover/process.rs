@@ -69,7 +69,7 @@ impl ProcessInfo {
         Some(absolute(&self.directory, &path))
     }
 
-    /// The service that contains the process, or why there is none.
+    /// The systemd service that contains the process, or the reason why there is none.
     pub fn unit(&self) -> Result<String, &'static str> {
         let containers = ["docker", "containerd", "libpod", "crio", "machine.slice", "payload"];
         if self.cgroup.contains("kubepods") {
@@ -82,7 +82,7 @@ impl ProcessInfo {
         parts.find(|part| part.ends_with(".service")).map(str::to_owned).ok_or("its etcd is not started by systemd")
     }
 
-    /// Whether the process `main` is this one, or a shell that wraps it.
+    /// Whether the PID `main` is this process or a parent shell that wraps it.
     pub fn is_started_by(&self, main: &str) -> bool {
         let shell = matches!(self.parent_program.rsplit('/').next(), Some("sh" | "bash" | "dash"));
         self.pid == main || (self.parent == main && shell)
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_variables_and_defaults_describe_a_server() {
+    fn server_settings_combine_flags_variables_and_defaults() {
         let records = ["argument=--name", "argument=n1", "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2479"];
         let etcd = running("/system.slice/kv.service", &records).remove(0);
         let process = EtcdServer::from_settings(&etcd.settings(None), &etcd.directory);

@@ -1,4 +1,4 @@
-//! Changes to etcd's authentication. Passwords are generated when they run and never appear in a plan.
+//! Changes to etcd's authentication. Passwords are generated at execution time and never appear in a plan.
 
 use quorate_domain::SecretId;
 use serde::{Deserialize, Serialize};
@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuthCall {
-    /// Adds a login with a generated password to the console's credentials, unless they have one for this user.
+    /// Adds a login with a generated password to the console's credentials, unless a login for this user is already
+    /// stored.
     StoreLogin {
-        /// The credentials, which are created if they do not exist.
+        /// The ID of the credentials, which are created if they do not exist.
         access: SecretId,
         user: String,
     },
-    /// Copies the login of one cluster's credentials to those of a cluster that is restored from its snapshot.
+    /// Copies the login from a source cluster's credentials to the credentials of a cluster restored from its snapshot.
     CopyLogin {
         /// The source cluster's credentials.
         from: SecretId,

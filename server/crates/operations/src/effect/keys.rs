@@ -57,7 +57,7 @@ pub enum KeysCall {
         renamed: Option<Key>,
         revision: JsonU64,
         into: KeyFileRef,
-        /// For example, `before delete_keys`.
+        /// The description stored with the file, for example `before delete_keys`.
         #[serde(rename = "why")]
         purpose: String,
     },
@@ -85,7 +85,7 @@ pub enum KeysCall {
     },
     /// Deletes the keys in the backup file that have not changed since they were saved.
     Delete {
-        /// For display only.
+        /// The prefix of the deleted keys, for display only.
         prefix: Key,
     },
     /// Rolls back `Delete`: recreates the missing keys, except those whose lease has expired.

@@ -1,7 +1,7 @@
-//! Membership and leadership changes as data.
+//! Effects that change the membership or the leader.
 //!
-//! Each call derives its change from the observed cluster, or reports that it is already applied. `domain::quorum`
-//! decides whether the change is safe.
+//! Each call derives its change from the observed cluster, or reports that the change is already applied.
+//! `domain::quorum` decides whether the change is safe.
 
 use crate::observe::Observation;
 use quorate_domain::MemberId;
@@ -22,7 +22,7 @@ pub struct MemberRef {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<MemberId>,
     pub peer_url: String,
-    /// Used only in runbooks.
+    /// The client URL, used only in runbooks.
     pub client_url: String,
 }
 
@@ -132,36 +132,36 @@ mod tests {
 
     #[test]
     fn peer_url_update_counts_as_a_restart_until_applied() {
-        let mut observation = sample::context(3, &[]).observation.expect("seen");
+        let mut observation = sample::context(3, &[]).observation.expect("an observation");
         let call = update(&observation, 1, "http://10.77.0.12:2390");
         assert_eq!(call.change(&observation), Ok(Some(MembershipChange::Restart(MemberId(2)))));
         observation.list.members[1].peer_urls.push("http://10.77.0.12:2390".into());
         assert_eq!(
             call.change(&observation),
             Ok(Some(MembershipChange::Restart(MemberId(2)))),
-            "the old one is there still"
+            "the old URL is still listed"
         );
         observation.list.members[1].peer_urls.remove(0);
-        assert_eq!(call.change(&observation), Ok(None), "found by its id");
+        assert_eq!(call.change(&observation), Ok(None), "the member is matched by ID");
         observation.list.members.remove(1);
         assert!(call.change(&observation).is_err());
     }
 
     #[test]
     fn rejects_a_learner_peer_url_update_on_affected_versions() {
-        let mut observation = sample::with_learner(3, "3.5.30").observation.expect("seen");
+        let mut observation = sample::with_learner(3, "3.5.30").observation.expect("an observation");
         let call = update(&observation, 2, "http://10.77.0.13:2390");
         assert!(call.change(&observation).expect_err("refused").contains("before 3.5.31"));
         observation.statuses.clear();
         assert!(call.change(&observation).is_err(), "no version is known");
-        let observation = sample::with_learner(3, "3.5.31").observation.expect("seen");
+        let observation = sample::with_learner(3, "3.5.31").observation.expect("an observation");
         assert_eq!(call.change(&observation), Ok(Some(MembershipChange::Restart(MemberId(3)))));
     }
 
     #[test]
     fn outage_is_accepted_only_with_one_or_two_voters() {
         let accepted = |size, down: &[u8], outage| {
-            let observation = sample::context(size, down).observation.expect("seen");
+            let observation = sample::context(size, down).observation.expect("an observation");
             let MemberCall::UpdatePeer { member, to, .. } = update(&observation, 0, "x") else { return false };
             MemberCall::UpdatePeer { member, to, outage }.outage_accepted(&observation)
         };

@@ -1,4 +1,4 @@
-//! Work with CAs and certificates. An effect names a CA by its slot, so no key enters a plan.
+//! CA and certificate effects. An effect refers to a CA by its slot, so a plan contains no private key.
 
 use super::{Action, Effect};
 use quorate_domain::SecretId;
@@ -9,22 +9,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Issuer {
-    /// A CA of the cluster issues a new one.
+    /// The cluster's CA in this slot issues a new certificate.
     Ca(CaSlot),
     /// A certificate that a user uploaded.
     Supplied {
-        /// The member name under which it is stored.
+        /// The member name under which the certificate is stored.
         member: String,
     },
 }
 
-/// Work with the certificates of the operation's cluster. `WriteCertificate` and `WriteTrust` need a host lane.
+/// An action on the certificates of the operation's cluster. `WriteCertificate` and `WriteTrust` need a host lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PkiWork {
-    /// Generates a CA unless the slot is filled.
+    /// Generates a CA unless the slot already holds a CA.
     CreateCa { slot: CaSlot },
-    /// Empties a slot: the rollback of `CreateCa`.
+    /// Deletes the CA in a slot. Rolls back `CreateCa`.
     DiscardCa { slot: CaSlot },
     /// The next CA, if there is one, replaces the current CA. Uploaded member certificates are discarded.
     ActivateNextCa,
@@ -58,7 +58,7 @@ pub enum PkiWork {
     /// the next CA, that CA also issues the client certificates, so the members must trust it by then.
     /// Without any CA to trust, only the login remains.
     ConsoleCredentials {
-        /// The secret that holds them.
+        /// The ID of the secret that holds the credentials.
         access: SecretId,
         /// The CA that issues a new client certificate. None keeps the certificate.
         issuer: Option<CaSlot>,

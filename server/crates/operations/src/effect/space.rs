@@ -1,4 +1,4 @@
-//! Space maintenance, hash comparison and alarms, as data.
+//! Effects for compaction, defragmentation, hash comparison and alarms.
 
 use super::MemberTarget;
 use quorate_domain::json_u64::JsonU64;
@@ -21,12 +21,12 @@ pub enum SpaceCall {
     },
     /// Fails if a member's database is too close to its quota.
     CheckHeadroom {
-        /// The quota of members that do not report their own.
+        /// The quota in bytes to assume for members that do not report a quota.
         quota: JsonU64,
     },
     /// Fails unless the voting members have the same hash.
     CompareHashes {
-        /// Names of the members that may differ. The others must be a majority.
+        /// Names of the members whose hash may differ. The remaining members must form a majority.
         except: Vec<String>,
     },
     /// Disarms all alarms of these types.

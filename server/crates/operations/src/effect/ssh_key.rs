@@ -29,7 +29,7 @@ pub enum SshKeyWork {
     /// Removes a key from `authorized_keys`, after a successful login with the other key.
     #[serde(rename = "shut_out")]
     Revoke(SshKeySlot),
-    /// Deletes the previous keys that no host needs, and lists the hosts that still need one.
+    /// Deletes the previous keys that no host needs, and lists the hosts that still need a previous key.
     #[serde(rename = "forget")]
     DeleteUnused,
 }

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VersionState {
-    /// A member runs a release.
+    /// The member runs exactly this etcd version.
     Runs { member: String, version: Version },
-    /// Every member reports a cluster version.
+    /// Every member reports the expected cluster version.
     Cluster {
         /// Any release of the expected minor version.
         version: Version,

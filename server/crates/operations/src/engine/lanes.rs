@@ -114,7 +114,7 @@ impl Engine {
     }
 }
 
-/// Prefixes the error with the location's name, unless it already starts with it.
+/// Prefixes the error message with the location's name, unless the message already starts with that name.
 fn with_location(location: &LaneLocation, error: &OperationError) -> String {
     let text = error.to_string();
     if text.starts_with(location.name()) { text } else { format!("{}: {text}", location.name()) }

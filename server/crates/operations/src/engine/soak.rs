@@ -55,7 +55,7 @@ impl Engine {
         true
     }
 
-    /// Whether a later operation has started on the cluster; its changes are not a fault of this one.
+    /// Whether a later operation has started on the cluster. An unhealthy member then does not count against `row`.
     async fn is_superseded(&self, row: &OperationRow) -> bool {
         let newest = self.0.store.operations(1, None, row.cluster.as_ref()).await;
         newest.is_ok_and(|rows| rows.iter().any(|newest| newest.id != row.id))

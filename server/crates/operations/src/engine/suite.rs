@@ -64,7 +64,7 @@ impl Executor for RecordingExecutor {
             self.plan.steps[task.step].lanes.iter().find(|l| l.location == *location).expect("a lane of the plan");
         let forward = work.actions == lane.actions.as_slice();
         let undoes = if forward { &[][..] } else { lane.actions.as_slice() };
-        assert_eq!(work.undoes, undoes, "an undo waits for what may still run of its step, and nothing else does");
+        assert_eq!(work.undoes, undoes, "only a rollback waits for the step's running jobs");
         let fault = self.fault;
         if forward && fault == Fault::Fail(task.step) {
             return Err(OperationError::Verify("told to fail".into()));
@@ -81,11 +81,11 @@ impl Executor for RecordingExecutor {
             self.resume.notified().await;
         }
         if forward && checks_cancel && (task.cancelled)().await {
-            assert!(fault == Fault::PauseThenCheckCancel(task.step), "the console dies here");
+            assert!(fault == Fault::PauseThenCheckCancel(task.step), "simulated console crash");
             return Err(OperationError::Cancelled);
         }
         let crash = if forward { Fault::CrashAfter(task.step) } else { Fault::CrashAfterUndo(task.step) };
-        assert!(fault != crash, "the console dies here");
+        assert!(fault != crash, "simulated console crash");
         Ok(())
     }
 
@@ -115,7 +115,7 @@ struct Fixture {
 }
 
 fn simulate_crash() {
-    panic!("the console dies right after a log entry");
+    panic!("simulated console crash after a log entry");
 }
 
 impl Fixture {
@@ -190,13 +190,13 @@ impl Fixture {
     }
 
     async fn state(&self) -> OperationState {
-        self.store.operation(&self.id).await.expect("read").expect("there").state
+        self.store.operation(&self.id).await.expect("read").expect("the operation exists").state
     }
 
     async fn apply_action(&self, engine: &Engine, action: OperationAction) {
-        let row = self.store.operation(&self.id).await.expect("read").expect("there");
+        let row = self.store.operation(&self.id).await.expect("read").expect("the operation exists");
         let mut tx = self.store.begin().await.expect("begins");
-        engine.apply_action(&mut tx, &row, action, "tester").await.expect("open");
+        engine.apply_action(&mut tx, &row, action, "tester").await.expect("the action is allowed");
         tx.commit().await.expect("commits");
     }
 
@@ -207,7 +207,7 @@ impl Fixture {
     }
 
     async fn rejects(&self, action: OperationAction) -> bool {
-        let row = self.store.operation(&self.id).await.expect("read").expect("there");
+        let row = self.store.operation(&self.id).await.expect("read").expect("the operation exists");
         let mut tx = self.store.begin().await.expect("begins");
         let refused = self.engine(Fault::None, None).apply_action(&mut tx, &row, action, "tester").await.is_err();
         tx.rollback().await.expect("rolls back");
@@ -288,12 +288,12 @@ fn plans() -> Vec<Plan> {
     ];
     let sampled: BTreeSet<&str> = plans.iter().map(|plan| plan.kind.as_str()).collect();
     let all = quorate_domain::operations::OperationKind::ALL;
-    assert_eq!(sampled, all.iter().map(|kind| kind.name()).collect(), "every kind goes through the suite");
+    assert_eq!(sampled, all.iter().map(|kind| kind.name()).collect(), "every kind needs a sample plan");
     plans
 }
 
-/// The plans that get a fault at each step. `make soak` takes every kind; other runs take one that can be rolled back,
-/// one with a point of no return, and one whose steps can stop midway.
+/// The plans that get a fault at each step. `make soak` tests every kind. Other runs test three plans: a reversible
+/// plan, a plan with a point of no return, and a plan whose steps can stop midway.
 fn fault_plans() -> Vec<Plan> {
     let all = std::env::var("NEXTEST_PROFILE").is_ok_and(|profile| profile == "soak");
     let chosen = |plan: &Plan| all || ["add_member", "remove_member", "import_keys"].contains(&plan.kind.as_str());
@@ -318,7 +318,7 @@ async fn step_is_repeated_after_a_crash_before_its_log_entry() {
             assert_eq!(fixture.run(Fault::CrashAfter(step), None).await, OperationState::Running);
             assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
             assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
-            assert_eq!(fixture.start_count().await, fixture.plan.steps.len() + 1, "step {step} twice");
+            assert_eq!(fixture.start_count().await, fixture.plan.steps.len() + 1, "step {step} starts twice");
         }
     }
 }
@@ -327,7 +327,7 @@ async fn step_is_repeated_after_a_crash_before_its_log_entry() {
 async fn resumes_after_a_crash_at_each_log_entry() {
     for plan in fault_plans() {
         let waits = plan.steps.iter().filter(|step| step.confirmation.is_some()).count();
-        for entry in 1..u32::try_from(plan.steps.len() * 2 + waits).expect("few") {
+        for entry in 1..u32::try_from(plan.steps.len() * 2 + waits).expect("fits in u32") {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.run(Fault::None, Some(entry)).await;
             assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done, "after entry {entry}");
@@ -349,13 +349,13 @@ async fn failed_step_can_be_retried_or_rolled_back() {
             if !can_roll_back(&plan, step) {
                 assert!(
                     fixture.rejects(OperationAction::Undo).await,
-                    "{}: step {step} cannot be taken back",
+                    "{}: step {step} cannot be rolled back",
                     plan.kind
                 );
                 continue;
             }
             assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was taken back");
+            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "all lanes were rolled back");
         }
     }
 }
@@ -387,7 +387,7 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
     for (plan, step) in waiting {
         tested += 1;
         let confirmations = plan.steps.iter().filter(|step| step.confirmation.is_some()).count();
-        assert_eq!(confirmations, 1, "{}: “Proceed” names no question", plan.kind);
+        assert_eq!(confirmations, 1, "{}: `Proceed` is ambiguous with several confirmations", plan.kind);
         let fixture = Fixture::new(plan).await;
         for _restart in 0..2 {
             let engine = fixture.engine(Fault::None, None);
@@ -403,14 +403,14 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
         assert_eq!(
             fixture.run_until_idle(&fixture.engine(Fault::None, None)).await,
             OperationState::Done,
-            "nobody is asked twice"
+            "the confirmation is not requested again"
         );
         let fixture = Fixture::new(fixture.plan.clone()).await;
         fixture.run_until_idle(&fixture.engine(Fault::None, None)).await;
         assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was taken back");
+        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "all lanes were rolled back");
     }
-    assert!(tested > 0, "a kind has such a step");
+    assert!(tested > 0, "no plan has a confirmation step");
 }
 
 #[tokio::test]
@@ -419,7 +419,7 @@ async fn finishing_manually_releases_claims_and_invalid_actions_fail() {
         let fixture = Fixture::new(plan).await;
         fixture.run(Fault::Fail(fixture.plan.steps.len().min(2) - 1), None).await;
         let engine = fixture.engine(Fault::None, None);
-        let row = fixture.store.operation(&fixture.id).await.expect("read").expect("there");
+        let row = fixture.store.operation(&fixture.id).await.expect("read").expect("the operation exists");
         let mut tx = fixture.store.begin().await.expect("begins");
         assert!(engine.apply_action(&mut tx, &row, OperationAction::Cancel, "tester").await.is_err());
         tx.rollback().await.expect("rolls back");

@@ -36,7 +36,8 @@ impl StepExecutor {
                     .into(),
             ));
         }
-        // Just below the quota, the test write would pass and the first client would raise the alarm again.
+        // Keep 10% headroom after NOSPACE. With a database just below the quota, the test write would pass and the
+        // first client write would raise the alarm again.
         let limit = if raised(NOSPACE) { quota / 10 * 9 } else { quota };
         if largest_db_size(&members).await? >= limit {
             self.reclaim_space(location, &members).await?;

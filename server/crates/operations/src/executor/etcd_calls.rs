@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Short, because the leader check runs during an outage and affects only the outage's length.
+/// The timeout of the leader check. It is short, because the check runs during an outage and affects only the outage's
+/// length.
 const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl StepExecutor {

@@ -6,7 +6,7 @@ pub(super) fn explain(argv: &[String], status: i32, output: &str) -> Option<&'st
         return Some("the disk is full: free some space on the host, then retry");
     }
     if argv.iter().any(|arg| arg == "apt-get" || arg == "dnf") {
-        let contains_any = |patterns: &[&str]| patterns.iter().any(|patterns| output.contains(patterns));
+        let contains_any = |patterns: &[&str]| patterns.iter().any(|pattern| output.contains(pattern));
         if contains_any(&["Unable to locate package", "was not found", "Unable to find a match"]) {
             return Some("the package is no longer available: roll back and review the plan again");
         }

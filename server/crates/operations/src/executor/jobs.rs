@@ -10,12 +10,12 @@ use crate::shell;
 use quorate_remote::{Host, JobSpec, JobState, RemoteError, proxy};
 use std::time::Duration;
 
-/// The time after its deadline by which a job has certainly ended. It is killed ten seconds after the request to
-/// terminate.
+/// The time after a job's deadline by which the job has certainly ended. A job is killed ten seconds after it is asked
+/// to terminate.
 const KILL_GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-/// Whether the job downloads something. Other jobs get no proxy, because etcd's tools would send their requests through
-/// it.
+/// Whether the job downloads files. Other jobs run without proxy settings, because etcd's tools would send their
+/// requests through the proxy.
 fn downloads(run: &Run) -> bool {
     run.argv.iter().any(|arg| ["curl", "apt-get", "dnf"].contains(&arg.as_str()))
 }

@@ -136,7 +136,7 @@ impl StepExecutor {
             .into())
     }
 
-    /// Whether the others keep quorum while `member` is down.
+    /// Checks that the other members keep quorum while `member` is down.
     pub(super) async fn can_stop(&self, cluster: &ClusterTarget, member: &MemberRef) -> Result<(), CallError> {
         let observation = self.planner.observe(cluster).await?;
         let Some(listed) = observation.find(member) else { return Ok(()) };

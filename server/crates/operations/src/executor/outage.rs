@@ -1,4 +1,4 @@
-//! Lets a step continue by itself after a host or member was briefly unavailable, as during a reboot.
+//! Retries a step automatically while a host or member is briefly unavailable, as during a reboot.
 
 use super::{MIN_ATTEMPTS, StepExecutor, retry_delay};
 use crate::effect::{Condition, Effect, LaneLocation};

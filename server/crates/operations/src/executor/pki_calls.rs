@@ -1,4 +1,5 @@
-//! Runs certificate effects. A key travels to its host on standard input and appears in no command line or output.
+//! Runs certificate effects. A private key is sent to its host on standard input and appears in no command line or
+//! output.
 
 use super::StepExecutor;
 use crate::effect::{LaneLocation, PkiWork};
@@ -7,9 +8,11 @@ use quorate_pki::KeyPair;
 use quorate_remote::{Command, PutFile};
 use secrecy::ExposeSecret;
 
-/// $1 key path, $2 certificate path, $3 owner, $4 group, $5 certificate, $6 size of the key file on standard input.
-/// etcd reads both files at each handshake, so they are renamed back to back. If the paths are equal, the key file
-/// already contains the certificate.
+/// A script that writes a private key and its certificate.
+///
+/// Arguments: $1 key path, $2 certificate path, $3 owner, $4 group, $5 certificate, $6 size of the key file on standard
+/// input. etcd reads both files at each handshake, so they are renamed in immediate succession. If the paths are equal,
+/// the key file already contains the certificate.
 const WRITE_PAIR: &str = r#"set -eu
 key=$1.quorate-new certificate=$2.quorate-new
 trap 'rm -f -- "$key" "$certificate"' EXIT

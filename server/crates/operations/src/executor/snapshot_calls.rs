@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Lanes run in parallel: the first one fetches the file, and the others reuse it.
+/// Serializes snapshot fetches across parallel lanes: the first lane fetches the file, and the other lanes reuse it.
 static FETCH_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// Space to keep free on the console's disk, which also holds its database.

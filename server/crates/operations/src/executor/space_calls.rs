@@ -57,7 +57,8 @@ impl StepExecutor {
         Ok((client, status))
     }
 
-    /// The first request compacts all members. A repeated request waits until the member that receives it has finished.
+    /// Sends a compaction request to each member. The first request compacts all members; each later request waits
+    /// until the receiving member has finished.
     async fn compact(
         &self,
         location: &LaneLocation,
@@ -108,15 +109,15 @@ impl StepExecutor {
             result => result.map_err(|error| defragment_failure(member, error))?,
         }
         let seconds = started.elapsed().as_secs_f32();
-        // No error here, which would repeat the request.
+        // Ignore a failure to read the status: returning an error would repeat the defragmentation.
         let Ok((_, after)) = self.client_and_status(cluster, member).await else { return Ok(()) };
         let (from, to) = (format_bytes(before.db_size.0), format_bytes(after.db_size.0));
         self.print(location, format!("{name}: defragmented from {from} to {to} in {seconds:.1} s"));
         Ok(())
     }
 
-    /// A member reports its status only after a defragmentation has ended. Its size then shows whether a crash
-    /// interrupted it.
+    /// Determines whether a defragmentation finished after the connection was lost. A member reports its status only
+    /// after the defragmentation has ended, and its database size then shows whether a crash interrupted the work.
     async fn after_lost_connection(
         &self,
         cluster: &ClusterTarget,
@@ -173,7 +174,8 @@ impl StepExecutor {
     }
 }
 
-/// Generous, because etcd continues the work after the client has given up.
+/// The timeout for a compaction or defragmentation. It is long, because etcd continues the work after the client times
+/// out.
 fn deadline_for(status: &MemberStatus) -> Duration {
     super::seconds(processing_seconds(status.db_size.0).max(600))
 }
@@ -186,7 +188,7 @@ fn etcd_error(member: &MemberTarget, action: &str) -> impl Fn(EtcdError) -> Oper
     }
 }
 
-/// A request that etcd may have received is not repeated.
+/// Converts a defragmentation error. A request that etcd may have received is not retried.
 fn defragment_failure(member: &MemberTarget, error: EtcdError) -> OperationError {
     if !error.may_have_happened() {
         return etcd_error(member, "defragment the database")(error);

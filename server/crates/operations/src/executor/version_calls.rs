@@ -16,7 +16,7 @@ impl StepExecutor {
     /// Whether `state` holds; the inner error says why not.
     ///
     /// # Errors
-    /// `MemberDown` if the state is about one member, which does not respond.
+    /// `MemberDown` if `state` refers to a single member and that member does not respond.
     pub(super) async fn check_version(
         &self,
         cluster: &ClusterTarget,
@@ -124,7 +124,8 @@ fn check_minor_version(reported: Versions, expected: Version, storage: bool) -> 
     }
 }
 
-/// The leader raises the cluster version within seconds after the last member has started on the new minor version.
+/// Checks that an upgrade can still be rolled back to `to`. The leader raises the cluster version within seconds after
+/// the last member has started on the new minor version.
 fn check_reversible(responding: &[Versions], started: bool, to: Version) -> Result<(), String> {
     if let Some(raised) =
         responding.iter().filter_map(|member| member.cluster).find(|v| v.major_minor() > to.major_minor())
@@ -155,7 +156,7 @@ mod tests {
         assert_eq!(check_reversible(&[new, new], false, OLD), Ok(()), "the last member did not start");
         assert_eq!(check_reversible(&[], false, OLD), Ok(()), "the only member did not start");
         assert!(check_reversible(&[new, new, new], true, OLD).is_err());
-        assert!(check_reversible(&[member(NEW, NEW), new], false, OLD).is_err(), "it started and exited later");
+        assert!(check_reversible(&[member(NEW, NEW), new], false, OLD).is_err(), "the last member started and then exited");
     }
 
     #[test]

@@ -100,7 +100,7 @@ pub(crate) mod tests {
         build_plan(context, &params, &joining).expect("a plan")
     }
 
-    /// A fourth member joins three.
+    /// A plan that adds a fourth member to a three-member cluster.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&sample::context(3, &[]), |_| {})
     }
@@ -118,9 +118,9 @@ pub(crate) mod tests {
         let restarted = keys(&plan_with(&sample::context(3, &[]), |p| p.restart_others = true));
         assert_eq!(restarted.iter().filter(|key| key.starts_with("restart_")).count(), 3);
         let single_member = plan_with(&sample::context(1, &[]), |p| p.restart_others = true);
-        assert_eq!(single_member.confirm.as_deref(), Some("demo"), "an outage is declared by typing the name");
+        assert_eq!(single_member.confirm.as_deref(), Some("demo"), "an outage needs a typed confirmation");
         let guarded = serde_json::to_string(&plan_with(&sample::context(2, &[]), |p| p.restart_others = true).steps);
-        assert!(guarded.expect("json").contains("can_stop"), "three voters then: the rules are asked");
+        assert!(guarded.expect("json").contains("can_stop"), "with three voters, restarts have a quorum guard");
         let learner = keys(&plan_with(&sample::context(3, &[]), |p| p.leave_as_learner = true));
         assert!(!learner.iter().any(|key| key.starts_with("promote_")), "{learner:?}");
     }

@@ -74,13 +74,13 @@ pub(crate) mod tests {
         )
     }
 
-    /// The default compaction.
+    /// A compaction plan with default parameters.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(None, None).expect("a plan")
     }
 
     #[test]
-    fn revision_is_pinned_at_review_and_must_exist() {
+    fn revision_is_resolved_at_planning_time_and_must_exist() {
         let revision = |keep, revision| plan_with(keep, revision).ok().map(|plan| plan.params["revision"].clone());
         assert_eq!(revision(None, None), Some("4000".into()));
         assert_eq!(revision(Some(0), None), Some("5000".into()));

@@ -89,20 +89,20 @@ pub(crate) mod tests {
         super::build_plan(&record, params, scan).expect("a plan")
     }
 
-    /// Deletes two keys under `/app/`.
+    /// A plan that deletes two keys under `/app/`.
     pub(crate) fn sample_plan() -> Plan {
         plan_with("/app/", Ok(PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() }))
     }
 
     #[test]
-    fn delete_is_pinned_to_the_reviewed_revision_and_backed_up() {
+    fn delete_uses_the_reviewed_revision_and_backs_up_first() {
         let plan = sample_plan();
         assert_eq!(plan.params["revision"], "9");
         let keys: Vec<&str> = plan.steps.iter().map(|step| step.key.as_str()).collect();
         assert_eq!(keys, ["keep", "delete"]);
         assert_eq!(plan.steps[1].lanes[0].undo.len(), 1);
         assert_eq!((plan.point_of_no_return, plan.confirm), (None, None));
-        assert!(!plan.title.contains("/app/"), "the title goes to the audit trail");
+        assert!(!plan.title.contains("/app/"), "the title goes to the audit log");
     }
 
     #[test]

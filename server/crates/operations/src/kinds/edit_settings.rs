@@ -59,7 +59,7 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
             Ok(config) => changes_for(&member.name(), config, &params.settings)?,
             Err(_) => changes.clone(),
         };
-        // Only etcd can validate some of the other settings, so they are not written to all members at once.
+        // Only etcd can validate some values in `settings.flags`, so they are written to one member at a time.
         let step = if params.settings.flags.is_empty() {
             membership::settings_lane(member, &member_changes, "write_settings", &params.token).map(|lane| {
                 let location = lane.as_ref().map(|lane| lane.location.clone());
@@ -150,7 +150,7 @@ pub(crate) mod tests {
     use crate::effect::Effect;
     use crate::membership::sample;
 
-    /// Three members get another quota.
+    /// A plan that changes the quota of three members.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[]))
     }
@@ -181,7 +181,7 @@ pub(crate) mod tests {
         let params = SettingsParams { cluster: context.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
         assert!(build_plan(&context, &params).expect("a plan").can_start());
         sample::append(&mut context.members[1], "heartbeat-interval: 500\n");
-        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else { panic!("it is planned") };
+        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else { panic!("expected a validation error") };
         let actual = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
         assert_eq!(actual, ("election_millis", true), "{errors:?}");
     }
@@ -205,7 +205,7 @@ pub(crate) mod tests {
         assert!(!plan_for(&with_alarm("CORRUPT")).can_start());
         let mut same_quota = with_alarm("NOSPACE");
         same_quota.record.quota = JsonU64(4 << 30);
-        assert!(!plan_for(&same_quota).can_start(), "it would be as full as before");
+        assert!(!plan_for(&same_quota).can_start(), "the quota does not increase");
     }
 
     #[test]

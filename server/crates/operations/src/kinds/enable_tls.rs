@@ -1,6 +1,6 @@
-//! Moves a running cluster to mutual TLS on its existing ports, in three rolling passes: serve HTTP and HTTPS, move the
-//! peers, and close HTTP. Before the last pass it waits for the user to move the clients. Every step can be rolled
-//! back.
+//! Migrates a running cluster to mutual TLS on its existing ports, in three rolling passes: serve both HTTP and HTTPS,
+//! switch the peer URLs to HTTPS, and disable HTTP. Before the last pass, the operation waits for the user to switch
+//! the clients to HTTPS. Every step can be rolled back.
 
 mod stages;
 
@@ -90,8 +90,8 @@ impl MigratingMember<'_> {
         self.cluster_member.listed.peer_urls.iter().any(|url| is_plain(url))
     }
 
-    /// The names for its certificate. A peer verifies the source address of a connection, which can be any address of
-    /// the host.
+    /// The subject alternative names for the member's certificate. A peer verifies the source address of a connection,
+    /// which can be any address of the host.
     fn names(&self) -> Vec<String> {
         let (node, listed) = (self.node, &self.cluster_member.listed);
         let listeners = ["listen-client-urls", "listen-peer-urls"].map(|name| urls(&node.config, name)).concat();
@@ -181,7 +181,8 @@ impl Migration<'_> {
         }
     }
 
-    /// The console's credentials and URLs change together: with a CA, it sends no password over HTTP.
+    /// Switches the console to HTTPS. Its credentials and URLs change in one step, because the console sends no
+    /// password over HTTP once a CA is configured.
     fn move_console(&mut self) {
         let (record, pki) = (&self.survey.context.record, &self.survey.pki);
         let access = record.access.clone().unwrap_or_else(|| credentials_id(&record.name, self.token));

@@ -35,9 +35,9 @@ struct LeftoverState {
     has_data: bool,
     /// The unit is active. etcd reports readiness only once it follows a leader, which a removed member never does.
     serving: bool,
-    /// An unfinished operation holds the unit.
+    /// An unfinished operation blocks the unit from starting.
     held: bool,
-    /// Earlier tokens of the cluster, in addition to the one in the task.
+    /// Earlier `initial-cluster-token` values of the cluster, in addition to the task's `cluster_token`.
     earlier_tokens: Vec<String>,
 }
 
@@ -212,7 +212,7 @@ fn identity_check(task: &HostTask, host: &HostSummary, state: &Result<LeftoverSt
     let check = |verdict, message: String| Check::new("whose_etcd", &host.name, verdict, message, advice);
     let Ok(state) = state else { return check(Verdict::Fail, "cannot inspect the host".into()) };
     // After a quorum recovery, excluded members can regain their old quorum and serve requests. They must still be
-    // fenced, so the configuration decides.
+    // fenced, so they are identified by their configuration alone.
     if state.serving && !task.fences_member {
         return check(
             Verdict::Fail,

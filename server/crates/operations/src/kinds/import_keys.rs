@@ -113,7 +113,7 @@ pub(crate) mod tests {
         super::build_plan(&record, &params, forecast).expect("a plan")
     }
 
-    /// Imports two keys.
+    /// A plan that imports two keys.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(Ok(ImportForecast { records: 2, scanned: 2, adds: 1, changes: 1, ..ImportForecast::default() }))
     }

@@ -70,7 +70,7 @@ pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<
     Ok(InstallInspection { params, hosts, survey, release })
 }
 
-/// A warning if a daily backup is requested and no storage can take it.
+/// A warning if a daily backup is requested and no backup storage is usable.
 pub(super) async fn backup_check(planner: &Planner, params: &InstallParams) -> Option<Check> {
     if !params.daily_backup {
         return None;
@@ -201,12 +201,12 @@ pub(crate) mod tests {
         }
     }
 
-    /// An install on three new hosts.
+    /// A plan that installs a cluster on three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_from(Scheme::Http, BinarySource::Download, None)
     }
 
-    /// The same install from Debian packages.
+    /// Like `sample_plan`, but installs from Debian packages.
     pub(crate) fn packaged_plan() -> Plan {
         let package =
             |name: &str| Package { name: name.into(), installed: None, held: false, offered: vec!["3.5.16-4".into()] };
@@ -276,7 +276,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn packages_follow_directories_and_their_unit_is_overridden() {
+    fn package_install_creates_directories_first_and_overrides_the_unit() {
         let plan = packaged_plan();
         assert!(plan.can_start(), "{:?}", plan.checks);
         let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();

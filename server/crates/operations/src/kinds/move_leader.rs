@@ -66,14 +66,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn proposes_a_healthy_follower_and_rejects_an_unhealthy_one() {
+    fn proposes_a_healthy_follower_and_rejects_an_unhealthy_target() {
         let plan = sample_plan();
         assert_eq!(plan.params["member"], "2");
-        assert_eq!(plan.steps[0].lanes[0].undo.len(), 1, "moving back");
+        assert_eq!(plan.steps[0].lanes[0].undo.len(), 1, "the rollback transfers leadership back");
         let context = sample::context(3, &[2]);
         let params_for = |id| MemberParams { cluster: context.record.id.clone(), member: Some(MemberId(id)) };
         let fails = |plan: &Plan| plan.checks.iter().any(|c| c.verdict == Verdict::Fail);
-        assert!(fails(&build_plan(&context, params_for(2)).expect("a plan")), "it is down");
+        assert!(fails(&build_plan(&context, params_for(2)).expect("a plan")), "member 2 is down");
         assert!(!fails(&build_plan(&context, params_for(3)).expect("a plan")));
         assert!(build_plan(&context, params_for(9)).is_err(), "no such member");
     }

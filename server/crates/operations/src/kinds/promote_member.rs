@@ -58,7 +58,7 @@ pub(crate) mod tests {
     use quorate_domain::clusters::MemberRole;
     use quorate_domain::operations::plan::Verdict;
 
-    /// The third of three members is a learner.
+    /// A plan that promotes the learner in a three-member cluster.
     pub(crate) fn sample_plan() -> Plan {
         let mut context = sample::context(3, &[]);
         context.members[2].listed.is_learner = true;

@@ -1,6 +1,6 @@
 //! Quorum recovery: restarts a cluster from a survivor's database and WAL, from its database alone, or from a snapshot.
 //!
-//! - It is refused while a majority can come back without it.
+//! - Recovery is refused if restarting members can restore quorum.
 //! - A host that is unreachable or has an unmounted disk is excluded only if the user confirms it, and only when the
 //!   cluster is opened to clients.
 //! - `force-new-cluster` never touches a live data directory or a member's configuration.
@@ -329,7 +329,7 @@ fn data_source<'a>(
                     };
                     DataSource::DatabaseAndWal { host: host.clone(), temp_etcd }
                 }
-                // A failed check already reports this case.
+                // The source host cannot take part. `source_check` fails in this case, so the plan never runs.
                 None => DataSource::Database { host: host.clone() },
             }
         }
@@ -345,7 +345,7 @@ fn excluded_member<'a>(
     member_host: &'a MemberHost,
 ) -> Option<ExcludedMember<'a>> {
     let survivor = report.survivor(&member.name)?;
-    // Without a unit there is nothing to hold.
+    // Without a unit, there is no etcd service to stop or block.
     (survivor.state != SurvivorState::Absent).then_some(ExcludedMember {
         member,
         host: &member_host.host,

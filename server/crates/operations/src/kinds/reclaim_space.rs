@@ -1,4 +1,4 @@
-//! Ends a NOSPACE alarm: compacts, defragments every member, checks the headroom, disarms the alarm and verifies a
+//! Resolves a NOSPACE alarm: compacts, defragments every member, checks the headroom, disarms the alarm and verifies a
 //! write.
 
 use crate::context::Planner;
@@ -40,7 +40,8 @@ fn build_plan(
     let title = "Compact the history to the current revision";
     plan.steps.push(step("compact", title, SpaceCall::Compact { revision: None }));
     plan.point_of_no_return = Some(0);
-    // Only a warning: the size of the copy is known after the compaction, and is checked again then.
+    // Low disk space is only a warning: the space that the defragmentation needs is known only after the compaction,
+    // and is checked again then.
     space::defragment(&mut plan, context, &context.leader_last(membership::is_voter), disks, Verdict::Warn);
     let quota = smallest_quota(context.members.iter().filter_map(|member| member.config.as_ref().ok()));
     let headroom = SpaceCall::CheckHeadroom { quota: quota.into() };
@@ -68,7 +69,7 @@ pub(crate) mod tests {
         build_plan(&context, &params, &sample::disks(50 << 20)).expect("a plan")
     }
 
-    /// Three members with a NOSPACE alarm.
+    /// A plan for three members with a NOSPACE alarm.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(3, &[])
     }

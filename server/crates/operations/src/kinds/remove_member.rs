@@ -78,7 +78,8 @@ pub(super) fn plan_removal(
     plan
 }
 
-/// The quorum check of each removal, assuming that the earlier ones are done, and the roster after all of them.
+/// Returns the quorum check of each removal, assuming that the earlier removals are done, and the roster after the last
+/// removal.
 pub(super) fn quorum_checks(
     context: &PlanningContext,
     leaving: &[&ClusterMember],
@@ -159,7 +160,8 @@ pub(super) fn removal(context: &PlanningContext, leaving: &[&ClusterMember], tok
     Removal { steps, hosts, point_of_no_return }
 }
 
-/// A removed member exits by itself, but its unit would restart it indefinitely.
+/// A lane that stops and disables etcd and moves its data aside. A removed member exits by itself, but its unit would
+/// restart it indefinitely.
 fn retire_lane(context: &PlanningContext, member: &ClusterMember, token: &str) -> Option<Lane> {
     let record = member.retirable_record()?;
     let wal_dir = member.config.as_ref().ok().and_then(wal_dir);
@@ -285,7 +287,7 @@ pub(crate) mod tests {
         build_plan(context, &params, &["Connected to it: 10.1.1.9 (2)".into()]).expect("a plan")
     }
 
-    /// Removes the leader of three members.
+    /// A plan that removes the leader of a three-member cluster.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[]), 1)
     }

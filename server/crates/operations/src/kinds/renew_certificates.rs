@@ -1,5 +1,5 @@
-//! Replaces the members' certificates and the console's own, without a restart. It needs only SSH, so it also works
-//! after the certificates have expired.
+//! Replaces the members' certificates and the console's client certificate, without a restart. The operation needs only
+//! SSH, so it also works after the certificates have expired.
 
 use super::tls::{Node, TlsSurvey, console_step, replace_pair, write_and_verify_lane};
 use crate::certificates::{self, KeyPairFiles, Side, TlsFiles, TrustFile};
@@ -49,7 +49,8 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
             });
         }
     }
-    // Some certificates can come from another CA, or be uploaded one at a time.
+    // If any certificate can be renewed, the others only get warnings: they may come from another CA, or be uploaded
+    // one at a time.
     for refusal in refusals.iter_mut().filter(|refusal| refusal.name != UPLOAD_CHECK && !lanes.is_empty()) {
         refusal.verdict = Verdict::Warn;
     }
@@ -88,7 +89,7 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
 /// The name of a check that rejects an uploaded certificate.
 const UPLOAD_CHECK: &str = "uploaded_certificate";
 
-/// The members that new certificates will not bring back.
+/// The members that are down for a reason other than an expired certificate.
 fn members_staying_down(survey: &TlsSurvey) -> Vec<String> {
     if survey.context.observation.is_err() {
         return survey.unreadable.iter().map(|(name, _)| name.clone()).collect();
@@ -136,7 +137,8 @@ fn console_trust(survey: &TlsSurvey, pair: &KeyPairFiles) -> TrustFile {
     }
 }
 
-/// Renews the console's certificate. It needs no rollback, because the members accept the new one like the old one.
+/// Renews the console's client certificate. The step needs no rollback, because the members accept both the old and the
+/// new certificate.
 fn renew_console_step(survey: &TlsSurvey, certificate: &CertificateInfo) -> Result<Step, Check> {
     let accepted = |ca: &CertificateInfo| {
         let mut files = survey.nodes.iter().filter_map(|node| node.trust(Side::Client));

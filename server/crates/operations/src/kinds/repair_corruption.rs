@@ -1,6 +1,7 @@
 //! Rebuilds the members whose data differs from the majority's, and then disarms the CORRUPT alarm.
 //!
-//! A member is removed and added again on the same host. With its old ID and an empty WAL it would forget its votes.
+//! A member is removed and added again on the same host. Restarting it with its old ID and an empty WAL would lose its
+//! Raft votes.
 
 use crate::config::{MemberConfig, SettingChange};
 use crate::context::Planner;
@@ -19,7 +20,7 @@ use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
 
 const KIND: OperationKind = OperationKind::RepairCorruption;
-/// etcd preallocates two WAL files.
+/// The disk space for the two WAL files that etcd preallocates.
 const WAL_BYTES: u64 = 128 << 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: RepairCorruptionParams) -> Result<Plan, PlanError> {
@@ -34,8 +35,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RepairCorruptionParams) 
     build_plan(&context, params, &report, &disks)
 }
 
-/// The hashes decide, because a corrupt leader raises the alarm for a healthy follower.
-fn suspects(context: &PlanningContext, report: &ConsistencyReport) -> Vec<MemberId> {
+/// The members to rebuild. Hash mismatches take precedence over alarms, because a corrupt leader raises the alarm for a
+/// healthy follower.
+fn members_to_rebuild(context: &PlanningContext, report: &ConsistencyReport) -> Vec<MemberId> {
     if report.differing().next().is_some() {
         return report.differing().map(|member| member.id).collect();
     }
@@ -50,13 +52,13 @@ fn build_plan(
     disks: &FreeDiskSpace,
 ) -> Result<Plan, PlanError> {
     if params.members.is_empty() {
-        params.members = suspects(context, report);
+        params.members = members_to_rebuild(context, report);
     }
     for id in &params.members {
         context.find_member("members", *id)?;
     }
     let mut members = context.leader_last(|member| params.members.contains(&member.listed.id));
-    // A member that is down goes first, because older versions add no member while a voter is down.
+    // Rebuild members that are down first, because older etcd versions refuse to add a member while a voter is down.
     members.sort_by_key(|member| member.state.healthy);
     let names: Vec<String> = members.iter().map(|member| member.name()).collect();
     let action = match names.is_empty() {
@@ -185,7 +187,8 @@ fn rebuild(
         membership::catch_up_step(target, &new),
         request("promote", format!("Promote {name} to a voting member"), MemberCall::Promote(new)),
     ]);
-    // A new member that replays the raft log repeats its writes but no defragmentation, and can raise NOSPACE.
+    // Defragment afterwards: a new member that replays the Raft log repeats the writes but no defragmentation, and can
+    // raise NOSPACE.
     let member_target =
         target.members.iter().find(|member_target| member_target.name == name).ok_or("client URL unknown")?.clone();
     let defragment = Effect::Space {
@@ -206,10 +209,10 @@ pub(crate) mod tests {
     use quorate_domain::clusters::space::MemberHash;
     use quorate_domain::json_u64::JsonU64;
 
-    /// A member whose hash is 0 is down.
+    /// A plan for members with these hashes. A hash of 0 marks a member that is down.
     fn plan_for(hashes: &[u32], errors: &[&str]) -> Plan {
         let down: Vec<u8> = (1..).zip(hashes).filter(|(_, hash)| **hash == 0).map(|(n, _)| n).collect();
-        let mut context = sample::context(hashes.len().try_into().expect("few"), &down, errors);
+        let mut context = sample::context(hashes.len().try_into().expect("fits in u8"), &down, errors);
         for member in &mut context.members {
             (member.host_access, member.config) = (Ok(()), Ok(MemberConfig::from_yaml("data-dir: /var/lib/etcd\n")));
         }
@@ -228,13 +231,13 @@ pub(crate) mod tests {
         build_plan(&context, params, &report, &sample::disks(1 << 30)).expect("a plan")
     }
 
-    /// The leader is corrupt, and has raised the alarm for a follower.
+    /// A plan for a cluster whose corrupt leader has raised the alarm for a follower.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&[2, 1, 1], &["memberID:2 alarm:CORRUPT"])
     }
 
     #[test]
-    fn hashes_choose_the_member_and_the_alarm_is_disarmed_last() {
+    fn rebuilds_the_member_with_a_different_hash_and_disarms_last() {
         let plan = sample_plan();
         assert!(plan.can_start(), "{:?}", plan.checks);
         let verbs =
@@ -246,7 +249,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn repair_needs_a_majority_and_something_to_repair() {
+    fn repair_needs_a_majority_and_a_hash_mismatch_or_alarm() {
         let rebuilt = |hashes: &[u32], errors: &[&str]| {
             let plan = plan_for(hashes, errors);
             plan.can_start().then(|| plan.params["members"].to_string())

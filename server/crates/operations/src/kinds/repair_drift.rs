@@ -124,7 +124,7 @@ pub(crate) mod tests {
         build_plan(inspection, &params).expect("a plan")
     }
 
-    /// The third member has another quota.
+    /// A plan that repairs a different quota on the third member.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&inspection(|conf| conf.replace("2147483648", "1")))
     }

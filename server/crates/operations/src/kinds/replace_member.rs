@@ -1,4 +1,4 @@
-//! Replaces a dead or corrupt member with a new one on the same or another host.
+//! Replaces a dead or corrupt member with a new member on the same or another host.
 //!
 //! The old member is removed first, along with any dead voter that would block the addition, because a dead voter still
 //! counts toward quorum (etcd FAQ, "Should I add a member before removing an unhealthy member?").
@@ -107,7 +107,7 @@ fn build_plan(
     Ok(plan)
 }
 
-/// The members to remove: the dead one and, before etcd 3.5.30, every other voter that is down.
+/// The members to remove: `dead` and, before etcd 3.5.30, every other voter that is down.
 fn members_to_remove<'s>(context: &'s PlanningContext, dead: &'s ClusterMember) -> Vec<&'s ClusterMember> {
     let blocks_addition = |member: &&ClusterMember| {
         context.roster.add_requires_all_voters
@@ -174,20 +174,20 @@ pub(crate) mod tests {
         build_plan(context, &params, member, &leaving, &joining).expect("a plan")
     }
 
-    /// Replaces the dead third member with one on a fourth host.
+    /// A plan that replaces the dead third member with a member on a fourth host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[3]), 2, 4)
     }
 
     #[test]
-    fn dead_member_is_removed_before_the_new_one_is_added() {
+    fn dead_member_is_removed_before_its_replacement_is_added() {
         let plan = sample_plan();
         assert!(plan.can_start(), "{:?}", plan.checks);
         let position = |key: &str| plan.steps.iter().position(|s| s.key == key).expect("step");
         assert!(position("remove_lab3") < position("add_lab4") && position("add_lab4") < position("promote_lab4"));
         assert!(
             position("leave_task") < position("add_lab4"),
-            "the dead host's part is not forgotten over the new member"
+            "the host cleanup is scheduled before the new member is added"
         );
         assert_eq!(plan.point_of_no_return, Some(0));
     }
@@ -203,7 +203,7 @@ pub(crate) mod tests {
         }
         let plan = plan_for(&context, 2, 4);
         assert!(plan.can_start(), "{:?}", plan.checks);
-        assert!(!plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })), "etcd takes no writes");
+        assert!(!plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })), "etcd rejects writes during the alarm");
         assert!(plan.warnings.iter().any(|warning| warning.ends_with("alarm disarm")), "{:?}", plan.warnings);
         let other = plan_for(&context, 1, 4);
         let alarm = other.checks.iter().find(|check| check.name == "alarms").expect("a check");
@@ -211,7 +211,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn old_etcd_removes_all_dead_voters_and_healthy_members_stay() {
+    fn removes_all_dead_voters_on_old_etcd_and_rejects_a_healthy_member() {
         let plan = plan_for(&sample::context(5, &[4, 5]), 4, 6);
         let removed: Vec<&str> =
             plan.steps.iter().map(|s| s.key.as_str()).filter(|k| k.starts_with("remove_lab")).collect();

@@ -52,7 +52,8 @@ async fn source_login<'c>(
     planner.secrets.credentials(id).await.ok()?.login().is_some().then_some(id)
 }
 
-/// `None` for an unreachable host, which another check reports.
+/// Checks the host's free space for the snapshot upload. Returns `None` for an unreachable host, which another check
+/// reports.
 async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &Snapshot) -> Option<Check> {
     let free = surveyed.connection.as_ref()?.staging_free().await.ok();
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
@@ -121,7 +122,8 @@ fn build_plan(
     })
 }
 
-/// Clusters that share a peer URL or token would mistake each other's members for their own.
+/// Fails if another cluster has the same token or a peer URL in common, because etcd could then confuse the members of
+/// the two clusters.
 fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[ClusterRecord]) -> Check {
     let shares = |other: &&ClusterRecord| {
         other.token == install.token
@@ -136,8 +138,8 @@ fn isolation_check(target: &ClusterTarget, install: &InstallParams, others: &[Cl
     }
 }
 
-/// Only packages can lack etcdutl. Release archives contain it, and an existing installation is checked at planning
-/// time.
+/// A guard that etcdutl exists, for package installs only. Release archives always contain etcdutl, and an existing
+/// installation is checked at planning time.
 fn etcdutl_guard(source: &BinarySource, etcdutl: &str) -> ReversibleActions {
     let guard = Effect::Guard {
         condition: Condition::exists(etcdutl),
@@ -262,7 +264,7 @@ pub(crate) mod tests {
         build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
     }
 
-    /// Three new hosts.
+    /// A plan that restores a snapshot on three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&[])
     }

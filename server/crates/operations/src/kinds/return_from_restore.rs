@@ -156,8 +156,8 @@ fn host_check(member_host: &MemberHost, saved: &SavedState) -> Check {
 }
 
 /// Fails if the saved configuration lists more members than the cluster has. Such data was moved aside by a quorum
-/// recovery and could not regain quorum. A shorter list is fine: it may name only the members that existed when this
-/// one joined.
+/// recovery and could not regain quorum. A shorter list is accepted, because it may name only the members that existed
+/// when this member joined.
 fn member_count_check(record: &ClusterRecord, saved: &SavedState) -> Option<Check> {
     let members = saved.config.as_ref()?.get("initial-cluster")?.split(',').count();
     (members > record.members.len()).then(|| {
@@ -298,7 +298,7 @@ pub(crate) mod tests {
         build_plan(&record, &params, &live, &member_hosts, &saved, &[]).expect("a plan")
     }
 
-    /// Reverts the restore of three members.
+    /// A plan that reverts the restore of three members.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(|_, _| {})
     }
@@ -328,7 +328,7 @@ pub(crate) mod tests {
             |members: &str| Some(MemberConfig::from_yaml(&format!("{CONF}initial-cluster: '{members}'\n")));
         let can_start_with =
             |members: &str| plan_with(|_, saved| saved[0].config = config_listing(members)).can_start();
-        assert!(!can_start_with("a=x,b=x,c=x,d=x"), "a rescue went on without one of them");
+        assert!(!can_start_with("a=x,b=x,c=x,d=x"), "a quorum recovery excluded a member");
         assert!(can_start_with("a=x"), "the first member of a cluster that grew");
     }
 }

@@ -1,5 +1,5 @@
-//! Restarts members one at a time, each only if the others keep quorum. The leader is last and transfers leadership
-//! first. With one or two voters this stops writes, so the user must confirm it.
+//! Restarts members one at a time, each only if the other members keep quorum. The leader restarts last, after a
+//! leadership transfer. With one or two voters a restart stops writes, so the user must confirm the outage.
 
 use crate::context::Planner;
 use crate::error::PlanError;
@@ -49,7 +49,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    /// Three members restart.
+    /// A plan that restarts three members.
     pub(crate) fn sample_plan() -> Plan {
         let context = sample::context(3, &[]);
         let params = RestartParams { cluster: context.record.id.clone(), members: Vec::new() };
@@ -64,9 +64,9 @@ pub(crate) mod tests {
         assert!(plan.can_start(), "{:?}", plan.checks);
         let context = sample::context(3, &[3]);
         let params = RestartParams { cluster: context.record.id.clone(), members: Vec::new() };
-        assert!(!build_plan(&context, &params).expect("a plan").can_start(), "two of three are left");
+        assert!(!build_plan(&context, &params).expect("a plan").can_start(), "a restart would lose quorum");
         let context = sample::context(2, &[]);
         let outage = build_plan(&context, &params).expect("a plan");
-        assert!(outage.can_start() && outage.confirm.as_deref() == Some("demo"), "declared by typing the name");
+        assert!(outage.can_start() && outage.confirm.as_deref() == Some("demo"), "an outage needs a typed confirmation");
     }
 }

@@ -1,6 +1,6 @@
-//! Replaces the cluster's CA. The members first trust both CAs, which takes a restart. Clients can then switch their CA
-//! file and their certificate in one change, so the operation waits once. Afterwards the members get new certificates
-//! and drop the old CA.
+//! Replaces the cluster's CA. The members first trust both CAs, which requires a restart. Clients can then replace
+//! their CA file and their certificate in one change, so the operation waits for the user only once. Afterwards the
+//! members get new certificates and stop trusting the old CA.
 
 use super::tls::{Node, Restart, TlsSurvey, console_step, create_ca, replace_pair, write_and_verify_lane};
 use crate::certificates::{Side, TrustFile, credentials_id};
@@ -16,7 +16,8 @@ use quorate_domain::operations::tls::TlsParams;
 use quorate_domain::pki::CaSlot;
 use std::collections::BTreeSet;
 
-/// A file with more CAs is taken for the operating system's trust store, which must not be overwritten.
+/// The maximum number of CAs in a trust file. A file with more CAs is assumed to be the operating system's trust store,
+/// which must not be overwritten.
 const MAX_CAS: usize = 20;
 
 pub(super) async fn plan(planner: &Planner, mut params: TlsParams) -> Result<Plan, PlanError> {
@@ -86,7 +87,7 @@ struct Rotation<'a> {
 
 impl Rotation<'_> {
     fn rolling_steps(&self) -> Vec<Step> {
-        let mut steps = self.restarts("trust_both", "Trust both CAs", |file| self.trust_next(file, &file.pem));
+        let mut steps = self.restart_steps("trust_both", "Trust both CAs", |file| self.trust_next(file, &file.pem));
         // From here on, new client certificates come from the next CA.
         let trusted = &self.survey.pki.console_trust;
         let (both, old) = (self.credentials(None, &[CaSlot::Next], trusted), self.credentials(None, &[], trusted));
@@ -107,7 +108,7 @@ impl Rotation<'_> {
             actions: vec![write_trust(file, CaSlot::Current, "")],
             undo: Vec::new(),
         };
-        steps.extend(self.restarts("drop_old_ca", "Remove the old CA", only_new));
+        steps.extend(self.restart_steps("drop_old_ca", "Remove the old CA", only_new));
         steps.push(self.verify());
         steps
     }
@@ -141,8 +142,9 @@ impl Rotation<'_> {
         ]
     }
 
-    /// Changes each CA file of each member. etcd reads these files only when it starts.
-    fn restarts(&self, stage: &str, title: &str, change: impl Fn(&TrustFile) -> ReversibleActions) -> Vec<Step> {
+    /// One step per member that applies `change` to each CA file and restarts etcd, which reads these files only at
+    /// startup.
+    fn restart_steps(&self, stage: &str, title: &str, change: impl Fn(&TrustFile) -> ReversibleActions) -> Vec<Step> {
         let (survey, target) = (self.survey, &self.target);
         let step = |node: &Node| {
             let member = survey.cluster_member(node)?;
@@ -170,7 +172,8 @@ impl Rotation<'_> {
         replacements.fold(ReversibleActions::default(), ReversibleActions::then)
     }
 
-    /// The point of no return: the old CA's key and the console's old certificate are gone.
+    /// Switches the console to the new CA. This is the point of no return: the old CA's key and the console's old
+    /// certificate are deleted.
     fn activate(&self) -> Step {
         let credentials = self.credentials(Some(CaSlot::Current), &[CaSlot::Current], "");
         let actions = vec![PkiWork::ActivateNextCa.into(), credentials];

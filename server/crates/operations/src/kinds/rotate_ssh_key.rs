@@ -1,7 +1,7 @@
 //! Rotates the console's SSH key on every host that uses it. `core::ssh_keys` implements the stages.
 //!
-//! The console always keeps a working key for each host: the previous key is removed only where the new one has been
-//! tested, and is stored while any host needs it. No host is claimed, because only one line of `authorized_keys`
+//! The console always keeps a working key for each host: the previous key is removed only where the new key has been
+//! tested, and stays stored while any host needs it. No host is claimed, because only one line of `authorized_keys`
 //! changes.
 
 use crate::context::Planner;
@@ -54,7 +54,8 @@ pub(super) async fn plan(planner: &Planner, params: RotateSshKeyParams) -> Resul
     build_plan(&params, &previous_keys, probes.buffered(MAX_CONCURRENT_LOGINS).collect().await, &other_hosts)
 }
 
-/// Runs a command, because a pooled connection can outlive its host. The exit status does not matter.
+/// Tests the login by running a command, because a pooled connection can appear open after the host has gone down. The
+/// exit status does not matter.
 async fn test_login(planner: &Planner, host: &HostSummary) -> Result<(), OperationError> {
     let connected = planner.connect(&host.id, &host.name).await?;
     let result = connected.run(Command::new(["true"]).deadline(LOGIN_TIMEOUT)).await;
@@ -72,7 +73,7 @@ fn build_plan(
     others: &[HostSummary],
 ) -> Result<Plan, PlanError> {
     let reachable: Vec<&HostSummary> =
-        probes.iter().filter(|probes| probes.error.is_none()).map(|probes| &probes.host).collect();
+        probes.iter().filter(|probe| probe.error.is_none()).map(|probe| &probe.host).collect();
     let steps = steps(params.finish, &reachable);
     let verb = if params.finish { "Finish the rotation of" } else { "Rotate" };
     let host_count =
@@ -172,7 +173,7 @@ pub(crate) mod tests {
         super::build_plan(&RotateSshKeyParams { finish }, &previous_keys, probes, &[]).expect("a plan")
     }
 
-    /// Two reachable hosts and one unreachable host.
+    /// A plan for two reachable hosts and one unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(false, 0, vec![probe(1, None), probe(2, None), probe(3, Some("lab3: no answer"))])
     }
@@ -199,7 +200,7 @@ pub(crate) mod tests {
         assert_eq!(keys(&plan_for(true, 2, vec![probe(3, None)])), ["let_in", "shut_out", "forget"]);
         assert_eq!(keys(&plan_for(true, 1, vec![probe(3, Some("off"))])), ["forget"]);
         assert!(plan_for(false, 1, vec![]).can_start());
-        assert!(!plan_for(false, 2, vec![]).can_start(), "sshd would give up on a login that tries them all");
+        assert!(!plan_for(false, 2, vec![]).can_start(), "too many keys would exceed MaxAuthTries");
     }
 
     #[test]

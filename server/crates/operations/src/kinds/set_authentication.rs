@@ -76,7 +76,7 @@ fn build_plan(
     let mut plan = super::base_plan(KIND, context, format!("{}: {verb} authentication", context.record.name), params)?;
     let refusal = |message: String, advice: &str| Check::new("authentication", "", Verdict::Fail, message, advice);
     match facts {
-        // The check of the member list has the reason.
+        // The `members_confirmed` check already reports the reason.
         Err(_) if context.observation.is_err() => {}
         Err(reason) => plan.checks.push(refusal(
             format!("cannot read the users and roles: {reason}"),
@@ -97,7 +97,7 @@ fn build_plan(
 
 fn enable(plan: &mut Plan, context: &PlanningContext, facts: &Facts, token: &str) {
     let Facts { auth, clients, login, .. } = facts;
-    // An administrator's login from before authentication was disabled stays, because older snapshots require it.
+    // Keep a stored login that has the root role, because snapshots from before authentication was disabled require it.
     let root_login = login.as_deref().and_then(|name| auth.user(name)).filter(|user| user.is_root());
     let user = root_login.map_or(CONSOLE_USER, |EtcdUser { name, .. }| name.as_str());
     let access = context.record.access.clone().unwrap_or_else(|| credentials_id(&context.record.name, token));
@@ -192,7 +192,7 @@ pub(crate) mod tests {
         build_plan(&context, facts, &params).expect("a plan")
     }
 
-    /// Authentication is enabled on three members that have no users.
+    /// A plan that enables authentication on a three-member cluster without users.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(true, Ok(Facts::default()))
     }

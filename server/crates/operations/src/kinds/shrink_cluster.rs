@@ -72,7 +72,7 @@ pub(crate) mod tests {
         build_plan(context, &params, &leaving, &[])
     }
 
-    /// Shrinks five voters to three.
+    /// A plan that shrinks a cluster from five voters to three.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(5, &[]), 3).expect("a plan")
     }
@@ -82,7 +82,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn shrink_removes_down_members_first_then_the_last_ones() {
+    fn shrink_removes_down_members_first_then_the_last_listed_members() {
         let plan = sample_plan();
         let expected = ["remove_lab5", "remove_lab4", "record", "lay_to_rest", "other_configurations", "verify"];
         assert_eq!(keys(&plan), expected);
@@ -90,15 +90,15 @@ pub(crate) mod tests {
         assert!(plan.can_start(), "{:?}", plan.checks);
         let down = plan_for(&sample::context(5, &[2]), 3).expect("a plan");
         assert_eq!(keys(&down)[..2], ["remove_lab2", "remove_lab5"]);
-        let task_step = down.steps.iter().find(|s| s.key == "leave_task").expect("the host that is down");
-        assert_eq!(task_step.lanes[0].actions.len(), 1, "lab5's host is laid to rest at once");
+        let task_step = down.steps.iter().find(|s| s.key == "leave_task").expect("a cleanup task for the unreachable host");
+        assert_eq!(task_step.lanes[0].actions.len(), 1, "lab5's host is cleaned up immediately");
         assert!(down.can_start(), "{:?}", down.checks);
     }
 
     #[test]
     fn shrink_keeps_the_leader_and_defaults_to_an_odd_size() {
         let plan = plan_for(&sample::context(3, &[]), 1).expect("a plan");
-        assert_eq!(keys(&plan)[..2], ["remove_lab3", "remove_lab2"], "lab1 leads and stays");
+        assert_eq!(keys(&plan)[..2], ["remove_lab3", "remove_lab2"], "the leader lab1 stays");
         let title = plan_for(&sample::context(5, &[]), 0).expect("a plan").title;
         assert_eq!(title, "demo: shrink to 3 voting members by removing lab5, lab4", "an odd number is proposed");
     }

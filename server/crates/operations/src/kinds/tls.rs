@@ -46,7 +46,7 @@ impl Node {
         self.files.trust.iter().find(|file| file.sides.contains(&side))
     }
 
-    /// A file that has only expired CAs.
+    /// A trust file in which all CAs have expired.
     pub fn expired_trust(&self, now: Timestamp) -> Option<&TrustFile> {
         self.files.trust.iter().find(|file| file.cas.iter().all(|ca| has_expired(ca, now)))
     }
@@ -63,9 +63,9 @@ fn has_expired(certificate: &CertificateInfo, now: Timestamp) -> bool {
 /// A cluster with the TLS files of its members.
 pub(super) struct TlsSurvey {
     pub context: PlanningContext,
-    /// The leader is last.
+    /// The members whose files were read, with the leader last.
     pub nodes: Vec<Node>,
-    /// The other members, with the reason why they could not be read.
+    /// The name of each member whose files could not be read, and the reason.
     pub unreadable: Vec<(String, String)>,
     pub pki: ClusterPki,
     pub now: Timestamp,
@@ -95,7 +95,7 @@ impl TlsSurvey {
         Ok(Self { context, nodes, unreadable, pki, now: planner.environment.now() })
     }
 
-    /// The confirmed member, unless the cluster could not be observed.
+    /// The node's entry in the confirmed member list; `None` if the cluster could not be observed.
     pub fn cluster_member(&self, node: &Node) -> Option<&ClusterMember> {
         self.context.members.iter().find(|member| member.name() == node.name())
     }
@@ -104,7 +104,7 @@ impl TlsSurvey {
         if self.context.observation.is_ok() { self.context.target() } else { ClusterTarget::from(&self.context.record) }
     }
 
-    /// Whether etcd cannot be reached and an expired certificate explains it.
+    /// Whether etcd is unreachable and a certificate of the console or of a member has expired.
     pub fn locked_out(&self) -> bool {
         let console = self.pki.console.as_ref().is_some_and(|certificate| has_expired(certificate, self.now));
         self.context.observation.is_err() && (console || self.nodes.iter().any(|node| node.has_expired(self.now)))
@@ -131,7 +131,8 @@ impl TlsSurvey {
         self.unreadable.iter().map(|(name, reason)| Check::new("contact", name, verdict, reason, advice)).collect()
     }
 
-    /// Every member must take part in a rolling change: one that is left out could not rejoin.
+    /// Checks that every member is healthy and can be restarted. A member that misses a rolling TLS change could not
+    /// rejoin.
     pub fn rolling_checks(&self) -> Vec<Check> {
         let check = |member: &ClusterMember| {
             if member.state.healthy {

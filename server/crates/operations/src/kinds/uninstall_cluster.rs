@@ -28,7 +28,7 @@ use quorate_etcd::{Consistency, MemberList};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Covers both the connection and the request.
+/// The timeout for connecting to a member and reading its member list.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const KIND: OperationKind = OperationKind::UninstallCluster;
@@ -224,12 +224,12 @@ pub(crate) mod tests {
     use crate::kinds::install_cluster::tests::host;
     use crate::membership::sample;
 
-    /// Uninstalls three members, one of them on an unreachable host.
+    /// A plan that uninstalls three members, one of them on an unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for([None, None, None])
     }
 
-    /// The same plan, with the member list that each etcd reports.
+    /// Like `sample_plan`, with the member list that each etcd reports.
     fn plan_for(lists: [Option<MemberList>; 3]) -> Plan {
         let record = sample::context(3, &[]).record;
         let host_access = |n: u8| if n == 3 { Err("no route to the host".to_owned()) } else { Ok(()) };
@@ -252,7 +252,7 @@ pub(crate) mod tests {
     fn uninstall_deletes_no_data_and_can_be_rolled_back() {
         let plan = sample_plan();
         assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"));
-        assert_eq!(plan.steps[0].lanes.len(), 2, "what is not reached is left alone");
+        assert_eq!(plan.steps[0].lanes.len(), 2, "the unreachable host is skipped");
         let json = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
         assert!(!json.contains("\"rm\"") && json.contains("aside-20261125-ab12cd34"), "{json}");
         let undo = serde_json::to_string(&plan.steps[0].lanes[0].undo).expect("json");
@@ -282,7 +282,7 @@ pub(crate) mod tests {
 
     #[test]
     fn etcd_that_joined_another_cluster_keeps_running() {
-        let full_list = sample::context(3, &[]).observation.expect("seen").list;
+        let full_list = sample::context(3, &[]).observation.expect("an observation").list;
         // The second member in a different cluster, alone or with others.
         let moved = |others: usize| {
             let other_members =
@@ -297,10 +297,10 @@ pub(crate) mod tests {
         let own_list = || Some(full_list.clone());
         assert_eq!(stopped([own_list(), own_list(), None]), ["lab1", "lab2"]);
         let partly_restored = Some(MemberList { cluster_id: 8, ..full_list.clone() });
-        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "a restore did not come to its end");
+        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "an incomplete restore");
         assert_eq!(stopped([own_list(), moved(0), None]), ["lab1"]);
-        assert_eq!(stopped([None, moved(2), None]), ["lab1"], "nobody else answers");
-        assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "it may be what is left of this one");
+        assert_eq!(stopped([None, moved(2), None]), ["lab1"], "no other member responds");
+        assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "lab2 may be this cluster's last member");
         let checks = plan_for([own_list(), moved(2), None]).checks;
         assert!(
             checks.iter().any(|check| check.message.contains("another cluster (members: lab2, lab8, lab9)")),

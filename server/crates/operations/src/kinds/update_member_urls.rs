@@ -48,8 +48,8 @@ fn complete_params(context: &PlanningContext, params: &mut UpdateUrlsParams) -> 
     if errors.is_empty() { Ok(()) } else { Err(PlanError::Invalid(errors)) }
 }
 
-/// The client URL that the console uses afterwards. For a member that advertises a wildcard address, it follows the
-/// peer URL.
+/// The client URL that the console uses after the change. If the member advertises a wildcard address, the host is
+/// taken from the peer URL.
 fn new_client_url(member: &ClusterMember, params: &UpdateUrlsParams) -> String {
     let unchanged = member.member_ref().client_url == params.client_url;
     let advertised = if unchanged { &member.listed.client_urls[..] } else { std::slice::from_ref(&params.client_url) };
@@ -260,7 +260,8 @@ impl<'p> UrlChange<'p> {
         let marker = marker.then(on_rollback(restart_marker.undo));
         let mut restart = membership::restart_actions(&self.before, &context.down_names(), self.member);
         let work = if self.outage {
-            // There is no quorum until the member is back at the URL that the others know, so restart it first.
+            // There is no quorum until the member listens on the peer URL in the member list, so the rollback restarts
+            // it first.
             let wait_for_agreement = restart.split_off(1);
             marker
                 .then(on_rollback(if_restarted(wait_for_agreement)))

@@ -1,5 +1,5 @@
-//! Upgrades and downgrades. Both stage every release of the path first, then restart one member at a time on each
-//! release.
+//! Upgrades and downgrades a cluster. Both first stage the target release and all intermediate releases on the hosts,
+//! then restart one member at a time on each release.
 
 mod nodes;
 mod releases;
@@ -77,7 +77,7 @@ fn empty_plan(kind: OperationKind, context: &PlanningContext, params: &UpgradePa
     let verb = if kind == OperationKind::UpgradeCluster { "upgrade" } else { "downgrade" };
     let mut plan =
         super::base_plan(kind, context, format!("{}: {verb} to etcd {}", context.record.name, params.version), params)?;
-    // That check tells the user to upgrade.
+    // Drop the common version check, whose only advice is to upgrade.
     plan.checks.retain(|check| check.name != "version");
     Ok(plan)
 }

@@ -1,7 +1,8 @@
-//! Alarms block most changes, except those that resolve the alarm.
+//! Checks for active alarms, which block most changes except those that resolve the alarm.
 //!
-//! Such a plan must contain no request that etcd rejects during the alarm. Under CORRUPT, etcd rejects all writes but
-//! accepts membership changes, which go through Raft alone (`server/etcdserver/apply/corrupt.go`).
+//! A plan that resolves an alarm must contain no request that etcd rejects during the alarm. Under CORRUPT, etcd
+//! rejects all writes but accepts membership changes, which go through Raft alone
+//! (`server/etcdserver/apply/corrupt.go`).
 
 use super::{PlanningContext, wait_for_agreement};
 use crate::effect::ClusterTarget;
@@ -60,7 +61,8 @@ pub(crate) fn allow_despite_alarms(plan: &mut Plan, reason: &str, when: &str, en
     ));
 }
 
-/// The last step of such a change. It omits the test write, which etcd rejects until the alarm is disarmed.
+/// The last step of a change that resolves an alarm. It omits the test write, which etcd rejects until the alarm is
+/// disarmed.
 pub(crate) fn agreement_step(target: &ClusterTarget, down: &[String]) -> Step {
     let actions = ReversibleActions { actions: vec![wait_for_agreement(target, down)], undo: Vec::new() };
     Step::new("verify", "Wait for all members to agree on a leader", vec![Lane::new(target.location(), actions)])

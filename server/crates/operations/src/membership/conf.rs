@@ -104,7 +104,7 @@ mod tests {
     use crate::membership::sample;
 
     #[test]
-    fn initial_cluster_is_not_written_next_to_a_discovery_service() {
+    fn initial_cluster_is_not_written_if_a_discovery_service_is_set() {
         let mut member = sample::context(1, &[]).members.remove(0);
         let changes = existing_cluster_settings("lab1=http://10.77.0.19:2380");
         sample::append(&mut member, "discovery:\ndiscovery-fallback: proxy\ndiscovery-config: {}\n");

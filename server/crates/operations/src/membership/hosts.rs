@@ -26,8 +26,8 @@ pub(crate) fn has_address(host: &HostSummary, addresses: &[String]) -> bool {
         .any(|host_address| addresses.iter().any(|address| address.eq_ignore_ascii_case(host_address)))
 }
 
-/// The host that has the address of one of `urls`. Sites can reuse host names, so among several the registered address
-/// decides.
+/// The host that has the address of one of `urls`. Host names can repeat across sites, so if several hosts match, only
+/// the registered addresses are compared.
 pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&'h HostSummary> {
     let addresses = addresses_of(urls);
     let mut matching = hosts.iter().filter(|host| has_address(host, &addresses));
@@ -35,8 +35,8 @@ pub(crate) fn host_of<'h>(hosts: &'h [HostSummary], urls: &[String]) -> Option<&
     only.or_else(|| hosts.iter().find(|host| addresses.contains(&host.address)))
 }
 
-/// Treats a host as free if its member is no longer in the cluster, as after a removal with etcdctl or one that was
-/// finished manually. Otherwise the host could never join again. The usual host checks still apply.
+/// Treats a host as free if its member is no longer in the cluster, as after `etcdctl member remove` or a removal that
+/// was finished manually. Otherwise the host could never join again. The usual host checks still apply.
 pub(super) fn release_if_removed(context: &PlanningContext, host: &mut HostSummary) {
     let has_member =
         context.members.iter().any(|member| member.host.as_ref().is_some_and(|member_host| member_host.id == host.id));
@@ -60,11 +60,11 @@ mod tests {
             release_if_removed(context, &mut host);
             host.cluster.is_none()
         };
-        assert!(!is_free(&context, &cluster_id), "it carries a member");
+        assert!(!is_free(&context, &cluster_id), "the host has a member");
         context.members.pop();
         assert!(is_free(&context, &cluster_id));
-        assert!(!is_free(&context, &ClusterId::from_random([8; 10])), "another cluster's");
+        assert!(!is_free(&context, &ClusterId::from_random([8; 10])), "the host belongs to another cluster");
         context.observation = Err("no quorum".into());
-        assert!(!is_free(&context, &cluster_id), "nobody says who is in the cluster");
+        assert!(!is_free(&context, &cluster_id), "the member list is unknown");
     }
 }

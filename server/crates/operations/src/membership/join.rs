@@ -1,5 +1,6 @@
-//! New members copy the layout of an existing member, then join one at a time as learners and are promoted.
-//! A member never joins with a vote, and a rollback removes it from the cluster before it stops etcd.
+//! Plans how new members join a cluster. They copy the layout of an existing member, then join one at a time as
+//! learners and are promoted. A member never joins as a voter, and a rollback removes it from the cluster before
+//! stopping etcd.
 
 mod copy;
 mod identity;
@@ -46,10 +47,10 @@ pub(crate) struct JoinPlan {
     survey: Survey,
     release: ResolvedRelease,
     leaving_ids: Vec<MemberId>,
-    /// In the order of `hosts`; empty if there is no member to copy.
+    /// The new members, in the order of `hosts`. Empty if no existing member can serve as the template.
     new_members: Vec<NewMember>,
     pub checks: Vec<Check>,
-    /// Risks of the source of the binaries.
+    /// Warnings about the source of the binaries.
     pub warnings: Vec<String>,
 }
 
@@ -183,8 +184,8 @@ impl JoinPlan {
             let lane = add.lanes.remove(0);
             add.lanes.push(self.with_inventory_update(context, i, lane));
             steps.push(add);
-            // systemd reports a member as active only after it has caught up. The next step waits for that, for up to
-            // an hour.
+            // systemd reports a member as active only after it has caught up, so wait only for the WAL here. The
+            // catch-up step then waits for up to an hour.
             let start = vec![provision.start_until_wal_exists(member_host)];
             steps.push(Step::new(format!("start_{name}"), format!("Start etcd on {}", member_host.host.name), start));
             steps.push(super::catch_up_step(&after, &member_ref));
@@ -221,7 +222,7 @@ impl JoinPlan {
             let changed = new.files.iter().zip(&new.final_files).filter(|(initial, updated)| initial != updated);
             let mut actions: Vec<_> = changed.map(|(initial, updated)| updated.put(Some(&initial.text))).collect();
             actions.push(systemd::daemon_reload());
-            // The rollback of `write_files` also undoes this.
+            // No rollback is needed, because the rollback of `write_files` restores these files.
             member_host.lane(ReversibleActions { actions, undo: Vec::new() })
         };
         let lanes: Vec<Lane> =

@@ -83,7 +83,7 @@ impl ClusterMember {
         self.listed.client_urls.first().cloned().or(recorded).unwrap_or_default()
     }
 
-    /// The client URL for other machines. The advertised one can be loopback or `0.0.0.0`.
+    /// The client URL that other machines can connect to. The advertised URL can be loopback or `0.0.0.0`.
     pub fn usable_client_url(&self) -> String {
         let recorded = self.record.as_ref().map(|record| record.client_url.as_str());
         client_url(&self.listed.client_urls, &self.listed.peer_urls, recorded).unwrap_or_else(|| self.client_url())

@@ -17,18 +17,15 @@ pub(crate) fn guarded_restart(context: &PlanningContext, member: &ClusterMember)
     )
 }
 
-/// Skips `guard` for a member that is down. The guard needs quorum, and a cluster of two has none until that member is
-/// back.
+/// Skips `guard` if `member` is down. The guard needs quorum, and a two-member cluster has no quorum until that member
+/// is back.
 pub(crate) fn while_running(guard: &[Action], member: &ClusterMember) -> Vec<Action> {
     let down = member.service().is_not_ready();
     guard.iter().map(|action| action.clone().unless(down.clone())).collect()
 }
 
-/// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the
-/// old files.
-///
-/// # Errors
-/// The member's host is not reachable.
+/// A step that writes `files` and restarts the member. The rollback, which also runs automatically after a failure,
+/// restarts the member with the old files. Fails if the member's host is unreachable.
 pub(crate) fn write_and_restart(
     context: &PlanningContext,
     member: &ClusterMember,

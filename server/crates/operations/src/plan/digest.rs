@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 impl Plan {
-    /// SHA-256 in hex.
+    /// The plan's SHA-256 digest in hex.
     pub fn digest(&self) -> String {
         let mut steps = self.steps.clone();
         for step in &mut steps {
@@ -26,7 +26,8 @@ impl Plan {
         self.digest() == digest || self.digest_of_0_1_0(reviewed) == digest
     }
 
-    /// Release 0.1.0 also hashed the wording, which is taken from the stored review here.
+    /// The digest as release 0.1.0 calculated it. That release also hashed titles and messages, which are taken from
+    /// `reviewed`.
     fn digest_of_0_1_0(&self, reviewed: &[PlanStep]) -> String {
         let mut steps = self.steps.clone();
         for (step, reviewed) in steps.iter_mut().zip(reviewed) {
@@ -45,7 +46,7 @@ impl Plan {
     }
 
     fn digest_with(&self, steps: &Value) -> String {
-        // A check that passes needs no decision, so one that appears later must not change the digest.
+        // Passed checks need no user decision, so they are left out: a new passed check must not change the digest.
         let unpassed = self.checks.iter().filter(|check| check.verdict != Verdict::Pass);
         let verdicts: Vec<_> = unpassed.map(|check| (&check.name, &check.subject, check.verdict)).collect();
         let reviewed = json!({
@@ -63,7 +64,8 @@ impl Plan {
     }
 }
 
-/// In the order of the review page: the actions of all lanes, then their rollback actions.
+/// The messages of a step's guards, in the order of the review page: the actions of all lanes, then their rollback
+/// actions.
 fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
     let (actions, undo): (Vec<_>, Vec<_>) =
         step.lanes.iter_mut().map(|lane| (&mut lane.actions, &mut lane.undo)).unzip();
@@ -73,8 +75,8 @@ fn guard_messages(step: &mut Step) -> impl Iterator<Item = &mut String> {
     })
 }
 
-/// Writes `{"update_cluster": {"token": …}}` as `{"record_token": {"token": …}}`, and paths on hosts with the old
-/// directory.
+/// Converts serialized steps to the 0.1.0 format: `{"update_cluster": {"token": …}}` becomes `{"record_token":
+/// {"token": …}}`, and host paths use `LEGACY_HOST_DIR`.
 fn convert_to_0_1_0(value: &mut Value) {
     match value {
         Value::String(text) => *text = text.replace(HOST_DIR, LEGACY_HOST_DIR),

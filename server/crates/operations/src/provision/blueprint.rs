@@ -13,7 +13,7 @@ pub(crate) struct Blueprint {
     pub group: String,
     /// The directories that must exist, parents first.
     pub directories: Vec<Directory>,
-    /// The files for which the plan must know whether they exist.
+    /// The files whose existence the host survey checks.
     pub files: Vec<String>,
 }
 
@@ -22,12 +22,12 @@ pub(crate) struct Blueprint {
 pub(crate) struct Directory {
     pub path: String,
     pub ownership: Ownership,
-    /// Other software may use it, so an existing directory keeps its owner and mode.
+    /// Whether other software may use the directory. An existing shared directory keeps its owner and mode.
     pub shared: bool,
 }
 
 impl Blueprint {
-    /// The console's own layout.
+    /// The layout of a cluster that the console installs.
     pub fn standard(data_dir: &str) -> Self {
         let etcd_directory = |path: &str, mode| Directory {
             path: path.into(),

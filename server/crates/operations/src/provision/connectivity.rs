@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 /// One end of a connection between members.
 pub(crate) struct PeerEndpoint<'a> {
-    /// The name in checks.
+    /// The name that checks show for this endpoint.
     pub name: &'a str,
     /// The SSH connection to its host, if there is one.
     pub connection: Option<&'a Arc<Host>>,
@@ -31,12 +31,12 @@ pub(crate) struct PeerEndpoint<'a> {
 
 /// The same timeout that `remote::ports` uses on a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// ssh itself gives up on an unresponsive host before this expires.
+/// The timeout for opening an SSH tunnel. It is longer than ssh's own timeout for an unresponsive host.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
 /// If a tunneled connection is not refused within this time, something is listening.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// ssh reports its error shortly after it closes the connection. Reading it sooner than this would return the error of
-/// an earlier connection.
+/// The delay before each read of the tunnel's error. ssh reports the error shortly after it closes the connection, so
+/// an earlier read would return the error of a previous connection.
 const ERROR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ERROR_POLLS: u32 = 20;
 
@@ -92,7 +92,8 @@ pub(crate) async fn check_client_port(
     check
 }
 
-/// sshd applies a corrected configuration only to new connections, and the next review must see it.
+/// Drops the pooled SSH connection after a failed forwarding check. sshd applies a corrected configuration only to new
+/// connections, and the next review must see the correction.
 async fn disconnect_if_refused(planner: &Planner, connection_mode: ConnectionMode, host: &Host, check: &Check) {
     if connection_mode == ConnectionMode::Ssh && check.verdict != Verdict::Pass {
         planner.pool.remove(host.id()).await;

@@ -1,4 +1,4 @@
-//! Builds the lanes that install and configure etcd on a host. Pure.
+//! Builds the lanes that install and configure etcd on a host, without I/O.
 //!
 //! Before a lane changes anything that may belong to another installation, it checks the survey's assumptions again and
 //! writes a start marker on the host.
@@ -16,7 +16,7 @@ use quorate_domain::hosts::packages::PackageManager;
 use quorate_domain::hosts::{DEFAULT_DATA_DIR, EtcdFacts, HostFacts, HostSummary};
 use quorate_domain::operations::install::{BIN_DIR, BinarySource, Footprint, InstallParams};
 
-/// A leader election takes seconds, but slow disks need longer.
+/// How long a started member may take to become ready. A leader election takes seconds, but slow disks need longer.
 const START_SECONDS: u32 = 120;
 /// The time for a first start to contact its peers, which takes up to a second each.
 const PEER_CONTACT_SECONDS: u32 = 60;
@@ -94,7 +94,8 @@ impl<'a> Provision<'a> {
         let dir = self.hosts.first().map_or(BIN_DIR, |member_host| &member_host.footprint.bin_dir);
         let title = format!("Install etcd, etcdctl and etcdutl in {dir}");
         let install = self.step("install_binaries", &title, |member_host| self.binaries_lane(member_host));
-        // Any other directory may have to be created first.
+        // A binary directory other than `BIN_DIR` may not exist yet, so the directories are then created before the
+        // install.
         if dir == BIN_DIR { vec![transfer, install, accounts_step] } else { vec![transfer, accounts_step, install] }
     }
 
@@ -199,7 +200,7 @@ impl<'a> Provision<'a> {
         self.guarded_lane(member_host, "write_files", member_host.no_other_etcd(), files)
     }
 
-    /// Prepares `path` for being overwritten: the rollback restores the existing file or removes the new one.
+    /// Prepares for overwriting `path`: the rollback restores the existing file, or removes the file if it is new.
     pub fn preserve(&self, member_host: &ProvisionHost<'_>, path: &str) -> ReversibleActions {
         if member_host.surveyed.ownership.contains_key(path) {
             files::back_up(path, &self.params.token)
@@ -208,7 +209,7 @@ impl<'a> Provision<'a> {
         }
     }
 
-    /// The files of the console's own layout: `conf` as etcd.conf, the unit and its drop-in.
+    /// The files of the console's standard layout: `conf` as etcd.conf, the unit and its drop-in.
     pub fn standard_files(&self, member_host: &ProvisionHost<'_>, conf: &str) -> ReversibleActions {
         let etcd = member_host.etcd();
         let root = Ownership::new("root", "root", 0o644);
@@ -218,7 +219,7 @@ impl<'a> Provision<'a> {
         let conf =
             files::put(CONF_PATH, &accounts::etcd_ownership(0o644), conf, etcd.and_then(|e| e.conf.as_deref()), token);
         let (unit_path, unit) = match etcd {
-            // In place of the mask.
+            // With packages, the console's unit replaces the mask at `LOCAL_UNIT_PATH`.
             Some(etcd) if self.params.source == BinarySource::Package => (LOCAL_UNIT_PATH, etcd.local_unit.as_deref()),
             etcd => etcd.map_or((UNIT_PATH, None), EtcdFacts::unit_file),
         };
@@ -243,7 +244,7 @@ impl<'a> Provision<'a> {
 
     /// Moves restored data into place, after checking that the host has no other data.
     pub fn place_data_lane(&self, member_host: &ProvisionHost<'_>, work: ReversibleActions) -> Lane {
-        // After this step has started, an existing `member/` is its own.
+        // A retry skips the guard, because an existing `member/` then comes from the earlier attempt.
         self.guarded_lane(member_host, "place", self.guard_unless_started(member_host, "place"), work)
     }
 
@@ -271,7 +272,7 @@ impl<'a> Provision<'a> {
         let work = retire::set_aside_on_rollback(&member_host.footprint.data_dir, &params.token)
             .then(member_host.service().enable_and_start(member_host.etcd().is_some_and(|e| e.unit_enabled)))
             .then(wait);
-        // After this step has started, a running etcd and an existing `member/` are its own.
+        // A retry skips the guard, because a running etcd and an existing `member/` then come from the earlier attempt.
         let guard = self.guard_unless_started(member_host, "start");
         Lane {
             diagnose: vec![member_host.service().log_tail()],
@@ -302,8 +303,8 @@ impl ProvisionHost<'_> {
     /// A guard that no etcd process or data has appeared on the host since the survey. A retry can happen days after
     /// the review.
     fn no_other_etcd(&self) -> ReversibleActions {
-        // One command, to save round trips. pidof is normally installed with systemd's dependencies; without it, the
-        // directory tests decide.
+        // One command, to save round trips. pidof is normally installed with systemd's dependencies; without it, only
+        // the directory tests apply.
         let script = "! pidof etcd >/dev/null 2>&1 && [ ! -e \"$1/member\" ] && [ ! -e \"$1/wal\" ]";
         let data_dir = &self.footprint.data_dir;
         let guard = Effect::Guard {

@@ -68,7 +68,7 @@ pub(crate) struct Recipient<'a> {
 /// Like [`resolve`], for a source that is an archive.
 pub(crate) async fn resolve_archives(params: &InstallParams, hosts: Vec<Recipient<'_>>) -> ResolvedRelease {
     let mut resolved = ResolvedRelease::default();
-    // A shipped digest says nothing about whether the hosts can download the archive, so every host is probed.
+    // Probe every host even if the digest is built in, because the hosts must still be able to download the archive.
     let probes = if params.source == BinarySource::Push { Vec::new() } else { probe_hosts(params, &hosts).await };
     let mut archs: Vec<Arch> = hosts.iter().filter_map(|host| host.arch).collect();
     archs.sort_by_key(|a| a.release_name());

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 #[derive(Default)]
 pub(crate) struct Survey {
-    /// In the order of the members.
+    /// The surveyed hosts, in the order of the members.
     pub hosts: Vec<SurveyedHost>,
     network: Vec<Check>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct SurveyedHost {
     pub facts: Result<HostFacts, CallError>,
     /// The layout for which the host was inspected.
     pub blueprint: Blueprint,
-    /// The ownership of those of its directories and files that exist.
+    /// The ownership of the blueprint's directories and files that exist on the host.
     pub ownership: BTreeMap<String, Ownership>,
 }
 
@@ -45,7 +45,8 @@ impl SurveyedHost {
     }
 }
 
-/// The default address for peers: the one SSH uses if it is an IP address of the host, otherwise the host's first.
+/// The default address for peer traffic: the SSH address if it is an IP address of the host, otherwise the host's first
+/// IP address.
 pub(crate) fn default_peer_address(host: &HostSummary, facts: Option<&HostFacts>) -> String {
     let addresses = facts.map(|f| f.addresses.as_slice()).unwrap_or_default();
     addresses.first().filter(|_| !addresses.contains(&host.address)).unwrap_or(&host.address).clone()
@@ -100,7 +101,8 @@ pub(crate) async fn gather(
     let ports = [params.client_port, params.peer_port];
     let gathered = facts::gather_for(&connection, footprint, &ports, planner.environment.now()).await;
     let mut facts = gathered?;
-    // Measured when the host was checked; measuring again could change the verdict between review and start.
+    // Reuse the disk benchmark from the last host check; measuring again could change the verdict between review and
+    // start.
     facts.disk = host.facts.as_ref().and_then(|f| f.disk.clone());
     if params.source == BinarySource::Package {
         facts.packages = packages::inspect(&connection).await?;
@@ -121,7 +123,7 @@ async fn try_survey_host(
     let mut paths = vec![drop_in_dir.to_owned(), DEFAULT_DATA_DIR.to_owned()];
     paths.extend(blueprint.directories.iter().map(|directory| directory.path.clone()));
     paths.extend(blueprint.files.iter().cloned());
-    // A token that is still to be generated cannot be in use.
+    // An empty token is generated later, so it cannot be in use yet.
     if !params.token.is_empty() {
         paths.extend(current_and_legacy(&undo_dir(&params.token)));
     }

@@ -12,10 +12,10 @@ use quorate_domain::operations::plan::{Check, Verdict};
 /// etcd's quota when `quota-backend-bytes` is 0 or not set.
 const DEFAULT_QUOTA: u64 = 2 << 30;
 
-/// The data that a cluster is restored from, and the quota that it must fit.
+/// The alarms and size of the data that a cluster is restored from, and the quota that the data must fit in.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InheritedAlarms {
-    /// The alarms that the data records; none if they are unknown.
+    /// The alarms stored in the data; `None` if they are unknown.
     pub alarms: Option<Vec<String>>,
     /// The size of the database.
     pub bytes: u64,

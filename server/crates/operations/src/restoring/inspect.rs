@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(20);
-/// Covers both the connection and the request.
+/// The timeout for connecting to a member and reading its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member and its host.
@@ -53,7 +53,7 @@ pub(crate) struct HostInspection {
     pub token_used: bool,
     /// The data that this token's operation moved aside still exists.
     pub has_aside_data: bool,
-    /// An unfinished operation holds the unit.
+    /// An unfinished operation blocks the unit from starting.
     pub held: bool,
     pub config: MemberConfig,
     /// The configuration before an unfinished operation restricted the listeners to loopback.
@@ -80,7 +80,8 @@ impl HostInspection {
 }
 
 pub(crate) struct LiveStatus {
-    /// Learners are omitted: they may be far behind, so no snapshot is taken from them.
+    /// The names of the voters that responded. Learners are omitted: they may be far behind, so no snapshot is taken
+    /// from them.
     pub responding_voters: Vec<String>,
     /// The highest revision that any member reports.
     pub revision: Option<JsonU64>,
@@ -144,7 +145,9 @@ pub(crate) async fn inspect_hosts_except(
     Ok((member_hosts.await, unregistered))
 }
 
-/// $1 data directory, $2 token, $3 etcd binary. Before 3.6, etcdctl restores snapshots too, and some
+/// Reports the etcd and etcdutl versions and the state of the data directory.
+///
+/// Arguments: $1 data directory, $2 token, $3 etcd binary. Before 3.6, etcdctl restores snapshots too, and some
 /// packages have no etcdutl.
 const INSPECT_SCRIPT: &str = r#"say() { printf '%s\t%s\n' "$1" "$2"; }
 version=$("$3" --version 2>/dev/null | sed -n 's/^etcd Version: //p')
@@ -210,7 +213,8 @@ fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> 
     !listeners.is_empty() && local && !is_loopback_url(member.client_url.trim())
 }
 
-/// The configuration that was replaced by the operation whose token is in `closed`.
+/// The configuration before an unfinished operation replaced it with the loopback-only configuration `closed`. The
+/// operation is identified by the `initial-cluster-token` in `closed`.
 async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {
     match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
         Some(token) => closed.before_operation(host, token).await,
@@ -228,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_only_member_is_closed_unless_its_url_is_loopback() {
+    fn loopback_listeners_mean_closed_to_clients_unless_the_url_is_loopback() {
         let mut member = crate::membership::sample::context(1, &[]).record.members.remove(0);
         let conf = |urls: &str| MemberConfig::from_yaml(&format!("name: 'lab1'\nlisten-client-urls: '{urls}'\n"));
         assert!(is_closed_to_clients(&member, &conf("http://127.0.0.1:2379,http://localhost:2379")));
@@ -244,21 +248,21 @@ mod tests {
     fn learners_are_not_counted_as_responding_voters() {
         let context = crate::membership::sample::with_learner(3, "3.5.16");
         let target = ClusterTarget::from(&context.record);
-        let mut statuses: Vec<_> = context.observation.expect("seen").statuses.into_values().map(Some).collect();
+        let mut statuses: Vec<_> = context.observation.expect("an observation").statuses.into_values().map(Some).collect();
         assert_eq!(responding_voters(&target.members, &statuses), ["lab1", "lab2"]);
         statuses[0] = None;
         assert_eq!(responding_voters(&target.members, &statuses), ["lab2"]);
     }
 
     #[test]
-    fn restore_tool_is_next_to_etcd_and_etcdctl_only_before_3_6() {
+    fn restore_tool_is_etcdutl_or_falls_back_to_etcdctl_before_3_6() {
         let chosen = |etcd: &str, tools: &[(&str, &str)]| {
             let dir = tempfile::tempdir().expect("a directory");
             let program = |name: &str, output: String| {
                 let path = dir.path().join(name);
                 std::fs::write(&path, format!("#!/bin/sh\necho '{output}'\n")).expect("written");
                 std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755))
-                    .expect("a program");
+                    .expect("made executable");
                 path
             };
             let binary = program("etcd", format!("etcd Version: {etcd}"));

@@ -1,4 +1,4 @@
-//! A member's settings during and after a restore. Pure.
+//! Derives a member's settings during and after a restore, without I/O.
 
 use crate::config::{MemberConfig, SettingChange};
 use crate::membership;
@@ -21,7 +21,7 @@ pub(crate) fn data_dir(config: &MemberConfig) -> String {
     config.path("data-dir").unwrap_or_else(default)
 }
 
-/// The WAL directory, unless it is the default one, which moves with the data.
+/// The separate WAL directory; `None` for the default `member/wal`, which moves with the data.
 pub(crate) fn wal_dir(config: &MemberConfig) -> Option<String> {
     config.path("wal-dir").filter(|dir| Path::new(dir) != Path::new(&data_dir(config)).join("member/wal"))
 }
@@ -64,7 +64,7 @@ pub(crate) fn open_and_closed_configs(
     Ok((open, closed))
 }
 
-/// The same listeners on loopback, each port once. A Unix socket is already local.
+/// Rewrites listen URLs to loopback and removes duplicates. Unix sockets are already local and stay unchanged.
 pub(crate) fn on_loopback(urls: &str) -> String {
     let mut local: Vec<String> = Vec::new();
     for url in urls.split(',').map(str::trim) {

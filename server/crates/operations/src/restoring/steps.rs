@@ -1,4 +1,4 @@
-//! The steps of an in-place restore. Pure.
+//! Builds the steps of an in-place restore, without I/O.
 //!
 //! No member starts before all are restored, and none serves remote clients before the user confirms. Until then, a
 //! rollback restores the old data.
@@ -23,7 +23,7 @@ use quorate_domain::names::split_url;
 use quorate_domain::operations::plan::Confirmation;
 use quorate_domain::plural::pluralize;
 
-/// Restored members must load their database before they elect a leader.
+/// How long restored members may take to elect a leader. They must load their database first.
 const AGREE_SECONDS: u32 = 180;
 
 /// The inputs for one member's lanes.
@@ -32,7 +32,7 @@ pub(crate) struct MemberRestore<'a> {
     pub inspection: &'a HostInspection,
     /// The configuration once the cluster is open to clients.
     pub open_config: MemberConfig,
-    /// The loopback-only configuration until then.
+    /// The loopback-only configuration that the member uses until the cluster is opened to clients.
     pub closed_config: MemberConfig,
     pub spec: RestoreSpec<'a>,
 }
@@ -78,7 +78,7 @@ impl RestorePlanBuilder<'_> {
         })
     }
 
-    /// Holds and stops all members.
+    /// The steps that block all members from starting and then stop them.
     pub fn stop_steps(&self) -> Vec<Step> {
         let hold =
             self.step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
@@ -247,7 +247,7 @@ impl RestorePlanBuilder<'_> {
     pub fn finish_step(&self, snapshot: Option<&SnapshotRef>) -> Step {
         let mut actions: Vec<Action> = vec![ClusterUpdate::token(self.token)];
         let released = snapshot.map(|snapshot| SnapshotWork::Release(snapshot.clone()));
-        actions.extend(released.map(|restore| Effect::Snapshot(restore).into()));
+        actions.extend(released.map(|work| Effect::Snapshot(work).into()));
         let console = Lane::new(self.target.location(), ReversibleActions { actions, undo: Vec::new() });
         let clean_up = |restore: &MemberRestore<'_>| {
             restore.lane(ReversibleActions { actions: restore.spec.clean_up(), undo: Vec::new() })
@@ -295,7 +295,7 @@ impl MemberRestore<'_> {
         self.service().stop_and_verify(&self.member_host.member.data_dir, ports(&self.member_host.member), seconds)
     }
 
-    /// The ID is unknown, because a restored member derives it from the new token.
+    /// A reference without a member ID, because a restored member derives a new ID from the new cluster token.
     fn member_ref(&self) -> MemberRef {
         let MemberTarget { name, peer_url, client_url, .. } = MemberTarget::from(&self.member_host.member);
         MemberRef { name, id: None, peer_url, client_url }

@@ -7,9 +7,11 @@ use crate::plan::Login;
 use crate::steps::restore::processing_seconds;
 use quorate_domain::HostId;
 
-/// Addresses each member from its own host, because it may listen only on loopback.
+/// Returns the commands that clear the alarms. Each member is queried from its own host, because it may listen only on
+/// loopback.
 pub fn clear(logins: &[(HostId, Login)], first: &Login, cluster: &ClusterTarget, quota: u64, corrupt: bool) -> String {
-    // The largest quota that etcd supports bounds the timeout, and the shell compares signed numbers.
+    // Cap the quota twice: at etcd's 8 GiB maximum for the timeout, and at `i64::MAX` because the shell compares signed
+    // numbers.
     let timeout = format!("--command-timeout={}s", processing_seconds(quota.min(8 << 30)));
     let quota = i64::try_from(quota).unwrap_or(i64::MAX);
     let etcdctl_on = |member: &MemberTarget, args: &[&str]| {

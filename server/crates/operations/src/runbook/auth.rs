@@ -5,7 +5,8 @@ use super::members::endpoints;
 use crate::effect::{AuthCall, ClusterTarget};
 use crate::plan::Login;
 
-/// The script does not create `root`, because the password would appear in the host's process list.
+/// Returns the commands for `call`. The script does not create the user `root`, because the password would appear in
+/// the host's process list.
 pub fn call(login: &Login, cluster: &ClusterTarget, call: &AuthCall) -> String {
     let endpoints = endpoints(cluster);
     let etcdctl = |args: &[&str]| etcdctl_command(login, &[&["--endpoints", endpoints.as_str()], args].concat());

@@ -1,6 +1,6 @@
 //! Runs etcdctl on the plan's hosts from a runbook. Credentials come from the script's environment and reach the host
-//! through a pipe, so they appear in neither the script nor the process list. An etcdctl failure is never interpreted
-//! as a result.
+//! through a pipe, so they appear in neither the script nor the process list. An etcdctl failure is never taken as
+//! evidence of the cluster's state, such as quorum loss.
 
 use super::login_of;
 use crate::effect::{ClusterTarget, Condition, Effect, SnapshotWork};
@@ -9,8 +9,8 @@ use crate::plan::{Lane, Login, Plan, Step};
 use crate::shell::{command_line, quote};
 use quorate_domain::names::split_url;
 
-/// Shell functions. `etcdctl_command` takes login, SSH port, sudo prefix and arguments. `leaderless` takes the first
-/// three, then a member's address, port and URL.
+/// The runbook's shell functions. `ctl` takes the login, SSH port, sudo prefix and etcdctl arguments. `leaderless`
+/// takes the login, SSH port and sudo prefix, then a member's address, port and URL.
 const FUNCTIONS: &str = r#"
 # Runs etcdctl on a host with the ETCDCTL_* credentials from this environment.
 access() {

@@ -12,7 +12,7 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::names::split_url;
 
 /// Returns the endpoints for etcdctl. Members that are closed to clients listen only on loopback, so the local member
-/// is queried. It responds only if it has quorum.
+/// is queried. That member responds only if it has quorum.
 pub(super) fn endpoints(cluster: &ClusterTarget) -> String {
     let closed = cluster.members.iter().find(|m| m.loopback);
     let url = |m: &MemberTarget| {

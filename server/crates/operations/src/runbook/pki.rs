@@ -1,5 +1,5 @@
-//! Certificate effects as OpenSSL commands. The console exports no key, so the script uses a local directory of its
-//! own.
+//! Certificate effects as OpenSSL commands. The console exports no private key, so the script keeps its CAs in the
+//! local directory `$PKI`.
 
 use super::remote_args;
 use crate::certificates::{MANAGED_CA, MANAGED_CERTIFICATE, MANAGED_KEY};
@@ -90,7 +90,7 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
     }
 }
 
-/// Leaves the certificate and the key in `$pair.crt` and `$pair.key`.
+/// Returns the commands that issue a member certificate and key as `$pair.crt` and `$pair.key`.
 fn issue_member(slot: CaSlot, common_name: &str, names: &[String]) -> String {
     let kind = |name: &str| if name.parse::<IpAddr>().is_ok() { "IP" } else { "DNS" };
     let names: Vec<String> = names.iter().map(|name| format!("{}:{name}", kind(name))).collect();

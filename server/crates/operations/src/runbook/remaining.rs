@@ -14,8 +14,8 @@ pub fn remaining_runbook(row: &OperationRow, progress: &Progress, full_runbook: 
     }
 }
 
-/// Returns a script that exits until the user deletes the completed steps. Another console release wrote it, so this
-/// release cannot separate its steps.
+/// Returns `full_runbook` with a first line that exits until the user deletes the completed steps. Another console
+/// release wrote the plan, so this release cannot omit those steps itself.
 fn blocked_runbook(progress: &Progress, full_runbook: &str) -> String {
     let total = progress.steps.len();
     let done = progress.next_step().unwrap_or(total);

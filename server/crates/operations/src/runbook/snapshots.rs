@@ -8,7 +8,7 @@ use crate::plan::{Login, Step};
 use crate::shell::quote;
 use quorate_domain::HostId;
 
-/// Returns the commands for one snapshot effect. `logins` are those of all hosts.
+/// Returns the commands for one snapshot effect. `logins` has the SSH login of every host in the plan.
 pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
         SnapshotWork::Save { cluster, member } => {

@@ -1,4 +1,5 @@
-//! Tests of runbook content and its behavior in bash. They contact no host; lab tests run the scripts that do.
+//! Tests of runbook content and its behavior in bash. These tests contact no host; lab tests run runbooks against real
+//! hosts.
 
 use super::*;
 use crate::effect::{MemberCall, MemberRef};
@@ -30,7 +31,7 @@ fn host_cleanup_commands_are_printed_and_not_run() {
         vec![Effect::CreateHostTask(task.clone()).into(), Effect::CloseHostTask(task).into()];
     let script = render(&plan);
     assert_valid_shell(&script);
-    let notice = script.lines().find(|line| line.starts_with("echo ")).expect("a line for a person");
+    let notice = script.lines().find(|line| line.starts_with("echo ")).expect("a notice for the operator");
     assert!(notice.contains("systemctl disable --now etcd.service") && notice.contains("aside-tok"), "{notice}");
     assert!(!script.lines().any(|line| line.starts_with("on ")), "{script}");
 }
@@ -92,7 +93,7 @@ fn remaining_runbook_omits_completed_steps() {
     assert_valid_shell(&script);
     assert!(script.contains("SNAPSHOT must name") && !script.contains("before-restore-lab1"), "{script}");
     progress.steps.fill(StepState::Done);
-    assert!(!render_remaining(&plan, &progress).contains("\nstep '"), "nothing is left");
+    assert!(!render_remaining(&plan, &progress).contains("\nstep '"), "no step remains");
 }
 
 fn cluster() -> ClusterTarget {
@@ -134,7 +135,7 @@ fn etcdctl_failure_is_not_read_as_removal_or_quorum_loss() {
     ] {
         let stderr = run_failing(&plan_starting_with(effect), "");
         assert!(stderr.contains("== 1 of 2") && !stderr.contains("== 2 of 2"), "{stderr}");
-        assert!(!stderr.contains("they came back"), "nobody knows: {stderr}");
+        assert!(!stderr.contains("they came back"), "the quorum state is unknown: {stderr}");
     }
 }
 

@@ -8,7 +8,7 @@ use crate::plan::{Lane, Login, Plan};
 use crate::shell::quote;
 use quorate_domain::etcd::version::Version;
 
-/// Exits 0 if `state` holds.
+/// Returns a shell condition that succeeds if `state` holds.
 pub fn state(login: &Login, cluster: &ClusterTarget, state: &VersionState) -> String {
     let get = |member: &MemberTarget, path: &str| curl(login, &format!("{}{path}", member.client_url));
     let get_from = |name: &str, path: &str| {
@@ -73,7 +73,7 @@ pub fn with_rollback(plan: &Plan, login: &Login, lane: &Lane, body: &str) -> Str
     )
 }
 
-/// Uses the same certificate files as etcdctl.
+/// Returns a curl command for `url` that uses the same certificate files as etcdctl.
 fn curl(login: &Login, url: &str) -> String {
     let sudo = if login.sudo { "sudo -n -- " } else { "" };
     let tls = "${ETCDCTL_CACERT:+--cacert '$ETCDCTL_CACERT'} \

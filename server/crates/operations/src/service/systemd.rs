@@ -1,7 +1,7 @@
-//! etcd as a systemd unit.
+//! Manages etcd as a systemd unit.
 //!
-//! A hold is a file and a drop-in that tests for it. Both are in one directory, so a missing or late mount cannot expose
-//! one without the other. The unit file is not changed.
+//! A hold blocks the unit from starting. It consists of a marker file and a drop-in that tests for that file. Both are
+//! in one directory, so a missing or late mount cannot expose one without the other. The unit file is not changed.
 
 use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Effect, Run};
@@ -13,7 +13,7 @@ use quorate_domain::clusters::UnitState;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
-/// A `Type=notify` restart blocks until the member has loaded its data and rejoined.
+/// The timeout for a restart. A `Type=notify` restart blocks until the member has loaded its data and rejoined.
 const RESTART_SECONDS: u32 = 180;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,16 +22,16 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const HOLD_NOTICE: &str = "Written by Quorate: etcd on this host must not start before all members of its cluster are ready.\n\
                      The operation that wrote this removes it. By hand: remove it, then start the unit.\n";
 
-/// $1 unit, $2 data directory, $3 and $4 ports. Processes are found by their open files, regardless of how they were
-/// started.
+/// Succeeds if etcd has fully stopped. Arguments: $1 unit, $2 data directory, $3 and $4 ports. Processes are found by
+/// their open files, regardless of how they were started.
 const IS_STOPPED_SCRIPT: &str = "case $(systemctl show --property=ActiveState --value \"$1\") in inactive|failed) ;; *) exit 1 ;; esac; \
                        d=$(readlink -f -- \"$2\") || d=$2; \
                        ls -l /proc/[0-9]*/fd 2>/dev/null | grep -qF -- \"-> $d/member/\" && exit 1; \
                        sockets=$(cat /proc/net/tcp*) || exit 1; \
                        ! printf '%s\\n' \"$sockets\" | grep -qE \":($(printf '%04X|%04X' \"$3\" \"$4\")) 0+:0000 0A \"";
 
-/// $1 unit, $2 seconds. A former leader can hang in its shutdown, waiting without a timeout for the version of a peer
-/// that lost power. SIGKILL loses nothing, because the WAL is synced.
+/// Stops the unit `$1`, and kills it after `$2` seconds. A former leader can hang in its shutdown, waiting without a
+/// timeout for the version of a peer that lost power. SIGKILL loses no data, because the WAL is synced.
 const STOP_SCRIPT: &str = r#"timeout "$2" systemctl stop "$1" && exit
 [ $? = 124 ] || exit 1
 echo "etcd did not stop within $2 s; sending SIGKILL"
@@ -39,7 +39,7 @@ systemctl kill --signal=SIGKILL "$1"
 exec systemctl stop "$1"
 "#;
 
-/// $1 unit, $2 hold file.
+/// Prints the state of the unit `$1`, and whether the hold file `$2` exists.
 const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState -- "$1"
 [ ! -e "$2" ] || echo held=yes
 "#;
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn rollback_lifts_the_hold_and_starts_only_a_running_unit() {
+    fn rollback_unblocks_the_unit_and_starts_it_only_if_it_was_running() {
         let service = Systemd::service("etcd.service");
         let undo = |prior| service.reversible_hold(prior).undo;
         assert_eq!(undo(PriorState::Running), [service.lift_hold(), service.start()].concat());
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_systemd_states_to_presence() {
+    fn maps_systemd_states_to_survivor_states() {
         for (state, sub_state, result, extra, presence, active) in [
             ("active", "running", "success", "", SurvivorState::Running, true),
             ("active", "running", "success", "held=yes", SurvivorState::Running, true),

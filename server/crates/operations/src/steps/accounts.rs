@@ -1,5 +1,5 @@
-//! The user that etcd runs as. An existing user is not changed. A rollback removes a user that it created only if the
-//! data directory is gone.
+//! Creates the user that etcd runs as. An existing user is not changed. A rollback removes a newly created user only if
+//! the data directory no longer exists.
 
 use super::ReversibleActions;
 use super::files::Ownership;

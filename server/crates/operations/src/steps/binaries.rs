@@ -168,11 +168,11 @@ mod tests {
     }
 
     #[test]
-    fn rollback_restores_existing_binaries_and_removes_new_ones() {
+    fn rollback_restores_existing_binaries_and_removes_added_binaries() {
         let work = install(&release(), BIN_DIR, &["etcd".into()], false, "tok");
         let undo = format!("{:?}", work.undo);
         assert!(undo.contains("usr%bin%etcd") && undo.contains("\"rm\", \"-f\", \"/usr/bin/etcdctl\""), "{undo}");
         let actions = format!("{:?}", work.actions);
-        assert!(actions.find("cp").expect("kept") < actions.find("tar").expect("unpacked"));
+        assert!(actions.find("cp").expect("a backup") < actions.find("tar").expect("unpacked"));
     }
 }

@@ -3,8 +3,8 @@
 use super::{ReversibleActions, undo_dir};
 use crate::effect::{Action, Condition, Effect, Run};
 
-/// $1 the SHA-256 in hex, $2 the file. OpenSSL is tried first because it uses the CPU's SHA instructions, which Debian
-/// 12's sha256sum does not.
+/// Verifies that the file `$2` has the hex SHA-256 `$1`. OpenSSL is tried first because it uses the CPU's SHA
+/// instructions, which Debian 12's sha256sum does not.
 const VERIFY_SCRIPT: &str = r#"openssl sha256 -r "$2" 2>/dev/null | grep -q "^$1 " ||
 printf '%s  %s\n' "$1" "$2" | sha256sum --check --strict - ||
 { rm -f -- "$2"; echo 'checksum mismatch: the file was deleted. Retry; if the mismatch repeats, do not trust its source' >&2; exit 1; }"#;
@@ -23,7 +23,7 @@ impl Ownership {
     }
 }
 
-/// Verifies a transferred file. A wrong file is deleted, so that a retry transfers it again.
+/// Verifies a transferred file. A file with a wrong checksum is deleted, so that a retry transfers it again.
 pub fn verify(path: &str, sha256: &str) -> Run {
     Run::new(["/bin/sh", "-c", VERIFY_SCRIPT, "sh", sha256, path]).with_timeout(60)
 }
@@ -97,12 +97,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rollback_removes_a_new_file_and_restores_an_old_one() {
+    fn rollback_removes_a_new_file_and_restores_a_replaced_file() {
         let ownership = Ownership::new("etcd", "etcd", 0o644);
         let new = put("/etc/etcd/etcd.conf", &ownership, "x", None, "tok");
         assert_eq!(new.undo, [Action::from(Run::new(["rm", "-f", "/etc/etcd/etcd.conf"]))]);
         let old = put("/etc/etcd/etcd.conf", &ownership, "x", Some("y"), "tok");
-        assert_eq!(old.actions.len(), 5, "kept whole before it is written");
+        assert_eq!(old.actions.len(), 5, "the file is backed up before it is written");
         assert!(format!("{:?}", old.undo).contains("etc%etcd%etcd.conf"));
     }
 

@@ -13,7 +13,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::EtcdFacts;
 use quorate_domain::hosts::packages::{PackageManager, Packages, PinnedPackage};
 
-/// Runs non-interactively, waits for the dpkg lock and restarts no other services.
+/// The apt-get command prefix. It runs non-interactively, waits for the dpkg lock and restarts no other services.
 const APT_GET: [&str; 10] = [
     "env",
     "DEBIAN_FRONTEND=noninteractive",
@@ -32,9 +32,9 @@ const DNF_INSTALL: [&str; 4] = ["dnf", "--assumeyes", "--setopt=install_weak_dep
 /// Succeeds if none of the packages `$@` is fully or partly installed. Leftover configuration files do not count.
 const NOT_INSTALLED_SCRIPT: &str = "! dpkg-query --show --showformat '${db:Status-Status}\\n' \"$@\" 2>/dev/null \
                     | grep -qvx -e not-installed -e config-files";
-/// Covers the wait for the package lock, the download and the installation.
+/// The install timeout, which covers the wait for the package lock, the download and the installation.
 const INSTALL_SECONDS: u32 = 1200;
-/// Covers the wait for the package lock and the removal.
+/// The removal timeout, which includes the wait for the package lock.
 const REMOVE_SECONDS: u32 = 420;
 
 /// Installs and holds `version`, skipping packages that are already installed or held. `etcd` describes the existing
@@ -226,7 +226,7 @@ mod tests {
             "rm -f /etc/systemd/system/etcd.service".into(),
             "systemctl daemon-reload".into(),
         ];
-        assert_eq!(lines(&work.undo), rollback, "never purged: that deletes the data");
+        assert_eq!(lines(&work.undo), rollback, "the rollback must not purge, which would delete the data");
     }
 
     #[test]
@@ -278,7 +278,7 @@ mod tests {
         );
         assert!(
             position("rm -f") < position("etc%systemd%system%etcd.service"),
-            "the mask goes before what it hid comes back"
+            "the mask is removed before the unit file is restored"
         );
     }
 }

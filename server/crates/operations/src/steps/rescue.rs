@@ -10,12 +10,14 @@ use super::restore::RestoreSpec;
 use crate::config::MemberConfig;
 use crate::effect::{Action, Condition, Effect, Run};
 
-/// etcd creates a `unix://name:port` socket in its working directory.
+/// The temporary etcd's client URL. etcd creates a `unix://name:port` socket in its working directory.
 const SOCKET: &str = "unix://throwaway:1";
 
-/// $1 data directory, $2 separate WAL directory or empty, $3 the copy, $4 the only file that must be readable, or empty
-/// if all must be. Symbolic links are followed, so that opening the copy cannot write to a WAL on another disk. The
-/// copy is synced before it is renamed.
+/// Makes a cold copy of a member's data. Arguments: $1 data directory, $2 separate WAL directory or empty, $3
+/// destination, $4 the only file that must be readable, or empty if all files must be.
+///
+/// Symbolic links are followed, so that opening the copy cannot write to a WAL on another disk. The copy is synced
+/// before it is renamed.
 const COPY_SCRIPT: &str = r#"set -eu
 umask 077
 part=$3.part
@@ -34,7 +36,8 @@ mv -T -- "$part" "$3"
 du -sh -- "$3"
 "#;
 
-/// $1 seconds, $2 `COPY_SCRIPT`, then its arguments. A failure is only reported, and the partial copy is removed.
+/// Runs the script `$2` (`COPY_SCRIPT`) with the remaining arguments and a timeout of `$1` seconds. A failure is only
+/// reported, and the partial copy is removed.
 const BEST_EFFORT_COPY_SCRIPT: &str = r#"limit=$1 copy=$2
 shift 2
 timeout -k 10 "$limit" /bin/sh -c "$copy" sh "$@" && exit
@@ -42,18 +45,19 @@ rm -rf -- "$3.part"
 echo "cannot copy all of $1/member; the original stays in place until it is moved aside"
 "#;
 
-/// $1 source, $2 destination. The copy is synced before it is renamed, so a reader never sees a partial file.
+/// Copies the file `$1` to `$2`. The copy is synced before it is renamed, so a reader never sees a partial file.
 const ATOMIC_COPY_SCRIPT: &str = r#"set -eu
 cp --reflink=auto --no-target-directory -- "$1" "$2.part"
 sync -- "$2.part"
 mv -T -- "$2.part" "$2"
 "#;
 
-/// $1 unit, $2 its directory, $3 the cold copy, $4 user, $5 group, $6 seconds, $7 the socket, $8 the installed etcd.
+/// Starts a temporary etcd and saves a snapshot. Arguments: $1 unit, $2 scratch directory, $3 cold copy, $4 user, $5
+/// group, $6 timeout in seconds, $7 socket, $8 installed etcd.
 ///
 /// With authentication enabled, a snapshot needs a login that may no longer be valid, so the script falls back to
 /// copying the database file, which is equivalent. Data disks are often mounted noexec; if the uploaded etcd cannot
-/// run, the installed one is used.
+/// run, the installed etcd is used.
 const SNAPSHOT_SCRIPT: &str = r#"set -eu
 unit=$1 room=$2 from=$3 user=$4 group=$5 limit=$6 socket=$7 etcd=$8
 umask 077
@@ -111,7 +115,7 @@ pub enum RequiredData {
     All,
     /// Only the database. An unreadable WAL is tolerated.
     Database,
-    /// The copy is only a last resort, so an unreadable disk must not block the recovery.
+    /// No file is required: the copy is only a last resort, so an unreadable disk must not block the recovery.
     Nothing,
 }
 
@@ -190,7 +194,7 @@ impl RecoveryEtcd<'_> {
         Ok(format!("{}force-new-cluster: true\nquota-backend-bytes: -1\n", conf.main_file().text))
     }
 
-    /// Opens a copy of the cold copy and saves a snapshot.
+    /// Starts the temporary etcd on a duplicate of the cold copy and saves a snapshot.
     pub fn save_snapshot(&self) -> Result<ReversibleActions, String> {
         let (scratch_dir, conf) = (self.scratch_dir(), self.conf()?);
         let (user, group) = self.spec.owner.split_once(':').unwrap_or((self.spec.owner, self.spec.owner));
@@ -235,7 +239,7 @@ impl RecoveryEtcd<'_> {
     /// Stops the temporary etcd and removes its directory.
     pub fn clean_up(&self) -> Vec<Action> {
         vec![
-            // 5: there is no such unit.
+            // systemctl exits with 5 if the unit does not exist.
             Run::new(["systemctl", "stop", &format!("{}.service", self.unit())])
                 .allow_status(5)
                 .with_timeout(120)
@@ -267,7 +271,7 @@ pub(crate) mod tests {
     fn force_new_cluster_is_set_in_one_file_and_only_for_a_copy() {
         let temp_etcd =
             RecoveryEtcd { spec: spec(), installed_binary: "/usr/bin/etcd", release: None, timeout_seconds: 120 };
-        let work = temp_etcd.save_snapshot().expect("a part");
+        let work = temp_etcd.save_snapshot().expect("the actions");
         let forced = |action: &&Action| serde_json::to_string(action).expect("json").contains("force-new-cluster");
         let files: Vec<&Action> = work.actions.iter().filter(forced).collect();
         let [Action { effect: Effect::PutFile { path, content, mode, .. }, .. }] = files.as_slice() else {
@@ -281,8 +285,8 @@ pub(crate) mod tests {
             _ => None,
         });
         let scripts: Vec<String> = scripts.collect();
-        let [started] = scripts.as_slice() else { panic!("it is started once: {scripts:?}") };
-        assert!(started.contains("--property=PrivateNetwork=yes"), "the members' peer URLs are in its data: {started}");
+        let [started] = scripts.as_slice() else { panic!("expected one start command: {scripts:?}") };
+        assert!(started.contains("--property=PrivateNetwork=yes"), "the temporary etcd must not reach the old peers: {started}");
     }
 
     #[test]
@@ -303,7 +307,7 @@ pub(crate) mod tests {
         assert!(status.success() && run.job && work.undo.is_empty());
         assert_eq!(std::fs::read_to_string(path("data/copy-tok/member/snap/db")).expect("copied"), "db");
         assert_eq!(std::fs::read_to_string(path("data/copy-tok/wal/0.wal")).expect("copied"), "log");
-        assert_eq!(std::fs::read_to_string(path("data/member/snap/db")).expect("there"), "db", "only read");
+        assert_eq!(std::fs::read_to_string(path("data/member/snap/db")).expect("exists"), "db", "the original is unchanged");
     }
 
     #[test]
@@ -327,7 +331,7 @@ pub(crate) mod tests {
         let programs = tempfile::tempdir().expect("a directory");
         let file = programs.path().join("cp");
         std::fs::write(&file, format!("#!/bin/sh\n{cp}\n")).expect("written");
-        std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("a program");
+        std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("made executable");
         let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("a path"));
         let Effect::Run(run) = &action.effect else { panic!("a command") };
         let output = std::process::Command::new(&run.argv[0]).args(&run.argv[1..]).env("PATH", path).output();
@@ -374,7 +378,7 @@ pub(crate) mod tests {
         }
         let program = |name: &str, text: &str| {
             std::fs::write(path(name), format!("#!/bin/sh\n{text}\n")).expect("written");
-            std::fs::set_permissions(path(name), std::fs::Permissions::from_mode(0o755)).expect("a program");
+            std::fs::set_permissions(path(name), std::fs::Permissions::from_mode(0o755)).expect("made executable");
         };
         program("bin/systemctl", "exit 0");
         program("bin/systemd-run", "echo \"started $*\"");
@@ -385,7 +389,7 @@ pub(crate) mod tests {
         let (release, archive) = (path("release"), path("room/etcd.tar.gz"));
         let pack = ["--create", "--gzip", "--file", &archive, "--directory", &release, "etcd"];
         assert!(std::process::Command::new("tar").args(pack).status().expect("tar runs").success());
-        let metadata = std::fs::metadata(dir.path()).expect("there");
+        let metadata = std::fs::metadata(dir.path()).expect("metadata");
         let (scratch_dir, copy, user, group) =
             (path("room"), path("copy"), metadata.uid().to_string(), metadata.gid().to_string());
         let output = std::process::Command::new("sh")
@@ -417,15 +421,15 @@ pub(crate) mod tests {
         let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
         std::fs::write(path("saved.db"), "whole").expect("written");
         let action = copy_for_restore(&path("saved.db"), &path("ready.db"), 60);
-        assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a restore may read it");
+        assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a running restore may be reading the file");
         assert!(
             matches!(&action.effect, Effect::Run(run) if run.job),
-            "one at a time, whatever becomes of the console"
+            "a job is not started twice after a console crash"
         );
         assert!(!run(&action, "echo half >\"$5\"; exit 1").0);
-        assert!(!dir.path().join("ready.db").exists(), "half of it has no name");
+        assert!(!dir.path().join("ready.db").exists(), "a partial copy is not renamed");
         assert!(run(&action, "exec /bin/cp \"$@\"").0);
-        assert_eq!(std::fs::read_to_string(path("ready.db")).expect("brought"), "whole");
+        assert_eq!(std::fs::read_to_string(path("ready.db")).expect("copied"), "whole");
         assert!(!dir.path().join("ready.db.part").exists());
     }
 }

@@ -28,7 +28,8 @@ pub struct RestoreSpec<'a> {
     pub bump: Option<u64>,
 }
 
-/// $1 temporary directory, $2 final directory, $3 WAL directory or empty, $4 owner; then the restore command.
+/// Runs a restore into a temporary directory, then syncs and renames it. Arguments: $1 temporary directory, $2 final
+/// directory, $3 WAL directory or empty, $4 owner, then the restore command.
 const RESTORE_SCRIPT: &str = "set -eu; part=$1 ready=$2 wal=$3 owner=$4; shift 4; \
                        rm -rf -- \"$part\" ${wal:+\"$wal\"}; \"$@\"; \
                        chown -R -- \"$owner\" \"$part\" ${wal:+\"$wal\"}; \
@@ -40,7 +41,8 @@ const MOVE_WAL_SCRIPT: &str = "set -eu; [ -d \"$1\" ] || exit 0; \
                         for f in \"$1\"/*.wal \"$1\"/*.tmp \"$1\"/*.broken; do [ ! -e \"$f\" ] || mv -nt \"$2\" -- \"$f\"; done; \
                         sync \"$1\" \"$2\"";
 
-/// The database is read, hashed and written, and a slow disk writes 10 MB/s.
+/// The lowest restore throughput that timeouts allow for. The database is read, hashed and written, and a slow disk
+/// writes 10 MB/s.
 const MIN_RESTORE_BYTES_PER_SECOND: u64 = 5 << 20;
 
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 1 << 20;
@@ -196,7 +198,8 @@ impl RestoreSpec<'_> {
     }
 }
 
-/// Without this test, an unmounted file system would look like a completed move, and etcd would start with no data.
+/// Fails unless `path` is a directory. Without this test, an unmounted file system would look like a completed move,
+/// and etcd would start with no data.
 fn require_dir(path: &str) -> Action {
     Run::new(["test", "-d", path]).into()
 }

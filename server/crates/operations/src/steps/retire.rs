@@ -1,30 +1,30 @@
-//! Takes a member off its host. Nothing is deleted: the data moves aside within the data directory, which can be a
-//! mount point.
+//! Retires a member on its host: stops and disables etcd, and moves its data aside. Nothing is deleted: the data moves
+//! within the data directory, which can be a mount point.
 
 use super::{ReversibleActions, restore};
 use crate::effect::{Action, Run};
 use crate::service::Service;
 
-/// $1 from, $2 to. `aside-*` holds the WAL from before a restore.
+/// Moves the WAL files from `$1` to `$2`, including the `aside-*` directories that hold the WAL from before a restore.
 const MOVE_WAL_SCRIPT: &str = r#"for f in "$1"/*.wal "$1"/*.tmp "$1"/*.broken "$1"/aside-*; do [ ! -e "$f" ] || { mkdir -p -- "$2" && mv -t "$2" -- "$f"; } || exit; done"#;
 
 /// A member that must not run again.
 pub struct Retirement<'a> {
     pub service: Service,
     pub data_dir: &'a str,
-    /// Its WAL directory, if that is separate. A WAL that stays would keep a new member from starting on this host.
+    /// The WAL directory, if it is separate. A leftover WAL would keep a new member from starting on this host.
     pub wal_dir: Option<&'a str>,
     /// The operation's token, which names the directory for the old data.
     pub token: &'a str,
 }
 
 impl Retirement<'_> {
-    /// Retires the service and moves the data aside. There is no undo.
+    /// Stops and disables the service and moves the data aside, without a rollback.
     pub fn actions(&self) -> ReversibleActions {
         ReversibleActions { actions: self.reversible().actions, undo: Vec::new() }
     }
 
-    /// The same with a rollback, which moves the data back and starts the service.
+    /// Like [`Self::actions`], with a rollback that moves the data back and starts the service.
     pub fn reversible(&self) -> ReversibleActions {
         self.service.retire().then(self.move_aside())
     }

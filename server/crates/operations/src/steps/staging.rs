@@ -1,5 +1,5 @@
-//! Releases staged on a host for an upgrade. They are in a hidden directory next to etcd, so changing the version only
-//! replaces hard links. That is atomic and needs no free space, in either direction.
+//! Stages releases on a host for an upgrade. They are stored in a hidden directory next to etcd, so changing the
+//! version only replaces hard links. That is atomic and needs no free space, for both upgrade and rollback.
 
 use super::binaries::{self, NAMES, Release};
 use super::{ReversibleActions, packages};
@@ -11,7 +11,8 @@ use quorate_domain::hosts::packages::{PackageManager, PinnedPackage};
 const BACKUP_SCRIPT: &str = r#"set -eu; mkdir -p "$2"; ln -PfT "$1" "$2/etcd"
 for name in etcdctl etcdutl; do [ ! -e "${1%/*}/$name" ] || ln -PfT "${1%/*}/$name" "$2/$name"; done; sync "$2""#;
 
-/// The reverse of `BACKUP_SCRIPT`. A saved symbolic link can be dangling in `$2`.
+/// Links etcd and its tools from the directory `$2` to the etcd path `$1`; the reverse of `BACKUP_SCRIPT`. A saved
+/// symbolic link can be dangling in `$2`.
 const ACTIVATE_SCRIPT: &str = r#"set -eu
 for name in etcdctl etcdutl; do [ ! -e "$2/$name" ] && [ ! -L "$2/$name" ] || ln -PfT "$2/$name" "${1%/*}/$name"; done
 ln -PfT "$2/etcd" "$1"; ! command -v restorecon >/dev/null || restorecon "$1"; sync "${1%/*}""#;
@@ -23,7 +24,7 @@ for file in packages/*; do
 done
 mv root/usr/bin/etcd* .; rm -r root packages"#;
 
-/// Publishes the directory `$1` as `$2`.
+/// Syncs the directory `$1` and renames it to `$2`.
 const PUBLISH_SCRIPT: &str = r#"set -eu; chmod 0755 "$1"/*; sync "$1"/* "$1"; mv -T "$1" "$2"; sync "${2%/*}""#;
 
 /// The staging directory of one operation on one host.
@@ -66,7 +67,7 @@ impl StagingDir {
         format!("{}/etcdutl", self.directory(Some(version)))
     }
 
-    /// The release is staged.
+    /// The condition that `version` is staged.
     pub fn has(&self, version: Version) -> Condition {
         Condition::exists(&self.directory(Some(version)))
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 const WAL_CHUNK_BYTES: usize = 1 << 20;
-/// A real segment has 64 MB plus its last record.
+/// The maximum number of bytes to read from one WAL segment. A real segment has 64 MB plus its last record.
 const MAX_SEGMENT_BYTES: u64 = 256 << 20;
 /// The number of segments to read, newest first. A new segment may have no entries yet.
 const MAX_SEGMENTS: usize = 3;
@@ -59,7 +59,6 @@ pub enum DataDirState {
     },
     /// A disk at or above the directory is not mounted, so any content is not the member's data.
     Unmounted {
-        /// The mount point.
         mount_point: String,
     },
 }
@@ -276,7 +275,7 @@ mod tests {
     fn fake_program(folder: &Path, name: &str, text: &str) -> String {
         let file = folder.join(name);
         fs::write(&file, format!("#!/bin/sh\n{text}\n")).expect("written");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("a program");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("made executable");
         format!("{}:{}", folder.display(), std::env::var("PATH").expect("a path"))
     }
 
@@ -286,16 +285,16 @@ mod tests {
         let path = fake_program(bin_dir.path(), "systemctl", "exit 1");
         let data = dir.path().join("data");
         fs::create_dir_all(&data).expect("made");
-        assert!(list(&data, &path).expect("looked at").is_empty());
+        assert!(list(&data, &path).expect("listed").is_empty());
         fs::create_dir_all(data.join("aside-a/member")).expect("made");
         fs::create_dir_all(data.join("aside-b/member")).expect("made");
-        let listing = list(&data, &path).expect("looked at");
+        let listing = list(&data, &path).expect("listed");
         assert!(listing.is_empty() && listing.aside.is_some_and(|aside| aside.ends_with("aside-b/member")));
         fs::create_dir_all(data.join("member/wal")).expect("made");
         fs::create_dir_all(data.join("member/snap")).expect("made");
         fs::write(data.join("member/wal/0000000000000001-00000000000186a2.wal"), "x").expect("written");
         fs::write(data.join("member/snap/db"), "four").expect("written");
-        let listing = list(&data, &path).expect("looked at");
+        let listing = list(&data, &path).expect("listed");
         assert_eq!((listing.segments.len(), &listing.db, listing.bytes > 0), (1, &Some(Ok(4)), true), "{listing:?}");
 
         // A failing disk must not look like an empty one.
@@ -308,10 +307,10 @@ mod tests {
                 &format!("echo \"{name}: cannot open: Input/output error\" >&2; exit 1"),
             )
         };
-        let wal_unreadable = list(&data, &broken("ls")).expect("looked at");
+        let wal_unreadable = list(&data, &broken("ls")).expect("listed");
         assert!(wal_unreadable.wal_error.is_some_and(|error| error.contains("Input/output error")));
-        assert!(list(&data, &broken("stat")).expect_err("not looked at").contains("Input/output error"));
-        assert!(DataDirListing::parse("").is_err(), "a script that said nothing");
+        assert!(list(&data, &broken("stat")).expect_err("stat fails").contains("Input/output error"));
+        assert!(DataDirListing::parse("").is_err(), "empty output is an error");
         fs::remove_dir_all(&data).expect("removed");
         fs::write(&data, "a file").expect("written");
         assert!(list(&data, &path).expect_err("no directory").contains("Not a directory"));
@@ -323,7 +322,7 @@ mod tests {
         fake_program(programs.path(), "systemctl", "exit 1");
         let data = dir.path().join("data");
         fs::create_dir_all(data.join("member")).expect("made");
-        // mawk's format for this number.
+        // A fake awk prints the size in mawk's scientific notation, which must not affect the result.
         fake_program(programs.path(), "awk", "echo 2.68435e+09");
         let path = fake_program(programs.path(), "du", "printf '2684354561\\t/data/member\\n'");
         assert_eq!(list(&data, &path).expect("listed").bytes, 2_684_354_561);
@@ -341,7 +340,7 @@ mod tests {
             let text = format!("# disks\nUUID=1 / ext4 defaults 0 1\nUUID=2 {} ext4 nofail 0 2\n", target.display());
             fs::write(parent.join("fstab"), text).expect("written");
         };
-        let unmounted = |path: &str| list(&data, path).expect("looked at").unmounted;
+        let unmounted = |path: &str| list(&data, path).expect("listed").unmounted;
         let path = fake_program(bin_dir.path(), "systemctl", "echo LoadState=not-found");
         assert_eq!(unmounted(&path), None);
         for target in [&data, &parent] {

@@ -57,7 +57,7 @@ async fn data_dir_of_a_live_or_killed_member_matches_its_status() {
         let data = cluster.member(0).data_dir();
         // etcd commits its database ten times a second. It acknowledges a write before it updates the applied index, so
         // compare with the commit index.
-        let live = until_some(SETTLE_TIMEOUT, "the database has the log", async || {
+        let live = until_some(SETTLE_TIMEOUT, "the consistent index reaches the commit index", async || {
             let current = read_data_dir(&data).await;
             (current.consistent_index == Some(status.raft_index)).then_some(current)
         })
@@ -77,14 +77,14 @@ async fn data_dir_of_a_live_or_killed_member_matches_its_status() {
 }
 
 #[tokio::test]
-async fn truncated_wal_ends_earlier_and_a_flipped_bit_damages_it() {
+async fn truncated_wal_has_fewer_entries_and_a_flipped_bit_is_reported_as_damage() {
     let mut cluster = EtcdCluster::start(1).await;
     write_keys(&cluster, 20, 300).await;
     cluster.member_mut(0).kill();
     let segment = newest_segment(&cluster.member(0).data_dir());
     let intact = read_wal(&segment).await;
     let bytes = fs::read(&segment).expect("read");
-    let written = bytes.iter().rposition(|byte| *byte != 0).expect("something") + 1;
+    let written = bytes.iter().rposition(|byte| *byte != 0).expect("a non-zero byte") + 1;
     let copy = segment.with_extension("copy");
     let mut last = None;
     for end in (written - 900..written).step_by(100) {
@@ -108,7 +108,7 @@ async fn stopped_follower_ranks_behind_and_a_corrupt_database_is_reported() {
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     let behind = (leader + 1) % 3;
     cluster.member_mut(behind).kill();
-    write_through(&cluster, leader).await;
+    write_keys_via_member(&cluster, leader).await;
     for i in 0..3 {
         cluster.member_mut(i).kill();
     }
@@ -127,7 +127,7 @@ async fn stopped_follower_ranks_behind_and_a_corrupt_database_is_reported() {
     assert!(!data_of(leader).await.db_problem.is_empty());
 }
 
-async fn write_through(cluster: &EtcdCluster, member: usize) {
+async fn write_keys_via_member(cluster: &EtcdCluster, member: usize) {
     for i in 0..10 {
         let key = format!("later/{i}");
         let put = async |mut etcd: etcd_client::Client| Ok(etcd.put(key.clone(), "v", None).await?);

@@ -8,11 +8,11 @@ use prost::Message;
 use quorate_domain::backups::snapshots::{LogPosition, WalState};
 use quorate_domain::json_u64::JsonU64;
 
-/// Preallocated space reads as zeros, and a frame is never empty.
+/// The frame header value that ends the WAL. Preallocated space reads as zeros, and a frame is never empty.
 const NO_FRAME: i64 = 0;
-/// The low bits of a frame's eight-byte header hold the length, and the top byte holds the padding.
+/// The number of low bits of a frame's eight-byte header that hold the length. The top byte holds the padding.
 const LENGTH_BITS: u32 = 56;
-/// A longer record is invalid, because etcd accepts requests of a few megabytes at most.
+/// The maximum size of a valid record. etcd accepts requests of a few megabytes at most.
 const MAX_RECORD_BYTES: usize = 128 << 20;
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;

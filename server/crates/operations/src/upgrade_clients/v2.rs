@@ -1,4 +1,5 @@
-//! v2 data before an upgrade to 3.6, which does not start with keys in the v2 store or with v2 requests in the WAL.
+//! Checks and cleans up v2 data before an upgrade to etcd 3.6, which does not start with keys in the v2 store or with
+//! v2 requests in the WAL.
 
 use super::{DEADLINE, apply_override, v2_files};
 use crate::config::{MemberConfig, SettingChange};
@@ -17,8 +18,8 @@ use std::collections::BTreeSet;
 const FIRST_WITH_SKIP_CHECK: Version = Version::new(3, 6, 13);
 const MAX_NAMES_SHOWN: usize = 5;
 
-/// Runs `etcdutl check v2store` on a copy of the Raft snapshots, because it deletes and renames files in their
-/// directory. `$4` is a finding that is accepted.
+/// Runs `etcdutl check v2store` on a copy of the Raft snapshots, because etcdutl deletes and renames files in their
+/// directory. `$4` is an etcdutl error message that counts as success.
 const CHECK_SCRIPT: &str = r#"copy=$(mktemp -d) && trap 'rm -rf -- "$copy"' EXIT && mkdir -p "$copy/member/snap" || exit
 cp -- "$2"/member/snap/*.snap "$copy/member/snap" 2>/dev/null
 found=$("$1" check v2store --data-dir "$copy" --wal-dir "$3" 2>&1) || printf '%s\n' "$found" | grep -qxF "Error: $4" ||
@@ -48,7 +49,7 @@ pub(crate) async fn v2_data(
             return evaluate(&store, first, overridden);
         }
     }
-    // All members have the same store.
+    // All members have the same v2 store, so the files of one member are enough.
     let readable = context
         .members
         .iter()

@@ -1,5 +1,5 @@
-//! A minimal console, which is little more than the engine, on real hosts. The inventory and the store outlive it, so
-//! that after a simulated crash the next engine recovers from the log alone.
+//! A minimal console, which is little more than the engine, on real hosts. The inventory and the store outlive the
+//! console, so that after a simulated crash the next engine recovers from the operation log alone.
 
 use super::inventory::{FakeInventory, locked};
 use quorate_domain::backups::snapshots::{ContentSummary, Snapshot};
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// A restore takes seconds, but much longer on a loaded machine.
+/// How long tests wait for an operation. A restore takes seconds, but much longer on a loaded machine.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 impl FakeInventory {
@@ -94,7 +94,7 @@ impl LabFixture {
         let master = MasterKey::load_or_create(dir.path(), None).expect("a key");
         let store = Store::open(dir.path(), master).await.expect("a store");
         let hosts: Vec<_> = lab.hosts().iter().map(|host| host_entry(&lab, host)).collect();
-        let mut tx = store.begin().await.expect("begins");
+        let mut tx = store.begin().await.expect("a transaction");
         for (host, _) in &hosts {
             tx.insert_host(host).await.expect("a host");
         }
@@ -152,7 +152,7 @@ impl LabFixture {
         let console = self.console.as_ref().expect("a console");
         let (engine, store) = (console.engine.clone(), self.store.clone());
         let handle = console.runtime.handle().clone();
-        // Some engine futures are not provably `Send`, which blocking on them from a thread does not require.
+        // Some engine futures are not provably `Send`, so run them with `block_on`, which does not require `Send`.
         let task = tokio::task::spawn_blocking(move || handle.block_on(work(engine, store)));
         task.await.expect("runs")
     }
@@ -168,7 +168,7 @@ impl LabFixture {
                 .unwrap_or_else(|error| panic!("{error:?}"));
             assert!(plan.can_start(), "{:?}", plan.checks);
             let row = engine.new_operation(&plan, "tester", plan.cluster.clone().unwrap_or(cluster)).expect("a row");
-            let mut tx = store.begin().await.expect("begins");
+            let mut tx = store.begin().await.expect("a transaction");
             tx.insert_operation(&row).await.expect("inserted");
             tx.commit().await.expect("commits");
             engine.resume(row.id.clone());
@@ -181,8 +181,8 @@ impl LabFixture {
     pub async fn apply_action(&self, id: &OperationId, action: OperationAction) {
         let id = id.clone();
         self.on_console(async move |engine, store| {
-            let row = store.operation(&id).await.expect("read").expect("there");
-            let mut tx = store.begin().await.expect("begins");
+            let row = store.operation(&id).await.expect("read").expect("the operation exists");
+            let mut tx = store.begin().await.expect("a transaction");
             engine.apply_action(&mut tx, &row, action, "tester").await.unwrap_or_else(|error| panic!("{error}"));
             tx.commit().await.expect("commits");
             engine.resume(id);
@@ -191,22 +191,22 @@ impl LabFixture {
     }
 
     pub async fn state(&self, id: &OperationId) -> (OperationState, Vec<StepState>, String) {
-        let row = self.store.operation(id).await.expect("read").expect("there");
+        let row = self.store.operation(id).await.expect("read").expect("the operation exists");
         let log = self.store.log(id).await.expect("log");
-        let progress = Progress::replay(row.step_count as usize, &log).expect("legal");
+        let progress = Progress::replay(row.step_count as usize, &log).expect("a valid log");
         (progress.state, progress.steps, row.reason)
     }
 
     /// Waits until the operation pauses or ends, and asserts its state.
     pub async fn wait_for_state(&self, id: &OperationId, expected: OperationState) {
-        until(OPERATION_TIMEOUT, "the operation rests", async || !self.state(id).await.0.is_active()).await;
+        until(OPERATION_TIMEOUT, "the operation pauses or ends", async || !self.state(id).await.0.is_active()).await;
         let (state, steps, reason) = self.state(id).await;
         assert_eq!(state, expected, "{reason} {steps:?}");
     }
 
     /// The keys of the plan's steps.
     pub async fn step_keys(&self, id: &OperationId) -> Vec<String> {
-        let row = self.store.operation(id).await.expect("read").expect("there");
+        let row = self.store.operation(id).await.expect("read").expect("the operation exists");
         let plan: Value = serde_json::from_str(&row.plan_json).expect("a plan");
         let steps = plan["steps"].as_array().expect("steps").iter();
         steps.map(|step| step["key"].as_str().expect("a key").to_owned()).collect()
@@ -245,7 +245,7 @@ impl LabFixture {
         let status: Value = serde_json::from_str(&status).expect("a status");
         let revision = JsonU64(status["revision"].as_u64().expect("a revision"));
         let content = self.content_at(Some(revision)).await;
-        let size = JsonU64(u64::try_from(bytes.len()).expect("small"));
+        let size = JsonU64(u64::try_from(bytes.len()).expect("the size fits in u64"));
         let snapshot = Snapshot {
             id: SnapshotId::from_random([7; 10]),
             vault: VaultId::from_random([7; 10]),

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The inventory survives a simulated console crash.
+/// An in-memory inventory that survives a simulated console crash.
 #[derive(Default)]
 pub struct FakeInventory {
     pub hosts: Vec<(HostSummary, Target)>,
@@ -263,11 +263,11 @@ async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result<Con
     let mut hash = Sha256::new();
     for pair in &reply.pairs {
         for bytes in [&pair.key, &pair.value] {
-            hash.update(u32::try_from(bytes.len()).expect("short").to_le_bytes());
+            hash.update(u32::try_from(bytes.len()).expect("the length fits in u32").to_le_bytes());
             hash.update(bytes);
         }
         hash.update(pair.mod_revision.to_le_bytes());
     }
-    let keys = JsonU64(u64::try_from(reply.pairs.len()).expect("few"));
+    let keys = JsonU64(u64::try_from(reply.pairs.len()).expect("the count fits in u64"));
     Ok(ContentSummary { keys, digest: hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect() })
 }

@@ -1,5 +1,5 @@
-//! Quorum recovery on real hosts: recovering from the survivors, also after a restore left them held, and the later
-//! return of the lost members. The binary's own lab tests cover console crashes.
+//! Quorum recovery on real hosts: recovery from the surviving members, also after a failed restore blocked them from
+//! starting, and the later return of the lost members. The binary's own lab tests cover console crashes.
 
 use super::fixture::{LabFixture, OPERATION_TIMEOUT};
 use quorate_domain::HostId;
@@ -52,7 +52,7 @@ async fn assert_rescued(fixture: &LabFixture, survivors: usize, content_before: 
         );
         assert!(output.contains(&format!("copy-{}", record.token)), "the cold copy is still there: {output}");
         let units = fixture.lab.exec(host, "systemctl list-units --all 'quorate-rescue-*' --no-legend").await;
-        assert_eq!(units, "", "the throw-away etcd is gone");
+        assert_eq!(units, "", "the temporary etcd was removed");
     }
 }
 
@@ -69,13 +69,13 @@ async fn rescue_from_one_of_three_keeps_all_keys_and_fences_returning_members() 
     for host in &fixture.lab.hosts()[1..] {
         fixture.lab.start(host).await;
     }
-    // Two of the three members form the old quorum, which is the worst case before the console fences them.
-    until(OPERATION_TIMEOUT, "the old cluster answers again", async || {
+    // The two returning members form a quorum of the old cluster. This is the worst case until the console fences them.
+    until(OPERATION_TIMEOUT, "the old cluster responds again", async || {
         fixture.lab.try_exec(&second, "etcdctl --command-timeout=2s get app/3").await.status.success()
     })
     .await;
     let tasks = fixture.inventory.tasks();
-    assert_eq!(tasks.len(), 2, "both are fenced");
+    assert_eq!(tasks.len(), 2, "each lost host has a fencing task");
     for task in tasks {
         let operation = fixture.start("finish_removal", json!({"task": task.id})).await;
         fixture.wait_for_state(&operation, OperationState::Done).await;
@@ -107,7 +107,7 @@ async fn soak_rescue_pauses_if_the_old_majority_returns_and_loses_no_data() {
     assert_eq!(
         (fixture.inventory.record().members.len(), fixture.inventory.tasks().len()),
         (3, 0),
-        "nobody was given up"
+        "no member was removed"
     );
     fixture.apply_action(&operation, OperationAction::Proceed).await;
     fixture.wait_for_state(&operation, OperationState::Stuck).await;
@@ -116,12 +116,12 @@ async fn soak_rescue_pauses_if_the_old_majority_returns_and_loses_no_data() {
     assert_eq!(
         (fixture.inventory.record().members.len(), fixture.inventory.tasks().len()),
         (3, 0),
-        "nobody was given up"
+        "no member was removed"
     );
     fixture.apply_action(&operation, OperationAction::Undo).await;
     fixture.wait_for_state(&operation, OperationState::RolledBack).await;
     let first = fixture.lab.hosts()[0].clone();
-    until(OPERATION_TIMEOUT, "the first one is with the others again", async || {
+    until(OPERATION_TIMEOUT, "the first member rejoins the old cluster", async || {
         let read = fixture.lab.try_exec(&first, "etcdctl --command-timeout=2s get app/new --print-value-only").await;
         read.status.success() && read.stdout == b"later\n"
     })
@@ -159,7 +159,8 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
     fixture.etcdctl("del app/7").await;
     let content_before = fixture.content().await;
     let restore = json!({"cluster": fixture.inventory.record().id, "snapshot": snapshot.id, "bump": {"by": "not"}});
-    // The first member leads, so it still runs when the restore pauses. All members are held, and one fails to stop.
+    // Make the first member the leader, so that it still runs when the restore pauses. The restore blocks all members
+    // from starting, and one member fails to stop.
     let endpoints: Vec<String> = fixture.lab.hosts().iter().map(|h| format!("http://{}:2379", h.address)).collect();
     let first = "$(etcdctl endpoint status | cut -d , -f 2)";
     fixture.etcdctl(&format!("--endpoints={} move-leader {first}", endpoints.join(","))).await;
@@ -193,7 +194,7 @@ async fn soak_rescue_takes_over_held_members_and_rollback_keeps_the_hold() {
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Undo).await;
     fixture.wait_for_state(&operation, OperationState::RolledBack).await;
-    assert_eq!(hold_state().await, before, "as it was found");
+    assert_eq!(hold_state().await, before, "rollback restores the previous hold state");
     let operation = fixture.start("rescue_cluster", params).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Proceed).await;
@@ -230,8 +231,8 @@ async fn soak_rescue_from_a_database_or_snapshot_then_add_a_member() {
     let add_params = json!({"cluster": fixture.inventory.record().id, "members": [{"host": host(2)}]});
     let operation = fixture.start("add_member", add_params).await;
     fixture.wait_for_state(&operation, OperationState::Done).await;
-    assert_eq!(fixture.etcdctl("member list").await.lines().count(), 2, "it grew back");
+    assert_eq!(fixture.etcdctl("member list").await.lines().count(), 2, "the new member joined");
 
     rescue(2, json!({"from": "snapshot", "snapshot": snapshot.id})).await;
-    assert_rescued(&fixture, 1, &snapshot.content.expect("gone through")).await;
+    assert_rescued(&fixture, 1, &snapshot.content.expect("a content summary")).await;
 }

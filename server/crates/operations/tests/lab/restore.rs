@@ -21,7 +21,7 @@ pub(super) async fn cluster_with_lost_keys() -> LabFixture {
     let lease = lease.trim();
     fixture.etcdctl(&format!("put session here --lease={lease}")).await;
     let snapshot = fixture.take_snapshot().await;
-    assert_eq!(snapshot.content.map(|content| content.keys), Some(JsonU64(6)), "the session is in it");
+    assert_eq!(snapshot.content.map(|content| content.keys), Some(JsonU64(6)), "the snapshot includes the session key");
     fixture.etcdctl(&format!("lease revoke {lease} && systemctl stop keep-alive")).await;
     fixture.etcdctl("del app/ --prefix").await;
     fixture.etcdctl("put later written-after-the-snapshot").await;
@@ -33,7 +33,8 @@ pub(super) fn params(fixture: &LabFixture) -> Value {
     json!({"cluster": fixture.inventory.record().id, "snapshot": snapshot, "bump": {"by": "revisions", "number": "1000000"}})
 }
 
-/// Asserts that the cluster is healthy and has the snapshot's content, and that no host is held.
+/// Asserts that the cluster is healthy and has the snapshot's content, and that etcd is not blocked from starting on
+/// any host.
 pub(super) async fn assert_restored(fixture: &LabFixture) {
     let first = &fixture.lab.hosts()[0];
     let endpoints: Vec<String> = fixture.lab.hosts().iter().map(|h| format!("http://{}:2379", h.address)).collect();
@@ -62,7 +63,7 @@ async fn restore_recovers_deleted_keys_and_rollback_recovers_later_writes() {
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_step(&operation, "content").await;
     // The content check must compare the restored revision, even if the data has changed since.
-    until(OPERATION_TIMEOUT, "the lease of the session runs out", async || {
+    until(OPERATION_TIMEOUT, "the session's lease expires", async || {
         fixture.etcdctl("get session").await.is_empty()
     })
     .await;
@@ -76,11 +77,11 @@ async fn restore_recovers_deleted_keys_and_rollback_recovers_later_writes() {
     // Members serve only local clients.
     let (first, second) = (&fixture.lab.hosts()[0], &fixture.lab.hosts()[1]);
     let remote_get = format!("etcdctl --command-timeout=2s --endpoints=http://{}:2379 get app/3", first.address);
-    assert!(!fixture.lab.try_exec(second, &remote_get).await.status.success(), "a client got in");
+    assert!(!fixture.lab.try_exec(second, &remote_get).await.status.success(), "a remote client could connect");
     assert_eq!(fixture.etcdctl("get app/3 --print-value-only").await, "value-3\n");
     fixture.apply_action(&operation, OperationAction::Undo).await;
     fixture.wait_for_state(&operation, OperationState::RolledBack).await;
-    assert_eq!(fixture.content().await, before, "as if nothing had been");
+    assert_eq!(fixture.content().await, before, "rollback restores the previous content");
     for host in fixture.lab.hosts() {
         let output = fixture.lab.exec(host, "systemctl is-active etcd; ls /etc/systemd/system/etcd.service.d").await;
         assert_eq!(output, "active\nquorate.conf\n", "on {}", host.name);
@@ -92,11 +93,11 @@ async fn restore_recovers_deleted_keys_and_rollback_recovers_later_writes() {
     assert_restored(&fixture).await;
     let operation = fixture.start("return_from_restore", json!({"cluster": fixture.inventory.record().id})).await;
     fixture.wait_for_state(&operation, OperationState::Done).await;
-    assert_eq!(fixture.content().await, before, "back to what it was, long after it was opened");
+    assert_eq!(fixture.content().await, before, "reverting a completed restore brings back the previous content");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_restore_holds_a_rebooted_host_and_succeeds_on_retry() {
+async fn soak_restore_keeps_etcd_stopped_on_a_rebooted_host_and_succeeds_on_retry() {
     let fixture = cluster_with_lost_keys().await;
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_step(&operation, "stop_followers").await;
@@ -105,7 +106,7 @@ async fn soak_restore_holds_a_rebooted_host_and_succeeds_on_retry() {
     fixture.wait_for_state(&operation, OperationState::Stuck).await;
     fixture.lab.start(&victim).await;
     let state = fixture.lab.exec(&victim, "systemctl start etcd; systemctl is-active etcd; true").await;
-    assert_eq!(state, "inactive\n", "it is held over the reboot, whoever starts it");
+    assert_eq!(state, "inactive\n", "etcd is still blocked from starting after the reboot");
     fixture.apply_action(&operation, OperationAction::Retry).await;
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     fixture.apply_action(&operation, OperationAction::Proceed).await;
@@ -121,7 +122,7 @@ async fn soak_restore_works_when_the_data_directory_is_a_mount_point() {
     for n in 0..5 {
         fixture.etcdctl(&format!("put app/{n} value-{n}")).await;
     }
-    let snapshot_content = fixture.take_snapshot().await.content.expect("gone through");
+    let snapshot_content = fixture.take_snapshot().await.content.expect("a content summary");
     fixture.etcdctl("del app/ --prefix").await;
     fixture.etcdctl("put later written-after-the-snapshot").await;
     let before = fixture.content().await;

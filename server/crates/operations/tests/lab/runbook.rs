@@ -64,5 +64,5 @@ async fn runbook_guard_distinguishes_quorum_no_quorum_and_no_response() {
     for host in &hosts[1..] {
         fixture.lab.exec(host, "systemctl stop etcd").await;
     }
-    until(OPERATION_TIMEOUT, "the member that is left follows nobody", async || run(&fixture, &plan).await.0).await;
+    until(OPERATION_TIMEOUT, "the remaining member has no leader", async || run(&fixture, &plan).await.0).await;
 }

@@ -14,13 +14,13 @@ async fn restore_completes_although_a_host_loses_power_in_every_step() {
     let keys = fixture.step_keys(&operation).await;
     for (index, key) in keys.iter().enumerate() {
         // A step may finish before the power is cut. The next step then finds the host down.
-        until(OPERATION_TIMEOUT, "the step begins, or the operation rests", async || {
+        until(OPERATION_TIMEOUT, "the step begins, or the operation pauses or ends", async || {
             let (state, steps, _) = fixture.state(&operation).await;
             steps[index] != StepState::Waiting || !state.is_active()
         })
         .await;
         fixture.lab.kill(&victim).await;
-        until(OPERATION_TIMEOUT, "the operation rests", async || !fixture.state(&operation).await.0.is_active()).await;
+        until(OPERATION_TIMEOUT, "the operation pauses or ends", async || !fixture.state(&operation).await.0.is_active()).await;
         fixture.lab.start(&victim).await;
         let (state, steps, reason) = fixture.state(&operation).await;
         match state {
@@ -30,7 +30,7 @@ async fn restore_completes_although_a_host_loses_power_in_every_step() {
             other => panic!("{key}: {other:?} {reason} {steps:?}"),
         }
     }
-    until(OPERATION_TIMEOUT, "the operation rests", async || !fixture.state(&operation).await.0.is_active()).await;
+    until(OPERATION_TIMEOUT, "the operation pauses or ends", async || !fixture.state(&operation).await.0.is_active()).await;
     if fixture.state(&operation).await.0 == OperationState::Waiting {
         fixture.apply_action(&operation, OperationAction::Proceed).await;
     }

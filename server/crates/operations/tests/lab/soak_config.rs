@@ -1,4 +1,4 @@
-//! The configuration model against real systemd and etcd.
+//! Tests the model of a member's configuration against real systemd and etcd.
 
 use super::fixture::LabFixture;
 use futures::FutureExt;
@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 const UNIT: &str = "kv@main.service";
 
-/// Removes the previous case and defines `put PATH`, `$PACKAGED`, `$LOCAL` and `$DROP_INS`.
+/// The start of each test case's script. Removes the files of the previous case and defines `put PATH`, `$PACKAGED`,
+/// `$LOCAL` and `$DROP_INS`.
 const PRELUDE: &str = r#"set -eu
 PACKAGED=/usr/lib/systemd/system/kv@.service LOCAL=/etc/systemd/system/kv@.service DROP_INS=/etc/systemd/system/kv@main.service.d
 systemctl stop etcd kv@main || true

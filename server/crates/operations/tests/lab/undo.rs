@@ -46,18 +46,18 @@ async fn rollback_waits_for_a_running_job_and_reverts_its_changes() {
                 host.job_state(&unit).await.is_ok_and(|state| state == JobState::Running)
             });
             tokio::select! {
-                result = planner.run(&task, &lane.location, LaneWork::forward(&lane)) => panic!("it waits for the test: {result:?}"),
+                result = planner.run(&task, &lane.location, LaneWork::forward(&lane)) => panic!("the step ended before the job was released: {result:?}"),
                 () = job_running => {}
             }
             tokio::select! {
-                result = planner.run(&task, &lane.location, LaneWork::rollback(&lane)) => panic!("it did not wait: {result:?}"),
+                result = planner.run(&task, &lane.location, LaneWork::rollback(&lane)) => panic!("rollback did not wait for the job: {result:?}"),
                 () = waiting.notified() => {}
             }
-            host.run_ok(Command::new(["touch", "/srv/go-on"]).root()).await.expect("the job goes on");
-            planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect("undone");
-            let marker_check = host.run(Command::new(["test", "-e", "/srv/late"]).root()).await.expect("looked");
-            assert_eq!(marker_check.status, 1, "what came late is gone");
-            assert_eq!(host.job_state(&unit).await.expect("asked"), JobState::Absent);
+            host.run_ok(Command::new(["touch", "/srv/go-on"]).root()).await.expect("the job is released");
+            planner.run(&task, &lane.location, LaneWork::rollback(&lane)).await.expect("rollback succeeds");
+            let marker_check = host.run(Command::new(["test", "-e", "/srv/late"]).root()).await.expect("the command runs");
+            assert_eq!(marker_check.status, 1, "rollback removed the job's file");
+            assert_eq!(host.job_state(&unit).await.expect("the job state"), JobState::Absent);
         })
         .await;
 }

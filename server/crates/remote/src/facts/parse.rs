@@ -16,7 +16,7 @@ pub struct ClockSample {
     pub started_at: Timestamp,
     /// The estimated time from the start until the host read its clock.
     pub elapsed: Duration,
-    /// The maximum error of that estimate: half the round trip.
+    /// The maximum error of `elapsed`: half the round-trip time.
     pub uncertainty: Duration,
     /// The host's clock, nanoseconds since the epoch.
     pub host_nanos: Option<i128>,

@@ -72,8 +72,8 @@ async fn fetch_listed_digest(base: &str, version: Version, arch: Arch) -> Result
         .ok_or_else(|| download_error(&url, &format!("{name} is not listed; check the version and the download URL")))
 }
 
-/// The hosts of one step request the same archive concurrently. The first downloads it, and the others find it in the
-/// cache.
+/// Serializes downloads. The hosts of one step request the same archive concurrently: the first request downloads it,
+/// and the others find it in the cache.
 static DOWNLOAD_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// Returns a verified archive in `cache_dir`, downloading it if necessary. Cancelling kills curl and leaves a `.part`

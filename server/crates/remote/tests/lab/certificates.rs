@@ -6,7 +6,7 @@ use quorate_testkit::host_ca::HostCa;
 use quorate_testkit::lab::Lab;
 
 /// Returns `target` with `ca` as its only pinned key.
-fn certified(ca: &HostCa, target: Target) -> Target {
+fn target_trusting_ca(ca: &HostCa, target: Target) -> Target {
     Target { pinned: vec![authority(&ca.public_key())], ..target }
 }
 
@@ -14,10 +14,10 @@ fn certified(ca: &HostCa, target: Target) -> Target {
 async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
     let fixture = LabFixture::new(2).await;
     let (ca, host) = (HostCa::new(), fixture.leased(1));
-    let target = certified(&ca, fixture.target(1, "ops"));
+    let target = target_trusting_ca(&ca, fixture.target(1, "ops"));
     let uncertified = fixture.verify_host_key(&target).await.expect_err("the host has no certificate");
     assert!(matches!(uncertified, RemoteError::HostKeyChanged { .. }), "{uncertified}");
-    for round in ["signed", "keyed anew"] {
+    for round in ["signed", "new host key"] {
         ca.certify(&fixture.lab, host, &format!("db1.corp,{}", host.address), "-5m:+1h").await;
         fixture.console.pool.remove(&target.id).await;
         fixture.verify_host_key(&target).await.unwrap_or_else(|error| panic!("{round}: {error}"));
@@ -26,7 +26,7 @@ async fn certificate_is_accepted_for_any_host_key_and_through_a_jump_host() {
     }
     fixture.allow_ssh_only_from(1, 0).await;
     fixture.console.pool.remove(&target.id).await;
-    let behind = certified(&ca, fixture.target_via(1, "ops", &fixture.target(0, "ops")));
+    let behind = target_trusting_ca(&ca, fixture.target_via(1, "ops", &fixture.target(0, "ops")));
     fixture.verify_host_key(&behind).await.expect("verification through the jump host");
     let ssh_host = fixture.console.host(&behind).await;
     assert_eq!(stdout_of(&ssh_host, Command::new(["hostname"])).await, host.name);
@@ -44,7 +44,7 @@ async fn rejection(fixture: &LabFixture, target: &Target) -> RemoteError {
 async fn invalid_certificate_is_rejected_with_a_reason() {
     let fixture = LabFixture::new(1).await;
     let (ca, lab, host): (_, &Lab, _) = (HostCa::new(), &fixture.lab, fixture.leased(0));
-    let target = certified(&ca, fixture.target(0, "ops"));
+    let target = target_trusting_ca(&ca, fixture.target(0, "ops"));
     for (names, validity, expected) in [
         (host.address.as_str(), "-2h:-1h", "has expired"),
         (host.address.as_str(), "+1h:+2h", "is not valid yet"),
@@ -58,7 +58,7 @@ async fn invalid_certificate_is_rejected_with_a_reason() {
         );
     }
     ca.certify(lab, host, &host.address, "-5m:+1h").await;
-    let other = certified(&HostCa::new(), target.clone());
+    let other = target_trusting_ca(&HostCa::new(), target.clone());
     assert!(rejection(&fixture, &other).await.is_host_key_changed(), "signed by another CA");
     let key = lab.exec(host, "cat /etc/ssh/ssh_host_ed25519_key.pub").await;
     let mut pinned = target.pinned.clone();

@@ -110,13 +110,13 @@ async fn reinstalled_host_is_rejected_until_its_new_key_is_trusted() {
     pool.remove(&old.id).await;
     fixture.lab.wipe(fixture.leased(0)).await;
     fixture.lab.authorize(&fixture.key.public_line()).await;
-    let rejected = pool.host(&old).await.err().expect("stopped");
+    let rejected = pool.host(&old).await.err().expect("the host key is rejected");
     let RemoteError::HostKeyChanged { offered, .. } = &rejected else { panic!("{rejected}") };
     assert!(!rejected.is_transient());
     assert!(offered.iter().any(|key| key.algorithm == "ssh-ed25519"));
     // Pinning only a key of another algorithm gives the same error.
     let pinned = vec![old.pinned.iter().find(|k| k.starts_with("ecdsa")).expect("ecdsa").clone()];
-    let other = pool.host(&Target { pinned, ..old.clone() }).await.err().expect("stopped");
+    let other = pool.host(&Target { pinned, ..old.clone() }).await.err().expect("the host key is rejected");
     assert!(matches!(other, RemoteError::HostKeyChanged { .. }), "{other}");
     let trusted = Target { pinned: offered.iter().map(|key| key.public_key.clone()).collect(), ..old };
     let host = pool.host(&trusted).await.expect("trusted again");
@@ -180,7 +180,7 @@ async fn dead_ssh_process_is_replaced_transparently() {
 }
 
 #[tokio::test]
-async fn new_pool_closes_connections_left_by_an_old_one() {
+async fn new_pool_closes_connections_left_by_a_previous_pool() {
     let (fixture, host) = connected("root").await;
     let run = fixture.console.dir.path().join("run");
     stdout_of(&host, Command::new(["true"])).await;

@@ -1,4 +1,4 @@
-//! Output, input, arguments and files arrive unchanged, and failures leave no files behind.
+//! Tests that output, input, arguments and files are transferred unchanged, and that failures leave no files behind.
 
 use super::support::*;
 use quorate_remote::{Command, FileDestination, PutFile, RemoteError};
@@ -62,7 +62,7 @@ async fn output_beyond_the_cap_is_dropped_and_status_and_stderr_are_kept() {
 }
 
 #[tokio::test]
-async fn the_deadline_ends_the_remote_process_too() {
+async fn timeout_also_kills_the_remote_process() {
     let (_fixture, host) = connected("ops").await;
     let command = Command::new(["sh", "-c", "sleep 98765; true"]).root().deadline(Duration::from_millis(700));
     let timed_out = host.run(command).await.expect_err("timeout");

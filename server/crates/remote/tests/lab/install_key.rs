@@ -36,7 +36,7 @@ async fn password_installs_the_key_for_later_logins() {
     let host = console.host(&guest).await;
     assert_eq!(user_name(&host).await, "guest");
 
-    // It also works through a jump host and with tcsh as the login shell.
+    // Key installation also works through a jump host and with tcsh as the login shell.
     fixture.exec(1, "usermod -s /bin/tcsh ops").await;
     fixture.allow_ssh_only_from(1, 0).await;
     let behind = fixture.target_via(1, "ops", &guest);

@@ -79,7 +79,7 @@ async fn waiting_for_a_job_survives_a_broken_connection() {
     host.start_job(&spec).await.expect("start");
     let disconnect = async {
         for _ in 0..3 {
-            until(10 * SECOND, "some lines", async || host.run(sh("true")).await.is_ok()).await;
+            until(10 * SECOND, "the host is reachable", async || host.run(sh("true")).await.is_ok()).await;
             kill_connection(&host).await;
         }
     };
@@ -100,7 +100,7 @@ async fn job_is_killed_at_its_deadline() {
 }
 
 #[tokio::test]
-async fn a_job_that_vanished_is_lost_and_not_started_again() {
+async fn job_ended_by_a_kill_or_reboot_is_reported_as_lost_and_not_restarted() {
     let (fixture, host) = connected("ops").await;
     let (killed, rebooted) = (job("killed", &["sleep", "300"]), job("rebooted", &["sleep", "300"]));
     for spec in [&killed, &rebooted] {
@@ -112,7 +112,7 @@ async fn a_job_that_vanished_is_lost_and_not_started_again() {
     assert_eq!(end, JobState::Lost);
     fixture.lab.kill(fixture.leased(0)).await;
     fixture.lab.start(fixture.leased(0)).await;
-    until(30 * SECOND, "the host answers", async || host.run(Command::new(["true"])).await.is_ok()).await;
+    until(30 * SECOND, "the host responds", async || host.run(Command::new(["true"])).await.is_ok()).await;
     assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Lost);
     assert_eq!(host.start_job(&rebooted).await.expect("start"), StartedJob::AlreadyStarted);
     assert_eq!(host.job_state(&rebooted.unit).await.expect("job"), JobState::Lost);

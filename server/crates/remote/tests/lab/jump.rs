@@ -84,7 +84,7 @@ async fn errors_name_the_host_that_failed() {
         "{refused}"
     );
 
-    // The target fails, as seen from the jump host.
+    // The target host fails, and the jump host reports the error.
     let behind = || fixture.target_via(1, "ops", &jump);
     let closed = failure(Target { port: 23, ..behind() }).await;
     assert!(matches!(&closed, RemoteError::ConnectionRefused { host, .. } if *host == target_name), "{closed}");

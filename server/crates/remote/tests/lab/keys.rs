@@ -15,7 +15,7 @@ fn keygen(file: &Path, args: &[&str], passphrase: &str) -> String {
 
 async fn import(pool: &HostPool, file: &Path, passphrase: &str) -> ConsoleKey {
     let text = SecretString::from(fs::read_to_string(file).expect("private key"));
-    pool.import_key(&text, Some(&SecretString::from(passphrase)), "build").await.expect("opened")
+    pool.import_key(&text, Some(&SecretString::from(passphrase)), "build").await.expect("the key is imported")
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn logs_in_with_an_agent_and_reports_a_missing_agent() {
         .stdout(process::Stdio::null())
         .spawn()
         .expect("ssh-agent");
-    until(5 * SECOND, "the agent answers", async || list_agent_keys(&socket).await.is_ok()).await;
+    until(5 * SECOND, "the agent responds", async || list_agent_keys(&socket).await.is_ok()).await;
     assert_eq!(list_agent_keys(&socket).await.expect("the agent's keys"), []);
     let console = TestConsole::new(&ConsoleKey::generate("not on this host").expect("key")).await;
     let target = Target { login: Login::Agent(socket.clone()), ..fixture.target(0, "ops") };

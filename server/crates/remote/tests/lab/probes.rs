@@ -1,4 +1,4 @@
-//! Facts, ports and disk of real hosts.
+//! Tests the fact, port and disk probes on real hosts.
 
 use super::support::*;
 use quorate_domain::Timestamp;
@@ -8,7 +8,7 @@ use quorate_remote::{Command, disk, facts, ports};
 use std::time::UNIX_EPOCH;
 
 fn now() -> Timestamp {
-    // A file's time stamp stands in for the injected clock.
+    // Read the current time from a new file's modification time, because this test has no injected clock.
     let file = tempfile::NamedTempFile::new().expect("file");
     let modified = file.as_file().metadata().expect("metadata").modified().expect("modified");
     Timestamp(i64::try_from(modified.duration_since(UNIX_EPOCH).expect("after 1970").as_millis()).expect("millis"))
@@ -93,7 +93,7 @@ async fn ports_are_open_refused_filtered_or_without_a_route() {
 }
 
 #[tokio::test]
-async fn the_disk_is_timed_but_never_under_a_running_etcd() {
+async fn disk_latency_is_measured_only_if_etcd_is_not_running() {
     let (_fixture, host) = connected("ops").await;
     let latency = disk::measure(&host, "/var/lib/etcd/not/there/yet").await.expect("measure").expect("timed");
     assert_eq!(latency.dir, "/var/lib/etcd/not/there/yet");
@@ -102,7 +102,7 @@ async fn the_disk_is_timed_but_never_under_a_running_etcd() {
     stdout_of(&host, sh("cp /usr/bin/sleep /srv/etcd")).await;
     let running = host.run(Command::new(["/srv/etcd", "60"]).deadline(60 * SECOND));
     let measured = async {
-        until(5 * SECOND, "it runs", async || {
+        until(5 * SECOND, "the fake etcd runs", async || {
             host.run(Command::new(["pgrep", "-x", "etcd"])).await.is_ok_and(|o| o.success())
         })
         .await;

@@ -127,7 +127,7 @@ impl LabFixture {
     }
 }
 
-/// One leased host, connected.
+/// Leases one host and connects to it as `user`.
 pub async fn connected(user: &str) -> (LabFixture, Arc<Host>) {
     let fixture = LabFixture::new(1).await;
     let host = fixture.host(0, user).await;

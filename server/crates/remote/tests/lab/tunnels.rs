@@ -26,7 +26,7 @@ async fn closed_remote_port_closes_the_connection_and_reports_the_error() {
     let (_fixture, host) = connected("ops").await;
     let path = host.tunnel("127.0.0.1", 9).await.expect("tunnel");
     assert_eq!(read_banner(&path).await, "");
-    until(5 * SECOND, "the reason", async || host.tunnel_problem("127.0.0.1", 9).is_some()).await;
+    until(5 * SECOND, "the tunnel error is reported", async || host.tunnel_problem("127.0.0.1", 9).is_some()).await;
     let problem = host.tunnel_problem("127.0.0.1", 9).expect("problem");
     assert!(problem.contains("Connection refused"), "{problem}");
 }

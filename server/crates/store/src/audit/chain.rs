@@ -260,7 +260,8 @@ mod tests {
         let verdict = verify(&rows, 6, Some(&head));
         assert!(verdict.is_intact() && verdict.text.ends_with("the anchor is entry 6"), "{}", verdict.text);
         assert!(verify(&rows, 6, Some(&rows[2].hash.to_uppercase())).is_intact());
-        // The database's sequence counter was reset as well.
+        // Truncate the log and also reset the database's sequence counter, so that only the anchor reveals the
+        // truncation.
         let truncated = verify(&rows[..4], 4, Some(&head));
         assert_eq!(
             (truncated.finding, truncated.first, truncated.last),

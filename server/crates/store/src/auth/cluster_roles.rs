@@ -8,12 +8,13 @@ use quorate_domain::{ClusterId, RoleAssignment, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
-/// Which roles and key rules a cluster inherits from a predecessor.
+/// Which roles and key rules a cluster inherits from a predecessor cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleInheritance {
-    /// All of them, because the cluster is known to hold the predecessor's keys.
+    /// All roles and key rules, because the cluster is known to hold the predecessor's keys.
     All,
-    /// Only those that restrict a user's console role. A matching name alone must not grant access.
+    /// Only the roles and key rules that restrict a user's console role. A matching cluster name alone must not grant
+    /// access.
     RestrictionsOnly,
 }
 

@@ -21,7 +21,7 @@ pub enum CodePurpose {
 pub struct CodeRow {
     pub hash: String,
     pub purpose: CodePurpose,
-    /// `None` for a setup code.
+    /// The invited user. `None` for a setup code.
     pub user: Option<UserId>,
     pub expires_at: Timestamp,
 }

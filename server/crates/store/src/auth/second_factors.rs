@@ -18,7 +18,7 @@ const CONSUMING: &str = "marking a code as used";
 pub struct SecondFactorRow {
     /// The TOTP key in base32.
     pub key: SecretString,
-    /// `None` until the user has confirmed it with a code.
+    /// When the user confirmed the second factor with a code. `None` while it is unconfirmed.
     pub confirmed_at: Option<Timestamp>,
     /// The number of unused recovery codes.
     pub recovery_codes: u32,
@@ -83,8 +83,8 @@ impl Tx {
         }
     }
 
-    /// Stores an unconfirmed second factor, replacing an earlier unconfirmed one. Returns `false` if the user already
-    /// has a confirmed one.
+    /// Stores an unconfirmed second factor, replacing any earlier unconfirmed factor. Returns `false` if the user
+    /// already has a confirmed second factor.
     pub async fn propose_second_factor(&mut self, user: &UserId, key: &SecretString) -> Result<bool> {
         let encrypted = self.encrypt(encryption_context(user), key)?;
         let query = sqlx::query(

@@ -13,7 +13,7 @@ pub struct TokenRow {
     pub id: TokenId,
     pub name: String,
     pub owner: UserId,
-    /// Capped by the owner's role.
+    /// The token's role, which is capped by the owner's role.
     pub role: Role,
     /// The clusters that the token is limited to. Empty means all clusters that its owner can see.
     pub clusters: Vec<ClusterId>,
@@ -28,7 +28,7 @@ pub struct TokenRow {
     /// The owner or, for a service account's token, the user who created it. `None` if it was created on the console's
     /// machine.
     pub responsible_user: Option<UserId>,
-    /// `None` if the token never expires.
+    /// The expiry time. `None` if the token never expires.
     pub expires_at: Option<Timestamp>,
     pub last_used: Option<Timestamp>,
     /// The client address of the last use. Empty before the first use.
@@ -133,7 +133,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Revokes a token. Revoking it again keeps the first time.
+    /// Revokes a token. Revoking it again keeps the original revocation time.
     pub async fn revoke_token(&mut self, id: &TokenId, now: Timestamp) -> Result<()> {
         let query = sqlx::query("UPDATE tokens SET revoked_at = coalesce(revoked_at, ?) WHERE id = ?");
         let query = query.bind(now.0).bind(id.as_str());

@@ -18,7 +18,7 @@ pub struct UserRow {
     pub state: UserState,
     /// An Argon2 hash in PHC format. `None` until a password is set.
     pub password_hash: Option<String>,
-    /// Sessions from another epoch are invalid.
+    /// A counter that is incremented to end the user's sessions. Sessions from another epoch are invalid.
     pub auth_epoch: i64,
     pub created_at: Timestamp,
     /// Last successful login.

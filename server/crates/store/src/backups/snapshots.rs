@@ -334,7 +334,8 @@ impl Tx {
         self.update_snapshot(query, id).await
     }
 
-    /// Assigns a snapshot to a cluster. An upload has no cluster while it is in progress, so that it claims none.
+    /// Assigns a snapshot to a cluster. An upload has no cluster while it is in progress, so that it does not block
+    /// other snapshots of that cluster.
     pub async fn assign_snapshot(&mut self, id: &SnapshotId, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("UPDATE snapshots SET cluster = ?1, of_cluster = ?1 WHERE id = ?2")
             .bind(cluster.as_str())

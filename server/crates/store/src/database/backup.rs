@@ -162,7 +162,8 @@ async fn sanitize_and_verify(path: &Path, stamp: &BackupStamp) -> Result<i64> {
         }
         let schema = schema_version(&backup).await?.unwrap_or_default();
         if schema >= BACKUPS_TABLE_MIGRATION {
-            // A backup in progress is either this one or one whose result this backup cannot know.
+            // Drop the records of backups in progress. They describe either this backup or a backup whose result is not
+            // known yet.
             let sql = "DELETE FROM console_backups WHERE state = 'taking'";
             sqlx::query(sql).execute(&backup).await.map_err(to_error)?;
         }
@@ -334,8 +335,8 @@ mod tests {
 
     #[test]
     fn extraction_strips_the_checksum_line() {
-        assert_eq!(extract(&with_checksum(&body()), false).expect("whole"), body());
-        assert_eq!(extract(&body(), true).expect("as it is"), body());
+        assert_eq!(extract(&with_checksum(&body()), false).expect("an intact backup"), body());
+        assert_eq!(extract(&body(), true).expect("an unverified backup is accepted"), body());
     }
 
     #[test]

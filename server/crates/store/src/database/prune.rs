@@ -23,7 +23,6 @@ const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
 /// The number of deleted rows of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct PruneCounts {
-    /// Cluster events.
     pub events: u64,
     pub host_events: u64,
     pub output_lines: u64,
@@ -149,8 +148,8 @@ impl Store {
         })
     }
 
-    /// Keeps the certificates of unfinished operations, which may still register their cluster or restore it in a
-    /// rollback.
+    /// Deletes the certificates of unregistered clusters. Those of unfinished operations are kept, because the
+    /// operation may still register its cluster or restore it in a rollback.
     async fn delete_unused_certificates(&self) -> Result<()> {
         let query = sqlx::query(
             "DELETE FROM cluster_certificates WHERE cluster NOT IN (SELECT id FROM clusters)

@@ -126,7 +126,8 @@ fn later_release_error() -> StoreError {
     StoreError::InvalidBackup { message: message.into() }
 }
 
-/// A plain copy of the database file has no stamp, so its newest audit entry gives its age.
+/// Adds a backup stamp if there is none. A plain copy of the database file has no stamp, so the time of its newest
+/// audit entry is used.
 async fn ensure_stamp(backup: &sqlx::SqlitePool, now: Timestamp) -> Result<()> {
     let to_error = |error| StoreError::driver("reading the backup", error);
     let row =

@@ -15,7 +15,7 @@ use sqlx::sqlite::SqliteRow;
 pub struct NewHostEvent<'a> {
     pub at: Timestamp,
     pub kind: HostEventKind,
-    /// Empty for changes that the console detected itself.
+    /// The user who caused the event. Empty for changes that the console detected itself.
     pub actor: &'a str,
     pub text: &'a str,
 }

@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(files_to_evict(&files, 10, 100), (vec![], 0));
         assert_eq!(files_to_evict(&files, 11, 100), (vec!["a"], 0));
         assert_eq!(files_to_evict(&files, 60, 100), (vec!["a", "b"], 0));
-        assert_eq!(files_to_evict(&files, 61, 100), (vec![], 1), "nothing goes when that does not help");
+        assert_eq!(files_to_evict(&files, 61, 100), (vec![], 1), "nothing is evicted if that cannot free enough");
         assert_eq!(files_to_evict(&[], u64::MAX, 5), (vec![], u64::MAX - 5));
     }
 }

@@ -37,8 +37,8 @@ pub struct UndoRecord {
 
 /// The maximum total size of one cluster's undo records.
 pub(crate) const UNDO_QUOTA_BYTES: i64 = 256 << 20;
-/// A value of this size enforces the quota immediately. For smaller values this is left to `prune`, because it scans
-/// all rows.
+/// The value size from which an insert enforces the undo quota immediately. For smaller values, `prune` enforces it
+/// later, because enforcement scans all rows.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
 
 const READING: &str = "reading undo records";

@@ -23,7 +23,8 @@ const DAY: i64 = 24 * HOUR;
 const READING: &str = "reading the metric history";
 const WRITING: &str = "writing the metric history";
 
-/// `step` and `at` are seconds. The value columns follow `Metric::ALL`.
+/// The schema of the history database. `step` and `at` are in seconds. The value columns are in the order of
+/// `Metric::ALL`.
 const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS samples (
     cluster TEXT NOT NULL, step INTEGER NOT NULL, at INTEGER NOT NULL, member TEXT NOT NULL,
     db_size REAL, db_in_use REAL, quota REAL, requests REAL, wal_fsync REAL, backend_commit REAL, peer_rtt REAL,
@@ -49,7 +50,7 @@ macro_rules! downsample {
 pub struct MetricStore(SqlitePool);
 
 impl MetricStore {
-    /// Opens or creates the file.
+    /// Opens or creates the history database in `data_dir`.
     pub async fn open(data_dir: &Path) -> Result<Self> {
         data_dir::prepare(data_dir)?;
         let path = data_dir.join(HISTORY_FILE);
@@ -65,8 +66,8 @@ impl MetricStore {
         Ok(Self(pool))
     }
 
-    /// Stores samples, oldest first, and updates their hours. A sample replaces an earlier one of the same member and
-    /// minute.
+    /// Stores samples, oldest first, and updates the hourly aggregates. A sample replaces an earlier sample of the same
+    /// member and minute.
     pub async fn save(&self, cluster: &ClusterId, samples: &[Sample]) -> Result<()> {
         let minute = |sample: &Sample| sample.at.0 / 1000 / MINUTE * MINUTE;
         let Some(first) = samples.iter().map(minute).min() else { return Ok(()) };

@@ -14,7 +14,7 @@ use sqlx::sqlite::SqliteRow;
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApprovalRow {
     pub request: ApprovalRequest,
-    /// The completed parameters of the plan, as JSON.
+    /// The plan's parameters with defaults filled in, as JSON.
     pub params: String,
     /// The reviewed `PlanView` as JSON. Empty if the request is not for an operation.
     pub view: String,

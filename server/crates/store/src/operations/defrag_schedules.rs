@@ -49,7 +49,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Records the run that was `due`, unless a user has moved the schedule since.
+    /// Records the run that was scheduled for `due`, unless a user has rescheduled it since.
     pub async fn record_defrag_run(
         &mut self,
         cluster: &ClusterId,

@@ -116,7 +116,7 @@ impl Store {
         row.as_ref().map(|row| Ok((summary_from_row(row)?, row.json("log")?))).transpose()
     }
 
-    /// Returns `None` if the operation has no cluster or does not exist.
+    /// The cluster of an operation. `None` if the operation has no cluster or does not exist.
     pub async fn cluster_of_operation(&self, id: &OperationId) -> Result<Option<ClusterId>> {
         let query = sqlx::query("SELECT cluster FROM operations WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.map_or(Ok(None), |row| row.parsed_opt("cluster"))

@@ -10,7 +10,7 @@ use quorate_domain::operations::{LogEntry, LogKind, OperationState, Progress, St
 use quorate_domain::{OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-/// Longer details are truncated. The step output has the full error text.
+/// The maximum size of a log entry's detail. Longer details are truncated; the step output has the full error text.
 const MAX_DETAIL_BYTES: usize = 8 * 1024;
 
 fn entry_from_row(row: &SqliteRow) -> Result<LogEntry> {

@@ -20,7 +20,7 @@ pub struct NewOutput {
     pub step: u32,
     /// The host name. May be empty.
     pub host: String,
-    /// Already redacted.
+    /// The line's text, already redacted.
     pub text: String,
     pub progress: Option<StepProgress>,
     pub at: Timestamp,

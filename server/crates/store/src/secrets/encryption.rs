@@ -96,7 +96,8 @@ impl Cipher {
         })
     }
 
-    /// Each field has a length prefix, so that different contexts never produce the same bytes.
+    /// Builds the AEAD associated data. Each field has a length prefix, so that different contexts never produce the
+    /// same bytes.
     fn associated_data(&self, context: EncryptionContext<'_>) -> Vec<u8> {
         let mut bytes = b"quorate".to_vec();
         for part in [self.key_id.as_str(), context.table, context.row, context.purpose] {

@@ -15,7 +15,7 @@ pub struct MasterKey {
     path: PathBuf,
 }
 
-/// Enough for 64 hex digits and surrounding whitespace.
+/// The maximum number of bytes read from a key file: enough for 64 hex digits and surrounding whitespace.
 const MAX_FILE_BYTES: u64 = 256;
 
 impl MasterKey {

@@ -76,7 +76,7 @@ pub async fn rotate_master_key(
 /// Writes the new key next to the old one, and re-encrypts all values with it.
 async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Result<u64> {
     let cipher = Cipher::new(&MasterKey::generate(&new_key_path(path), path)?);
-    // Otherwise the old ciphertext would stay in the file, readable with the old key.
+    // Enable `secure_delete`. Otherwise the old ciphertext would stay in the file, readable with the old key.
     let to_error = |error| StoreError::driver("preparing the database", error);
     store.writer().execute("PRAGMA secure_delete = ON").await.map_err(to_error)?;
     let mut tx = store.begin().await?;

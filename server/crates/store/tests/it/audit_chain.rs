@@ -82,7 +82,7 @@ async fn verification_reports_the_modified_entry() {
 }
 
 #[tokio::test]
-async fn verification_reports_missing_entries_even_after_new_ones() {
+async fn verification_reports_missing_entries_even_after_later_inserts() {
     let f = fixture_with_entries(6).await;
     let mut conn = drop_audit_triggers(&f).await;
     sqlx::query("DELETE FROM audit WHERE seq IN (3, 4)").execute(&mut conn).await.unwrap();

@@ -1,4 +1,4 @@
-//! The lifetime of a cluster's CA key.
+//! Tests when a cluster's CA key is kept and when it is deleted.
 
 use crate::support::{Fixture, cluster, cluster_id, open, operation};
 use quorate_domain::Timestamp;

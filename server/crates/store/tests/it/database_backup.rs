@@ -249,7 +249,7 @@ fn backup_record(n: u8, state: SnapshotState, vault: Option<VaultId>) -> Console
 }
 
 #[tokio::test]
-async fn backup_records_round_trip_and_old_ones_are_pruned() {
+async fn backup_records_round_trip_and_old_records_are_pruned() {
     let f = Fixture::new().await;
     let vault = quorate_domain::fixtures::vault();
     let settings = NewConsoleSchedule {

@@ -50,7 +50,7 @@ async fn decryption_fails_for_swapped_damaged_or_repurposed_values() {
         .await
         .unwrap();
     assert!(f.store.encrypted_setting("a").await.is_err());
-    // Too short to hold a nonce.
+    // A stored value that is too short to hold a nonce is an error.
     sqlx::query("UPDATE sealed_settings SET sealed = x'0102'").execute(&mut raw).await.unwrap();
     assert!(f.store.encrypted_setting("b").await.is_err());
 }
@@ -92,7 +92,7 @@ async fn data_files_contain_no_plaintext_secret() {
 }
 
 #[tokio::test]
-async fn plain_settings_are_typed() {
+async fn plain_setting_round_trips_and_fails_to_load_as_another_type() {
     let f = Fixture::new().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.set_setting("n", &vec![1u32, 2]).await.unwrap();

@@ -39,7 +39,7 @@ async fn notes_are_kept_until_the_cluster_is_deleted() {
     tx.set_maintenance(&id, None).await.unwrap();
     assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes { maintenance: None, ..notes });
     tx.delete_cluster(&id).await.unwrap();
-    assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes::default(), "in the same transaction");
+    assert_eq!(tx.notes_of(&id).await.unwrap(), ClusterNotes::default(), "notes are deleted in the same transaction");
     tx.commit().await.unwrap();
 }
 

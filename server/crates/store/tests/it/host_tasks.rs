@@ -36,15 +36,15 @@ async fn host_task_round_trips_and_inserting_it_again_changes_nothing() {
     assert_eq!(f.store.host_tasks_left_by(&pending.cluster).await.unwrap(), std::slice::from_ref(&pending));
     assert_eq!(f.store.host_tasks_left_by(&cluster_id("other")).await.unwrap(), []);
 
-    // A later removal for the same data directory replaces the task. The earlier data was either set aside or is still
-    // there.
+    // A later member removal for the same data directory replaces the task. The earlier member's data was either moved
+    // aside or is still in that directory.
     let later = new_task("lab1", "token2");
     f.commit(async |tx| tx.insert_host_task(&later).await).await;
     assert_eq!(f.store.host_tasks().await.unwrap(), [later]);
 }
 
 #[tokio::test]
-async fn only_its_own_removal_closes_a_task_and_problems_are_stored() {
+async fn task_stores_its_problem_and_closes_only_with_the_matching_token() {
     let f = Fixture::new().await;
     f.hosts(["lab1"]).await;
     let pending = new_task("lab1", "tok");
@@ -64,7 +64,7 @@ async fn only_its_own_removal_closes_a_task_and_problems_are_stored() {
 }
 
 #[tokio::test]
-async fn task_left_by_a_rescue_is_marked_as_rescued() {
+async fn task_created_by_quorum_recovery_fences_the_member() {
     let f = Fixture::new().await;
     let [host] = f.hosts(["lab1"]).await;
     let pending = new_task("lab1", "tok");

@@ -1,4 +1,4 @@
-//! The operation log accepts only valid transitions, and the operation's row follows it.
+//! Tests that the operation log accepts only valid transitions, and that the operation's cached state matches the log.
 
 use crate::support::{Fixture, assert_not_found, audit, operation, operation_id};
 use quorate_domain::operations::{LogKind, OperationState, Progress};

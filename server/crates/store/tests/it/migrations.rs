@@ -172,7 +172,7 @@ const BEFORE_TOKEN_USERS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn migration_keeps_sessions_and_sets_the_user_behind_each_token() {
+async fn migration_keeps_sessions_and_sets_the_responsible_user_of_each_token() {
     let (_dir, store) = migrated(17, BEFORE_TOKEN_USERS).await;
     let sessions = store.sessions(None, Timestamp(2)).await.unwrap();
     assert_eq!(sessions.len(), 1);

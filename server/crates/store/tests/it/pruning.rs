@@ -16,7 +16,7 @@ fn output(at: i64, text: &str) -> NewOutput {
     NewOutput { step: 0, host: String::new(), text: text.into(), progress: None, at: Timestamp(at) }
 }
 
-async fn fill(f: &Fixture) {
+async fn insert_old_and_recent_rows(f: &Fixture) {
     f.insert_operation(&operation("ended", "ended", &[])).await;
     f.insert_operation(&operation("stuck", "stuck", &[])).await;
     let mut tx = f.store.begin().await.unwrap();
@@ -52,7 +52,7 @@ async fn fill(f: &Fixture) {
 #[tokio::test]
 async fn prune_deletes_old_rows_and_shrinks_the_file() {
     let f = Fixture::new().await;
-    fill(&f).await;
+    insert_old_and_recent_rows(&f).await;
     let pruned = f.store.prune(Timestamp(NOW)).await.unwrap();
     assert_eq!(pruned, PruneCounts { events: 5000, output_lines: 1, sessions: 1, codes: 1, ..PruneCounts::default() });
     assert_eq!(f.store.prune(Timestamp(NOW)).await.unwrap(), PruneCounts::default());

@@ -10,7 +10,7 @@ fn role(cluster: ClusterId, role: ClusterRole) -> RoleAssignment {
     RoleAssignment { cluster, role }
 }
 
-async fn with_anna() -> Fixture {
+async fn fixture_with_user() -> Fixture {
     let f = Fixture::new().await;
     f.commit(async |tx| tx.insert_user(&user("anna")).await).await;
     f
@@ -18,7 +18,7 @@ async fn with_anna() -> Fixture {
 
 #[tokio::test]
 async fn cluster_roles_outlive_the_cluster_but_not_the_user() {
-    let f = with_anna().await;
+    let f = fixture_with_user().await;
     let anna = user("anna").id;
     let roles = [role(cluster_id("demo"), ClusterRole::None), role(cluster_id("other"), ClusterRole::Admin)];
     let mut tx = f.store.begin().await.unwrap();
@@ -37,7 +37,7 @@ async fn cluster_roles_outlive_the_cluster_but_not_the_user() {
 
 #[tokio::test]
 async fn successor_cluster_inherits_roles_and_key_rules() {
-    let f = with_anna().await;
+    let f = fixture_with_user().await;
     let (anna, otto) = (user("anna").id, user("otto").id);
     let [old, unrelated, new] = ["old", "own", "new"].map(cluster_id);
     let rule = |entry: Option<&ClusterId>, prefix: &str| KeyRule {
@@ -54,7 +54,7 @@ async fn successor_cluster_inherits_roles_and_key_rules() {
         .await
         .unwrap();
     tx.set_key_rules(&anna, &[rule(Some(&unrelated), "/x"), rule(Some(&old), "/a"), rule(None, "/b")]).await.unwrap();
-    // Twice, because the same predecessor can be found in two ways.
+    // Inherit twice, because the same predecessor cluster can be found in two ways.
     tx.inherit_roles(&new, &old, RoleInheritance::All).await.unwrap();
     tx.inherit_roles(&new, &old, RoleInheritance::All).await.unwrap();
     tx.commit().await.unwrap();
@@ -119,7 +119,7 @@ async fn former_clusters_are_found_by_name() {
 
 #[tokio::test]
 async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
-    let f = with_anna().await;
+    let f = fixture_with_user().await;
     let (anna, key) = (user("anna").id, SecretString::from("JBSWY3DPEHPK3PXP"));
     let mut tx = f.store.begin().await.unwrap();
     assert!(!tx.confirm_second_factor(&anna, Timestamp(5), 7).await.unwrap(), "no factor was proposed");
@@ -165,7 +165,7 @@ async fn second_factor_needs_confirmation_and_is_bound_to_its_user() {
 
 #[tokio::test]
 async fn totp_and_recovery_codes_are_used_once_under_a_race() {
-    let f = with_anna().await;
+    let f = fixture_with_user().await;
     let anna = user("anna").id;
     let second_store = open(f.dir.path()).await;
     let mut tx = f.store.begin().await.unwrap();
@@ -201,7 +201,7 @@ async fn totp_and_recovery_codes_are_used_once_under_a_race() {
 
 #[tokio::test]
 async fn renewed_session_keeps_its_public_id() {
-    let f = with_anna().await;
+    let f = fixture_with_user().await;
     let anna = Some(user("anna").id);
     let before = SessionRow { user: anna.clone(), ..session("before") };
     let after = SessionRow { id: "after".into(), data: vec![1], expires_at: Timestamp(200), ..before.clone() };
@@ -219,7 +219,7 @@ async fn renewed_session_keeps_its_public_id() {
 
 #[tokio::test]
 async fn sessions_are_listed_and_deleted_by_public_id() {
-    let f = with_anna().await;
+    let f = fixture_with_user().await;
     let anna = user("anna").id;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_user(&user("otto")).await.unwrap();

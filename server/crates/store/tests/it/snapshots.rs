@@ -95,7 +95,7 @@ pub async fn fixture_with_vault() -> Fixture {
 }
 
 #[tokio::test]
-async fn one_snapshot_per_cluster_is_in_progress_and_finishes_once() {
+async fn cluster_allows_one_snapshot_in_progress_and_a_snapshot_finishes_once() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
     tx.insert_snapshot(&new_snapshot(1)).await.unwrap();
@@ -361,7 +361,7 @@ async fn lists_the_good_and_deleting_snapshots_of_a_schedule() {
 }
 
 #[tokio::test]
-async fn drill_finishes_once_and_the_newest_successful_one_is_found() {
+async fn drill_finishes_once_and_the_newest_successful_drill_is_found() {
     let f = fixture_with_vault().await;
     let mut tx = f.store.begin().await.unwrap();
     for n in 1..=3 {
@@ -414,7 +414,7 @@ async fn drill_leftovers_are_tracked_and_cancelled_drills_are_ignored() {
 }
 
 #[tokio::test]
-async fn old_marks_are_thinned_to_hourly_and_pruned_after_90_days() {
+async fn old_revision_marks_are_downsampled_to_hourly_and_pruned_after_90_days() {
     const HOUR: i64 = 3_600_000;
     let now = 1000 * 24 * HOUR;
     let f = fixture_with_vault().await;

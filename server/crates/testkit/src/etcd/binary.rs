@@ -55,7 +55,7 @@ fn unpack(version: &str, install_dir: &Path) {
         .status()
         .expect("run tar");
     assert!(status.success(), "tar could not unpack {}", archive.display());
-    // Another test process may have unpacked it first, which is fine.
+    // Another test process may have unpacked the same version first, which is fine.
     if let Err(e) = fs::rename(staging.path(), install_dir) {
         assert!(install_dir.join("etcd").exists(), "{}: {e}", install_dir.display());
     }

@@ -43,7 +43,7 @@ impl SecuredEtcd {
         let process = EtcdProcess::start(&etcd_binary(VERSION), config, &initial, &format!("test-{ip}"), "new", &tls);
         let etcd = Self { process, pki, files, _proxy: proxy };
         let client = etcd.client(&etcd.credentials());
-        until(SETTLE_TIMEOUT, "it answers", async || {
+        until(SETTLE_TIMEOUT, "etcd has a leader", async || {
             client.status(CALL_TIMEOUT).await.is_ok_and(|s| s.status.leader.is_some())
         })
         .await;
@@ -80,7 +80,7 @@ impl SecuredEtcd {
 
     /// Creates a client with these credentials.
     pub fn client(&self, credentials: &RawCredentials) -> MemberClient {
-        let access = credentials.access().expect("an access that fits");
+        let access = credentials.access().expect("valid credentials");
         let endpoint = MemberEndpoint::direct(self.process.client_url()).with_access(access);
         MemberClient::connect(&endpoint).expect("a client URL")
     }
@@ -100,5 +100,5 @@ pub(super) async fn enable_auth(client: &MemberClient) {
         auth.auth_enable().await?;
         Ok(())
     });
-    enabled.await.expect("users are enabled");
+    enabled.await.expect("authentication is enabled");
 }

@@ -1,4 +1,4 @@
-//! The campaign's correctness checks. They query etcd and systemd, never the console.
+//! The correctness checks of the random fault test. They query etcd and systemd, never the console.
 
 use crate::lab::TIMEOUT;
 use quorate_core::clock::{Clock, SystemClock};
@@ -13,7 +13,8 @@ use tokio::time::sleep;
 
 const PREFIX: &str = "campaign/";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The console can have checked quorum just before a fault, and stop a member up to this many seconds later.
+/// The tolerated delay between the start of a fault and the console stopping a member. The console may have checked
+/// quorum just before the fault.
 const REACTION_SECONDS: f64 = 4.0;
 
 /// Seconds since the epoch. All lab hosts share this machine's clock.
@@ -100,7 +101,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// The part of a fault, from `started_at` until now, that the console could have noticed.
+    /// Returns the outage of a fault that lasted from `started_at` until now, without the first `REACTION_SECONDS`.
     pub(super) fn of_fault(host: &LabHost, started_at: f64) -> Self {
         Self { host: host.name.clone(), from: started_at + REACTION_SECONDS, to: now() }
     }
@@ -125,7 +126,8 @@ async fn requested_stops(lab: &Lab, host: &LabHost, since: f64) -> Vec<Outage> {
     outages
 }
 
-/// With three or four voters, the console causes a quorum loss if it stops one of `voters` while another is down.
+/// Asserts that the console never stopped one of `voters` while another member was down. With three or four voters,
+/// that would lose quorum.
 pub(super) async fn assert_one_member_down_at_a_time(lab: &Lab, voters: &[LabHost], since: f64, fault: Option<Outage>) {
     let mut requested = Vec::new();
     for host in voters {

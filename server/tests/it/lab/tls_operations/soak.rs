@@ -22,7 +22,7 @@ async fn run_all_tls_operations(layout: &str, members: usize) {
     if cluster.env.client_file("ca.pem").await.is_none() {
         cluster.env.app.finish_with(&cluster.start_until_waiting("enable_tls").await, "proceed").await;
     }
-    // The console has no key for the CA of an adopted TLS cluster.
+    // Rotate the CA before renewing, because the console does not have the CA key of an adopted TLS cluster.
     cluster.env.app.finish_with(&cluster.start_until_waiting("rotate_ca").await, "proceed").await;
     cluster.run("renew_certificates", cluster.params()).await;
     for host in cluster.env.lab.hosts() {
@@ -105,7 +105,7 @@ async fn tls_operations_survive_a_host_power_loss() {
         lab.kill(victim).await;
         let state = app.wait_idle(&operation, TIMEOUT).await["summary"]["state"].clone();
         lab.start(victim).await;
-        // A renewal is short enough to finish first.
+        // A renewal is so short that it may finish before the host loses power.
         if kind != "renew_certificates" || state != "done" {
             assert_eq!(state, "stuck", "{kind}");
             cluster.env.app.apply_action(&operation, "retry").await;
@@ -138,7 +138,7 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn due_certificates_renew_automatically_unless_switched_off_or_just_renewed() {
+async fn expiring_certificates_renew_automatically_unless_disabled_or_recently_renewed() {
     let (mut cluster, ca) = LabCluster::with_old_ca().await;
     cluster.install_certificates(&ca, days_ago(300)).await;
     cluster.set_auto_renew(false).await;

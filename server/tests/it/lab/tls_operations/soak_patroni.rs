@@ -1,4 +1,4 @@
-//! A real Patroni through all TLS operations.
+//! A real Patroni must keep its primary during all TLS operations.
 
 use crate::lab::cluster::LabCluster;
 use crate::lab::patroni::{LOGIN, Patroni};

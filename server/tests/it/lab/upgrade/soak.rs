@@ -1,4 +1,5 @@
-//! Long paths, every layout, packages, rollbacks and the runbook.
+//! Upgrades and downgrades across several minor versions, on every layout, with packages, with rollbacks and by
+//! runbook.
 
 use super::{FILES, TIMEOUT};
 use crate::lab::cluster::LabCluster;
@@ -10,7 +11,7 @@ use tokio::process::Command;
 
 const PACKAGES: &str = "dpkg-query --show --showformat '${Version} ${db:Status-Abbrev}\n' etcd-server etcd-client";
 
-/// From 3.5.16 to 3.7 and back. `setting` is a script that enables the initial corruption check.
+/// Upgrades from 3.5.16 to 3.7 and downgrades again. `setting` is a script that enables the initial corruption check.
 async fn round_trip(layout: &str, setting: &str) -> LabCluster {
     let cluster = LabCluster::with_kept_key(layout, 3).await;
     cluster.exec_on_all(&format!("{setting}; systemctl daemon-reload")).await;
@@ -27,12 +28,12 @@ async fn round_trip(layout: &str, setting: &str) -> LabCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_yaml_goes_to_3_7_and_back() {
+async fn soak_yaml_layout_is_upgraded_to_3_7_and_downgraded() {
     round_trip("yaml", "echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_flags_with_tls_and_authentication_go_to_3_7_and_back() {
+async fn soak_flags_layout_with_tls_and_authentication_is_upgraded_to_3_7_and_downgraded() {
     let flag = "sed -i 's/--name=/--experimental-initial-corrupt-check=true &/' /etc/systemd/system/etcd.service";
     round_trip("flags+login+wal-dir", flag).await;
 }
@@ -48,7 +49,7 @@ async fn soak_the_other_layouts_are_upgraded() {
     for layout in ["rpm", "env-root", "yaml-tls", "host-names", "any-address"] {
         eprintln!("layout {layout}");
         let cluster = LabCluster::with_kept_key(&format!("{layout}+v{ETCD_3_5}"), 2).await;
-        // The check for v2 data needs it.
+        // Remove etcdutl. The check for v2 data needs it, so the upgrade must supply its own copy.
         cluster.exec(0, "rm -f /usr/bin/etcdutl /usr/local/bin/etcdutl").await;
         cluster.run("upgrade_cluster", cluster.upgrade_params(ETCD_3_6)).await;
         cluster.assert_version(ETCD_3_6).await;
@@ -56,7 +57,7 @@ async fn soak_the_other_layouts_are_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_packages_go_from_3_4_to_3_5_and_archives_continue_to_3_7() {
+async fn soak_upgrades_from_3_4_to_3_5_with_packages_and_to_3_7_with_archives() {
     let cluster = LabCluster::with_kept_key("debian+login+v3.4.23", 3).await;
     let plan = cluster.plan("upgrade_cluster", cluster.upgrade_params("3.5.16")).await;
     assert_eq!(plan["params"]["source"], json!({"from": "package"}), "{}", plan["checks"]);
@@ -67,7 +68,7 @@ async fn soak_packages_go_from_3_4_to_3_5_and_archives_continue_to_3_7() {
     cluster.assert_version(ETCD_3_7).await;
 }
 
-/// etcd 3.5.16 stores promoted members as learners, with which 3.6 does not start.
+/// etcd 3.5.16 persists promoted members as learners, and 3.6 does not start with that data.
 #[tokio::test(flavor = "multi_thread")]
 async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_crash() {
     let mut cluster = LabCluster::with_members(1).await;
@@ -87,7 +88,7 @@ async fn soak_an_installed_cluster_with_promoted_learners_survives_a_console_cra
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_mixed_versions_are_rolled_back_in_both_directions() {
+async fn soak_partial_upgrade_and_partial_downgrade_are_rolled_back() {
     let cluster = LabCluster::with_kept_key("yaml", 3).await;
     cluster.exec_on_all("echo 'experimental-initial-corrupt-check: true' >>/etc/etcd/etcd.conf.yaml").await;
     let before = cluster.exec_on_all(FILES).await;
@@ -108,7 +109,7 @@ async fn soak_mixed_versions_are_rolled_back_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn soak_the_only_member_is_restored_after_it_fails() {
+async fn soak_failed_upgrade_of_a_single_member_is_rolled_back() {
     let cluster = LabCluster::with_kept_key(&format!("rpm+v{ETCD_3_6}"), 1).await;
     cluster.break_on(0, ETCD_3_7).await;
     let operation = cluster.run_until_failure("upgrade_cluster", ETCD_3_7).await;

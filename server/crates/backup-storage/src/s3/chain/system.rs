@@ -1,4 +1,4 @@
-//! Files, HTTP, processes and hashes for the credential library, from the crates that the console already has.
+//! Implements file access, HTTP, subprocesses and hashing for the AWS credential library, using existing dependencies.
 
 use bytes::Bytes;
 use hmac::digest::KeyInit;
@@ -38,8 +38,8 @@ impl HttpSend for System {
     async fn http_send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>> {
         let send = async {
             let client = Client::builder().connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT).redirect(Policy::none());
-            // Metadata services use plain HTTP on local addresses. A proxy would see the credentials, or return its
-            // own.
+            // Metadata services use plain HTTP on local addresses. A proxy would see the credentials, or return the
+            // credentials of its own machine.
             let client = if request.uri().scheme_str() == Some("https") { client } else { client.no_proxy() };
             let response = client.build()?.execute(request.try_into()?).await?;
             let (status, headers) = (response.status(), response.headers().clone());
@@ -65,7 +65,7 @@ impl CommandExecute for System {
     }
 }
 
-/// A profile with `role_arn` signs its request to STS.
+/// Needed to sign the STS request for a profile with `role_arn`.
 impl CryptoProvider for System {
     fn sha1(&self, input: &[u8]) -> Result<[u8; 20]> {
         Ok(Sha1::digest(input).into())

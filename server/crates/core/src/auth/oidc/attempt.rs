@@ -1,5 +1,5 @@
-//! One single sign-on attempt. It is valid once, for ten minutes, for one browser and provider. The browser stores its
-//! state, so an abandoned attempt costs nothing.
+//! A single sign-on attempt. An attempt can be used once, within ten minutes, and only by the same browser and
+//! provider. The browser stores the attempt's state, so an abandoned attempt uses no server memory.
 
 use super::provider::{ExpectedLogin, Provider};
 use super::{OidcError, VerifiedIdentity, enrollment};
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// The state of an attempt, which the browser stores, signed, until the callback. It has no `Debug`, because together
-/// with an authorization code it allows a login.
+/// The state of an attempt, which the browser stores in signed form until the callback. Does not implement `Debug`,
+/// because this state and an authorization code together allow a login.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcAttempt {
     state: String,
@@ -48,8 +48,9 @@ const UNKNOWN_USER: &str = "nobody";
 
 const MAX_USED_ATTEMPTS: usize = 10_000;
 
-/// Attempts that have already received a callback. The browser still has them, so this set prevents a replay until they
-/// expire. It is cleared when full, which is safe because the provider also accepts each code only once.
+/// Attempts that have already received a callback. The browser still has their state, so this set prevents a replay
+/// until they expire. The set is cleared when full, which is safe because the provider also accepts each code only
+/// once.
 #[derive(Debug, Default)]
 pub(crate) struct UsedAttempts(Mutex<HashMap<String, Timestamp>>);
 
@@ -77,7 +78,7 @@ pub struct OidcRedirect {
 /// The query parameters of the callback. It has no `Debug`, because it contains the authorization code.
 #[derive(Clone, Default, Deserialize)]
 pub struct OidcCallback {
-    /// Identifies the attempt.
+    /// The OAuth `state` parameter, which identifies the attempt.
     #[serde(default)]
     pub state: String,
     /// The authorization code.

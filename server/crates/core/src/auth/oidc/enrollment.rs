@@ -1,6 +1,6 @@
-//! Enrollment of the first second factor for a user whose provider cannot re-authenticate. Enrollment normally requires
-//! re-authentication, which is impossible for such a user. A recent login at the provider replaces it, for enrollment
-//! only.
+//! Enrollment of the first second factor for a user whose provider does not support re-authentication. Enrollment
+//! normally requires re-authentication, which is impossible for such a user. For enrollment only, a recent login at the
+//! provider is accepted instead.
 
 use crate::actor::Actor;
 use crate::auth::sessions::PENDING_LOGIN_TTL_MILLIS;
@@ -19,14 +19,15 @@ impl EnrollmentWindows {
         windows.insert(user.clone(), now.plus_millis(PENDING_LOGIN_TTL_MILLIS));
     }
 
-    /// Always false for a user with another way to re-authenticate.
+    /// Whether the actor may enroll without re-authentication now. Always false if the actor has a password or a second
+    /// factor.
     pub(crate) fn is_open(&self, actor: &Actor, now: Timestamp) -> bool {
         let windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         !actor.has_password && !actor.has_second_factor && windows.get(&actor.user).is_some_and(|until| now < *until)
     }
 }
 
-/// The result of a re-authentication at a provider without `auth_time`.
+/// The error for a re-authentication at a provider that does not report `auth_time`.
 pub(super) fn second_factor_required(actor: &Actor) -> Problem {
     let advice = match (actor.has_password, actor.has_second_factor) {
         (true, _) => "Close this tab and enter your password instead.",

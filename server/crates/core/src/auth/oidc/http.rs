@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The largest expected response, a key set, is a few KiB.
+/// The size limit for a response. The largest expected response, a key set, is a few KiB.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 pub(super) struct ProviderHttpClient(Client);
@@ -23,7 +23,7 @@ pub(super) struct RequestError(String);
 impl ProviderHttpClient {
     /// Creates a client that stores no cookies and follows no redirects.
     pub(super) fn new() -> Result<Self, OidcError> {
-        // reqwest has no built-in crypto provider. An error means that this provider is already installed.
+        // reqwest has no built-in crypto provider. An error means that ring is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let builder = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("quorate");
         Ok(Self(builder.build().map_err(|error| OidcError::unreachable(&error.to_string()))?))

@@ -183,8 +183,8 @@ impl Provider {
         }
     }
 
-    /// Whether the provider lists its claims without `auth_time`, as Google, GitLab and Dex do. A token without the
-    /// claim is not enough to conclude this: a user can remove `max_age` from the request.
+    /// Whether `auth_time` is missing from the provider's `claims_supported`, as for Google, GitLab and Dex. A token
+    /// without the claim is not enough to conclude this: a user can remove `max_age` from the request.
     pub(super) fn omits_auth_time(&self) -> bool {
         self.metadata.claims_supported().is_some_and(|claims| claims.iter().all(|claim| claim.as_str() != "auth_time"))
     }

@@ -1,4 +1,4 @@
-//! Validates single sign-on settings, reporting all errors at their fields.
+//! Validates single sign-on settings, and reports each error with its form field.
 
 use quorate_domain::auth::oidc::{OidcSettings, PasswordLoginPolicy};
 use quorate_domain::problem::FieldError;

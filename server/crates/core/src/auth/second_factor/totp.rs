@@ -41,7 +41,7 @@ pub(super) fn matching_step(key: &SecretString, code: &str, now: Timestamp) -> R
 /// Returns the key for an authenticator app, as text and as a QR code.
 pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment, CoreError> {
     let plain = key.expose_secret();
-    // Names are letters, digits and `._-@`, so only the last needs escaping.
+    // User names contain only letters, digits and `._-@`, so only `@` needs escaping.
     let account = name.replace('@', "%40");
     let uri = format!("otpauth://totp/{ISSUER}:{account}?secret={plain}&issuer={ISSUER}");
     let result = QrCode::with_error_correction_level(uri.as_bytes(), EcLevel::M);
@@ -126,7 +126,7 @@ mod tests {
         assert_eq!(
             matching_step(&rfc_key(), " 081 804 ", at(step_start)).expect("a key"),
             Some(step),
-            "as it is typed"
+            "spaces are ignored"
         );
         for wrong in ["", "08180", "0818044", "081805", "abcdef"] {
             assert_eq!(matching_step(&rfc_key(), wrong, at(step_start)).expect("a key"), None, "{wrong:?}");
@@ -137,11 +137,11 @@ mod tests {
     fn qr_code_and_text_contain_the_same_key() {
         let key = new_key();
         assert_ne!(key.expose_secret(), new_key().expose_secret());
-        let setup = enrolment(&key, "anna@x").expect("made");
+        let setup = enrolment(&key, "anna@x").expect("enrolment");
         assert_eq!(setup.key.replace(' ', ""), key.expose_secret());
         assert_eq!(setup.uri, format!("otpauth://totp/Quorate:anna%40x?secret={}&issuer=Quorate", key.expose_secret()));
         // The SVG path has as many dark modules as the QR code.
-        let code = QrCode::with_error_correction_level(setup.uri.as_bytes(), EcLevel::M).expect("made");
+        let code = QrCode::with_error_correction_level(setup.uri.as_bytes(), EcLevel::M).expect("QR code");
         let dark = code.to_colors().iter().filter(|color| **color == Color::Dark).count();
         let runs = setup.qr_path.split('h').skip(1).step_by(2).map(|part| part.split('v').next().expect("a run"));
         assert_eq!(runs.map(|run| run.parse::<usize>().expect("a number")).sum::<usize>(), dark);

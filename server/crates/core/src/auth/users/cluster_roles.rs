@@ -74,8 +74,8 @@ impl Auth {
     /// Returns the clusters whose roles are inherited by the new cluster that `plan` creates: the cluster of the source
     /// snapshot, and earlier clusters with the same name.
     ///
-    /// A hidden cluster must not become visible just because it gets a new ID. A matching name passes on only
-    /// restrictions, because otherwise any user could gain rights by choosing a name.
+    /// A hidden cluster must not become visible just because it gets a new ID. From a cluster with the same name, only
+    /// restrictions are inherited, because otherwise any user could gain rights by choosing a name.
     pub(crate) async fn predecessor_clusters(
         &self,
         plan: &Plan,

@@ -281,7 +281,7 @@ pub(crate) fn check(name: &str, password: &str) -> Result<(), String> {
         return Err("The password must not contain your user name".into());
     }
     let decoded = decode_leetspeak(&lowercase);
-    // Digits and symbols at the ends are padding ("2024!"). Those inside replace letters ("p@ssw0rd").
+    // Digits and symbols at the start or end are padding ("2024!"). In the middle, they replace letters ("p@ssw0rd").
     let core = decode_leetspeak(lowercase.trim_matches(|c: char| !c.is_alphabetic()));
     let stems = [alphanumeric.trim_matches(|c: char| c.is_ascii_digit()), core.as_str()];
     let is_listed = |word: &str| COMMON_WORDS.contains(&word) || COMMON_PASSWORDS.contains(&word);

@@ -1,12 +1,13 @@
 //! Limits the work that unauthenticated clients can cause: password hashing and requests to the single sign-on
-//! provider. Each network runs one request at a time, regardless of the user name, so the limit reveals no names.
+//! provider. Each client network runs one request at a time, regardless of the user name, so the limit does not reveal
+//! which names exist.
 //!
 //! The queue is FIFO, so a legitimate login waits for each attacker at most once. With LIFO, two alternating attackers
 //! could starve everyone else. When the queue is full, the oldest request is rejected and can be retried.
 //!
-//! Clients in one network cannot be told apart. If one sends requests faster than they are hashed (a few dozen per
-//! second), others in that network are also rejected at times. Known browsers bypass this limiter, and other networks
-//! are rarely affected.
+//! Clients in one network cannot be distinguished. If a client sends requests faster than passwords are hashed (a few
+//! dozen per second), other clients in that network are also rejected at times. Known browsers bypass this limiter, and
+//! other networks are rarely affected.
 
 use super::throttle::network_of;
 use crate::error::CoreError;
@@ -16,20 +17,20 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot;
 
-/// Networks are assigned to this many queues by a randomly keyed hash.
+/// The number of queues. A randomly keyed hash assigns each network to a queue.
 const QUEUE_COUNT: usize = 64;
 /// The capacity of a queue. It allows for many users behind one address who log in at the same time, and takes a few
 /// seconds to drain.
 const MAX_WAITING: usize = 64;
 
-/// The right to run one request. Dropping it passes it to the next waiting request.
+/// Permission to run one request. On drop, the slot passes to the next waiting request.
 #[derive(Debug)]
 pub(crate) struct LoginSlot(Arc<LoginQueue>);
 
 impl Drop for LoginSlot {
     fn drop(&mut self) {
         if let Some(next) = self.0.next_waiter() {
-            // If the waiting client has disconnected, the unsent slot is dropped and so passes to the next one.
+            // If the waiting client has disconnected, the unsent slot is dropped, which passes it to the next waiter.
             drop(next.send(LoginSlot(Arc::clone(&self.0))));
         }
     }
@@ -65,7 +66,7 @@ struct LoginQueue(Mutex<QueueState>);
 #[derive(Debug, Default)]
 struct QueueState {
     is_busy: bool,
-    /// Oldest first.
+    /// The waiting requests, oldest first.
     waiting: VecDeque<oneshot::Sender<LoginSlot>>,
 }
 
@@ -106,7 +107,7 @@ mod tests {
     #[tokio::test]
     async fn a_busy_network_rarely_blocks_other_networks() {
         let limiter = LoginLimiter::default();
-        let first = limiter.acquire("10.0.0.1").await.expect("a turn");
+        let first = limiter.acquire("10.0.0.1").await.expect("a slot");
         assert!(limiter.acquire("10.0.0.1").now_or_never().is_none());
         let others = (0..100).filter(|n| limiter.acquire(&format!("10.0.1.{n}")).now_or_never().is_some()).count();
         assert!(others > 80, "{others}");
@@ -117,41 +118,41 @@ mod tests {
     #[tokio::test]
     async fn queue_is_fifo_and_evicts_the_oldest_when_full() {
         let limiter = LoginLimiter::default();
-        let first = limiter.acquire("10.0.0.1").await.expect("a turn");
+        let first = limiter.acquire("10.0.0.1").await.expect("a slot");
         let mut waiting: VecDeque<_> = (0..=MAX_WAITING).map(|_| Box::pin(limiter.acquire("10.0.0.1"))).collect();
         assert!(waiting.iter_mut().all(|waiter| waiter.as_mut().now_or_never().is_none()));
-        let evicted = waiting.pop_front().expect("the oldest").now_or_never().expect("an answer");
-        assert_eq!(Problem::from(evicted.expect_err("no turn")).kind, ProblemKind::Throttled);
+        let evicted = waiting.pop_front().expect("the oldest").now_or_never().expect("ready");
+        assert_eq!(Problem::from(evicted.expect_err("evicted")).kind, ProblemKind::Throttled);
 
         drop(first);
-        let slot = waiting.pop_front().expect("the next").now_or_never().expect("its turn").expect("a turn");
+        let slot = waiting.pop_front().expect("the next").now_or_never().expect("ready").expect("a slot");
         assert!(waiting.iter_mut().all(|waiter| waiter.as_mut().now_or_never().is_none()));
         // A client that disconnects while waiting, or just as it gets the slot, passes the slot on.
         drop(waiting.pop_front());
         drop(slot);
         drop(waiting.pop_front());
-        assert!(waiting.pop_front().expect("another").now_or_never().expect("next").is_ok());
+        assert!(waiting.pop_front().expect("a waiter").now_or_never().expect("ready").is_ok());
     }
 
     #[tokio::test]
     async fn repeated_guesses_do_not_starve_a_login() {
         let limiter = LoginLimiter::default();
-        let mut slot = limiter.acquire("10.0.0.1").await.expect("a turn");
+        let mut slot = limiter.acquire("10.0.0.1").await.expect("a slot");
         let mut guesses = VecDeque::from([Box::pin(limiter.acquire("10.0.0.1"))]);
         assert!(guesses.iter_mut().all(|guess| guess.as_mut().now_or_never().is_none()));
         let mut login = Box::pin(limiter.acquire("10.0.0.1"));
         for _ in 0..2 {
-            assert!(login.as_mut().now_or_never().is_none(), "one guess came before it");
+            assert!(login.as_mut().now_or_never().is_none(), "the login waits behind an earlier guess");
             // One attacker retries while the other attacker's password is being checked.
             let mut retry = Box::pin(limiter.acquire("10.0.0.1"));
             assert!(retry.as_mut().now_or_never().is_none());
             guesses.push_back(retry);
             drop(slot);
             match guesses.pop_front().expect("a guess").now_or_never() {
-                Some(next) => slot = next.expect("a turn"),
+                Some(next) => slot = next.expect("a slot"),
                 None => break,
             }
         }
-        assert!(login.now_or_never().expect("its turn").is_ok());
+        assert!(login.now_or_never().expect("ready").is_ok());
     }
 }

@@ -1,5 +1,6 @@
-//! Password hashing and rules. Hashing runs off the async workers, with two slots for unauthenticated clients and two
-//! for others (19 MiB each). An unknown user costs the same as a known one.
+//! Password hashing and rules. Hashing runs on blocking threads and uses 19 MiB per hash. At most two hashes run at
+//! once for unauthenticated clients, and two for other callers. Verification takes equally long for unknown and known
+//! users.
 
 use super::common_passwords;
 use super::login_limiter::LoginSlot;

@@ -52,8 +52,8 @@ mod tests {
 
     const PASSWORD: &str = "tide lamp orbit fig";
 
-    /// Inserts a service account that has a valid password, so that tests exercise the rule and not the missing
-    /// credentials.
+    /// Inserts a service account that has a valid password, so that a login fails because of the account kind and not
+    /// because of missing credentials.
     async fn service_account_with_password(console: &Console, state: UserState) -> (UserId, i64) {
         let hash = console.auth.login.passwords.hash(&SecretString::from(PASSWORD), None).await.expect("a hash");
         let name = format!("bot-{state:?}").to_lowercase();
@@ -69,14 +69,14 @@ mod tests {
         let (_dir, console) = test_console().await;
         let anna = Actor { auth_method: AuthMethod::Session, reauthenticated_until: None, ..Actor::cli() };
         let permit = console.auth.permit::<act::ManageUsers>(&anna, Scope::Global).await.expect("a permit");
-        let denied = console.auth.add_service_account(&permit, "bot", Role::Admin).await.expect_err("an admin");
+        let denied = console.auth.add_service_account(&permit, "bot", Role::Admin).await.expect_err("admin requires re-authentication");
         assert_eq!(Problem::from(denied).kind, ProblemKind::Reauthenticate);
         let bot = console.auth.add_service_account(&permit, "bot", Role::Operator).await.expect("an operator").id;
         let cluster_role = |role| [RoleAssignment { cluster: ClusterId::from_random([1; 10]), role }];
         let denied = console.auth.set_cluster_roles(&permit, &bot, &cluster_role(ClusterRole::Admin)).await;
-        assert_eq!(Problem::from(denied.expect_err("an admin there")).kind, ProblemKind::Reauthenticate);
+        assert_eq!(Problem::from(denied.expect_err("cluster admin is denied")).kind, ProblemKind::Reauthenticate);
         let other = console.auth.set_cluster_roles(&permit, &bot, &cluster_role(ClusterRole::Viewer)).await;
-        assert_eq!(Problem::from(other.expect_err("no such cluster")).kind, ProblemKind::Invalid, "not asked for");
+        assert_eq!(Problem::from(other.expect_err("no such cluster")).kind, ProblemKind::Invalid, "viewer needs no re-authentication");
     }
 
     #[tokio::test]
@@ -86,21 +86,21 @@ mod tests {
         let (bot, auth_epoch) = service_account_with_password(&console, UserState::Active).await;
         let password = || SecretString::from(PASSWORD);
 
-        let login = console.auth.login("bot-active", password(), "", None).await.expect_err("a password");
+        let login = console.auth.login("bot-active", password(), "", None).await.expect_err("password login is rejected");
         assert_eq!(Problem::from(login).kind, ProblemKind::Unauthenticated);
-        assert_eq!(console.auth.actor_for_session(&bot, auth_epoch, None, "").await.expect("read"), None, "a session");
+        assert_eq!(console.auth.actor_for_session(&bot, auth_epoch, None, "").await.expect("read"), None, "no session");
         let at = console.now();
         for enrol in [true, false] {
             let pending = PendingLogin { user: bot.clone(), auth_epoch, at, enrol };
-            assert!(console.auth.enrol_during_login(&pending).await.is_err(), "a second factor");
+            assert!(console.auth.enrol_during_login(&pending).await.is_err(), "enrollment is rejected");
             let code =
-                console.auth.finish_login(&pending, &SecretString::from("000000"), "").await.expect_err("its code");
-            assert_eq!(Problem::from(code).kind, ProblemKind::Unauthenticated, "not even asked");
+                console.auth.finish_login(&pending, &SecretString::from("000000"), "").await.expect_err("code is rejected");
+            assert_eq!(Problem::from(code).kind, ProblemKind::Unauthenticated, "rejected before the code is checked");
         }
-        assert!(console.auth.reset_password(&permit, &bot).await.is_err(), "a link");
-        let row = console.store.user(&bot).await.expect("read").expect("there");
+        assert!(console.auth.reset_password(&permit, &bot).await.is_err(), "password reset is rejected");
+        let row = console.store.user(&bot).await.expect("read").expect("user exists");
         for method in [LoginMethod::Password, LoginMethod::Provider] {
-            assert!(console.auth.login_outcome(&row, method).await.is_err(), "whatever else proves who one is");
+            assert!(console.auth.login_outcome(&row, method).await.is_err(), "{method:?} login is rejected");
         }
 
         let (invited, _) = service_account_with_password(&console, UserState::Invited).await;
@@ -108,6 +108,6 @@ mod tests {
         let code = console.auth.new_invite(&mut tx, &invited).await.expect("a code");
         tx.commit().await.expect("commits");
         let redeemed = console.auth.redeem_invite(&SecretString::from(code.code), password(), "").await;
-        assert!(redeemed.is_err(), "an invitation");
+        assert!(redeemed.is_err(), "the invitation is rejected");
     }
 }

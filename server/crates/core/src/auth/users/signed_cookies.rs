@@ -21,15 +21,15 @@ const KNOWN_BROWSER_PURPOSE: &str = "known";
 /// How long a browser stays known after its last login: 180 days.
 pub const KNOWN_BROWSER_TTL_SECONDS: i64 = 180 * 24 * 3600;
 
-/// A browser from which a user has logged in before. It grants no access, but its password attempts are rate-limited
-/// separately from those of unknown clients.
+/// A browser from which a user has logged in before. This grants no access, but the browser's password attempts are
+/// rate-limited separately from those of unknown clients.
 ///
-/// An attacker who had the password could have created many known browsers, each with its own limit. Changing the
-/// password or the account therefore invalidates all of them.
+/// An attacker who had the password could have registered many known browsers, each with its own limit. Changing the
+/// password or the account therefore invalidates all known browsers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownBrowser {
     user: UserId,
-    /// The browser becomes unknown when the user's epoch changes. A cookie without an epoch is also invalid.
+    /// The cookie becomes invalid when the user's `auth_epoch` changes. A cookie without this field is also invalid.
     auth_epoch: i64,
     /// The key for rate limiting.
     pub(crate) id: String,

@@ -1,14 +1,14 @@
-//! Rate limits for password guesses. An attempt is counted before it is checked. Attempts on one name do not slow other
-//! names, existing sessions or known browsers. The table is bounded and in memory.
+//! Rate limits for password guesses. An attempt is counted before the password is checked. Attempts on one user name do
+//! not throttle other names, existing sessions or known browsers. The counters are in a bounded in-memory table.
 //!
-//! A network gets five attempts per name, then exponential backoff, which resets after an hour without attempts. That
-//! allows at most 306 attempts per day. All unauthenticated clients together get 350 attempts per name, then one every
-//! 15 minutes until a day after the first: about 450 per day and 170,000 per year, against passwords of at least twelve
-//! characters that are not common.
+//! A client network gets five attempts per name, then exponential backoff, which resets after an hour without attempts.
+//! That allows at most 306 attempts per day. All unauthenticated clients together get 350 attempts per name, then one
+//! every 15 minutes until a day after the first attempt. That allows about 450 attempts per day and 170,000 per year.
+//! Passwords have at least twelve characters, and common passwords are rejected.
 //!
-//! One network alone therefore cannot slow a name for other networks. Two networks can, for the rest of each day,
-//! except for known browsers. `login_limiter` bounds the hashing work, and `unlock` lets an admin lift the limit from
-//! the CLI.
+//! One network alone therefore cannot throttle a name for other networks. Two networks can, for the rest of each day,
+//! but known browsers are not affected. `login_limiter` bounds the hashing work, and `unlock` lets an admin lift the
+//! limit from the CLI.
 
 use quorate_domain::Timestamp;
 use std::collections::HashMap;
@@ -17,7 +17,7 @@ use std::sync::{Mutex, PoisonError};
 
 const MAX_DELAY_MILLIS: i64 = 15 * 60 * 1000;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;
-/// When the table is full, the entry with the fewest attempts is evicted.
+/// The maximum number of counters. When the table is full, the entry with the fewest attempts is evicted.
 const MAX_ENTRIES: usize = 10_000;
 
 /// Defines when a counter starts to cause delays and when it expires.
@@ -124,8 +124,8 @@ impl Throttle {
         Ok(())
     }
 
-    /// Resets the counters after a successful attempt. The counter for the name across all networks loses only this
-    /// attempt, because it includes failures from other clients.
+    /// Resets the counters after a successful attempt. The per-name counter for all networks is only decremented,
+    /// because it includes failures from other clients.
     pub(crate) fn succeeded(&self, attempt: Attempt<'_>) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, _) in attempt.keys() {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_from_an_address_do_not_slow_other_names() {
+    fn attempts_from_an_address_do_not_throttle_other_names() {
         let throttle = Throttle::default();
         let now = Timestamp(5);
         for n in 0..1000 {
@@ -282,7 +282,7 @@ mod tests {
         let throttle = Throttle::default();
         let (mut now, end) = (Timestamp(5), Timestamp(5 + DAY));
         flood(&throttle, &mut now, end);
-        assert_eq!(now, end, "no pause is longer than that");
+        assert_eq!(now, end, "the delay ends when the counter expires");
         let mut other_sources = (0..PER_NAME.free_attempts).map(|n| format!("192.168.{}.{}", n >> 8, n & 255));
         assert!(other_sources.all(|source| throttle.count(unauthenticated("anna", &source), now).is_ok()));
     }
@@ -303,7 +303,7 @@ mod tests {
         let guesses = flood(&throttle, &mut now, Timestamp(7 * DAY));
         assert!((2_000..3_500).contains(&guesses), "{guesses}");
         let browser = Attempt::KnownBrowser { browser: "b" };
-        assert_eq!(throttle.count(browser, now), Ok(()), "where anna was logged in before she is not slowed");
+        assert_eq!(throttle.count(browser, now), Ok(()), "a known browser is not throttled");
     }
 
     #[test]
@@ -315,7 +315,7 @@ mod tests {
         assert!(is_throttled(&|n| format!("2001:db8:1:2::{n:x}")));
         assert!(!is_throttled(&|n| format!("2001:db8:2:{n:x}::1")));
         let otto = |n| throttle.count(unauthenticated("otto", &format!("::ffff:10.0.0.{n}")), Timestamp(5));
-        assert!((0..50).all(|n| otto(n).is_ok()), "IPv4 in disguise is not one network");
+        assert!((0..50).all(|n| otto(n).is_ok()), "IPv4-mapped addresses are counted separately");
     }
 
     #[test]
@@ -326,8 +326,8 @@ mod tests {
         assert_eq!(throttled_count(5), 1);
         assert_eq!(throttle.count(Attempt::Code { name: "otto" }, Timestamp(5)), Ok(()));
         assert!(throttle.reset_before(anna, Timestamp(7)) && !throttle.reset_before(anna, Timestamp(7)));
-        assert_eq!(throttled_count(8), 1, "and then it counts anew");
-        assert!(!throttle.reset_before(anna, Timestamp(7)), "what came later is not forgiven");
+        assert_eq!(throttled_count(8), 1, "counting restarts after the reset");
+        assert!(!throttle.reset_before(anna, Timestamp(7)), "attempts after the cutoff are not reset");
         throttle.succeeded(anna);
         assert_eq!(throttle.count(anna, Timestamp(8)), Ok(()));
     }
@@ -357,7 +357,7 @@ mod tests {
         assert!(throttle.0.lock().expect("lock").len() <= MAX_ENTRIES);
         assert!(
             throttle.count(unauthenticated("anna", "a"), now).is_err(),
-            "a flood of names wins no tries of this one"
+            "attempts on other names do not evict the throttled name"
         );
     }
 }

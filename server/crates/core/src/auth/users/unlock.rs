@@ -1,4 +1,4 @@
-//! Lifts a user's login rate limit for ten minutes from the command line. The running console reads this from the
+//! Lifts a user's login rate limit for ten minutes from the command line. The running console reads the unlock from the
 //! database.
 
 use super::load_user;

@@ -57,8 +57,8 @@ impl Backups {
         });
     }
 
-    /// Returns the ID and name of a drill host, if the actor may use it for this cluster. A host without a member of
-    /// the cluster requires the console role. `field` is the form field for errors.
+    /// Returns the ID and name of a drill host, if the actor may use it for this cluster. If the host runs no member of
+    /// the cluster, the actor needs the permission console-wide. `field` is the form field for errors.
     pub(crate) async fn drill_host_for<A: Act>(
         &self,
         permit: &Permit<A>,

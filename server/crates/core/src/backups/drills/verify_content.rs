@@ -1,5 +1,5 @@
 //! Verifies the content of a new snapshot in a temporary etcd; restores and drills compare against the result. Failures
-//! are retried with backoff, unless etcd rejects the snapshot or no known login works.
+//! are retried with backoff, unless etcd rejects the snapshot or none of the stored credentials is accepted.
 
 use crate::backups::Backups;
 use crate::backups::snapshots::locked;
@@ -23,7 +23,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(24 * 3600);
 /// The setting that lists the snapshots whose content check needs working etcd credentials.
 const LOGIN_FAILURES_SETTING: &str = "snapshots_without_login";
 
-/// For each snapshot, the cluster credentials that it rejected.
+/// For each snapshot, the ID of the credentials that its temporary etcd rejected.
 type LoginFailures = BTreeMap<SnapshotId, Option<SecretId>>;
 
 /// Returns the backoff delay after this many failed attempts.
@@ -64,7 +64,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Removes snapshots whose login failed, unless their cluster has different credentials now.
+    /// Removes from `unverified` the snapshots whose etcd login failed, unless their cluster has different credentials
+    /// now.
     async fn skip_login_failures(&self, unverified: &mut Vec<Snapshot>) -> Result<(), CoreError> {
         let waiting: LoginFailures = self.store.setting(LOGIN_FAILURES_SETTING).await?.unwrap_or_default();
         for (id, tried) in waiting {
@@ -114,7 +115,7 @@ impl Backups {
             self.store_login_failure(id, access).await?;
         }
         self.record_content(&snapshot, result.as_ref().map(|result| &result.content_at)).await?;
-        // Retention keeps an older snapshot until this one is verified, so apply it again.
+        // Apply retention again, because it keeps an older snapshot until this snapshot is verified.
         self.apply_retention_after(&snapshot).await;
         Ok(())
     }
@@ -153,7 +154,8 @@ impl Backups {
         let storage = self.open_storage(&self.vault_row(&snapshot.vault).await?).await?;
         let name = names::manifest(&snapshot.name);
         let existing: Option<Manifest> = storage.get_json(&name).await.map_err(vault_problem)?;
-        // Without a manifest, this location may not be the real vault. Writing one would make it pass for the vault.
+        // Without a manifest, this location may not be the real vault. A new manifest would wrongly identify it as the
+        // vault.
         let Some(Manifest { configurations, .. }) = existing else { return Ok(()) };
         let manifest = Manifest { snapshot, configurations };
         storage.put_json(&name, &manifest).await.map_err(vault_problem)?;

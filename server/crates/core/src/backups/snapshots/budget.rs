@@ -1,5 +1,5 @@
-//! Enforces the size budget of backup storage, before the first byte and again when the size is known, and chooses file
-//! names.
+//! Enforces the size budget of backup storage, and chooses snapshot file names. The budget is checked before writing
+//! starts, and again when the snapshot's size is known.
 
 use crate::backups::Backups;
 use crate::error::CoreError;
@@ -8,7 +8,7 @@ use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, Sna
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{Problem, ProblemKind, SnapshotId, Timestamp};
 
-/// The number of consecutive seconds that are tried to find an unused snapshot name.
+/// The number of timestamps, one second apart, that are tried to find an unused snapshot name.
 const MAX_NAME_ATTEMPTS: i64 = 60;
 
 /// Fails if `bytes` more would exceed the vault's size budget.
@@ -28,7 +28,7 @@ pub(super) fn check_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> {
         .into())
 }
 
-/// Rounds up, so that a size just over the limit does not appear to fit.
+/// Converts bytes to MiB. Rounds up, so that a size just over the limit does not appear to fit.
 fn mebibytes(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 20)
 }
@@ -132,7 +132,7 @@ mod tests {
             ..quorate_domain::fixtures::vault()
         };
         assert!(check_budget(&vault, 4 << 20).is_ok());
-        let problem = check_budget(&vault, (4 << 20) + 1).map_err(Problem::from).expect_err("too much");
+        let problem = check_budget(&vault, (4 << 20) + 1).map_err(Problem::from).expect_err("over budget");
         assert_eq!(problem.title, "Backup storage disk has a size limit of 10 MiB: 6 MiB used, 5 MiB more needed");
         vault.budget = None;
         assert!(check_budget(&vault, u64::MAX).is_ok());

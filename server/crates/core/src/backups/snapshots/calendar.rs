@@ -1,5 +1,5 @@
-//! Evaluates a cron expression in its time zone. A run in a skipped hour starts right after it, and a fixed-time run in
-//! a repeated hour starts once. Jitter is deterministic.
+//! Evaluates a cron expression in its time zone. A run in the hour that daylight saving time skips starts right after
+//! that hour. A fixed-time run in a repeated hour starts once. Jitter is deterministic.
 
 use chrono::{DateTime, Utc};
 use chrono_tz::Tz;
@@ -119,7 +119,7 @@ mod tests {
     use quorate_domain::backups::snapshots::Retention;
 
     fn at(text: &str) -> Timestamp {
-        Timestamp(DateTime::parse_from_rfc3339(text).expect("a moment").timestamp_millis())
+        Timestamp(DateTime::parse_from_rfc3339(text).expect("RFC 3339 timestamp").timestamp_millis())
     }
 
     /// Returns the next `count` occurrences in UTC.
@@ -127,7 +127,7 @@ mod tests {
         let mut now = at(from);
         let mut times = Vec::new();
         for _ in 0..count {
-            now = next_occurrence(cron, zone, now).expect("a next one");
+            now = next_occurrence(cron, zone, now).expect("next occurrence");
             times.push(now.to_rfc3339());
         }
         times
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn run_in_a_skipped_dst_hour_starts_right_after_it() {
+    fn run_in_a_skipped_dst_hour_starts_after_the_clock_change() {
         // Berlin goes from 02:00 to 03:00 on 2026-03-29, which is 01:00 UTC.
         let days = occurrences("30 2 * * *", "Europe/Berlin", "2026-03-28T00:00:00Z", 3);
         assert_eq!(days, ["2026-03-28T01:30:00Z", "2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
@@ -197,7 +197,7 @@ mod tests {
         let local: Vec<&str> = upcoming.iter().map(|run| run.local.as_str()).collect();
         assert_eq!(local, ["Sun 25 Oct 2026 06:00 CET", "Mon 26 Oct 2026 06:00 CET"]);
         assert_eq!(upcoming[0].at, at("2026-10-25T05:00:00Z"));
-        let errors = next_runs("nonsense", "Mars/Olympus", now, 2).expect_err("nonsense");
+        let errors = next_runs("nonsense", "Mars/Olympus", now, 2).expect_err("invalid cron and time zone");
         assert_eq!(errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>(), ["time_zone", "cron"]);
     }
 

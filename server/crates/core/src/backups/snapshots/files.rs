@@ -90,8 +90,8 @@ impl Backups {
         id: &SnapshotId,
     ) -> Result<Download, CoreError> {
         self.snapshot_for(permit, id).await?;
-        // Register as a reader before checking the record. A deletion also registers first, so one of the two always
-        // sees the other.
+        // Register as a reader before checking the record. A deletion also registers first, so a concurrent read and
+        // deletion always detect the conflict.
         let reading = self.hold_snapshot(id)?;
         let (snapshot, storage) = self.open_good_snapshot(id).await?;
         let bytes = match storage.size(&snapshot.name).await {
@@ -194,9 +194,9 @@ mod tests {
     async fn fetch_snapshot_reuses_the_local_file() {
         let (dir, console) = test_console().await;
         let store = &console.store;
-        console.start().await.expect("up");
+        console.start().await.expect("console starts");
         let vault = console.backups.default_vault().await.expect("a vault");
-        let storage = console.backups.open_storage(&vault).await.expect("its place");
+        let storage = console.backups.open_storage(&vault).await.expect("storage opens");
         let started_by = ("ada".to_owned(), SnapshotOrigin::Manual);
         let row = console
             .backups
@@ -208,15 +208,15 @@ mod tests {
         let good = Snapshot { bytes: JsonU64(written.bytes), sha256: written.sha256, ..row };
         let mut tx = store.begin().await.expect("begins");
         tx.insert_snapshot(&good).await.expect("a row");
-        tx.finish_snapshot(&good).await.expect("good");
+        tx.finish_snapshot(&good).await.expect("marked good");
         tx.commit().await.expect("commits");
         let to = dir.path().join("on-its-way.db");
         console.backups.fetch_snapshot(&good.id, &to).await.expect("fetched");
-        storage.delete(&good.name).await.expect("gone");
-        console.backups.fetch_snapshot(&good.id, &to).await.expect("it is there");
+        storage.delete(&good.name).await.expect("deleted");
+        console.backups.fetch_snapshot(&good.id, &to).await.expect("the local file is reused");
         assert_eq!(std::fs::read(&to).expect("the file"), b"a database");
         std::fs::remove_file(&to).expect("removed");
-        assert!(console.backups.fetch_snapshot(&good.id, &to).await.is_err(), "the vault was asked again");
+        assert!(console.backups.fetch_snapshot(&good.id, &to).await.is_err(), "without the local file, the vault is read");
         console.stop().await;
     }
 }

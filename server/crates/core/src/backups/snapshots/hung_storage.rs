@@ -1,5 +1,5 @@
 //! Handles backup storage that hangs, such as an NFS mount without its server. A blocked thread cannot be cancelled, so
-//! the wait is bounded and nothing else starts there until it returns.
+//! the wait is bounded and writes to that storage are suspended until the thread returns.
 
 use crate::backups::Backups;
 use crate::error::{CoreError, chain};
@@ -92,13 +92,13 @@ mod tests {
     async fn hung_disk_fails_the_snapshot_and_suspends_the_vault() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
-        console.start().await.expect("up");
+        console.start().await.expect("console starts");
         let vault = console.backups.default_vault().await.expect("a vault").vault;
         let started_by = ("ada".to_owned(), SnapshotOrigin::Manual);
         let row =
             console.backups.new_snapshot_record(&vault, "demo".into(), Timestamp(0), started_by).await.expect("a row");
         let mut tx = store.begin().await.expect("begins");
-        tx.insert_snapshot(&row).await.expect("claimed");
+        tx.insert_snapshot(&row).await.expect("inserted");
         tx.commit().await.expect("commits");
         let (unblock, disk) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
@@ -113,7 +113,7 @@ mod tests {
         );
         let is_suspended = || locked(&console.backups.snapshots.suspended_vaults).contains(&vault.id);
         assert!(is_suspended());
-        unblock.send(()).expect("it hangs");
+        unblock.send(()).expect("the task is still waiting");
         while is_suspended() {
             yield_now().await;
         }

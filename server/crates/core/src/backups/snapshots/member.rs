@@ -3,8 +3,8 @@
 
 use quorate_domain::clusters::{CORRUPT, ClusterView, MemberRole, MemberStatus, MemberView, Reachability};
 
-/// A follower may lag by this many entries and still count as caught up. About as many can arrive while a snapshot
-/// starts.
+/// The number of Raft entries by which a follower may lag and still count as caught up. About as many entries can be
+/// committed while a snapshot starts.
 const MAX_LAG: u64 = 1000;
 
 /// Returns the eligible members, best first, or a message that explains why there are none.
@@ -70,7 +70,7 @@ mod tests {
     use quorate_domain::json_u64::JsonU64;
 
     fn order(view: &ClusterView) -> Vec<u64> {
-        candidates(view).expect("somebody").iter().map(|member| member.id.0).collect()
+        candidates(view).expect("an eligible member").iter().map(|member| member.id.0).collect()
     }
 
     fn with_status(mut member: MemberView, change: impl Fn(&mut MemberStatus)) -> MemberView {
@@ -83,8 +83,8 @@ mod tests {
         let all = view(vec![member(1, 10_000), member(2, 9_990), member(3, 9_999)]);
         assert_eq!(order(&all), [3, 2, 1]);
         let behind = view(vec![member(1, 10_000), member(2, 8_999), member(3, 9_000)]);
-        assert_eq!(order(&behind), [3, 1], "a thousand entries is the most");
-        assert_eq!(order(&view(vec![member(1, 10_000)])), [1], "of a cluster of one");
+        assert_eq!(order(&behind), [3, 1], "the maximum lag is 1000 entries");
+        assert_eq!(order(&view(vec![member(1, 10_000)])), [1], "a single-member cluster uses the leader");
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
             ])),
             [6, 1]
         );
-        let error = candidates(&view(vec![corrupt])).expect_err("nobody");
+        let error = candidates(&view(vec![corrupt])).expect_err("no eligible member");
         assert!(error.contains("m5: it has a CORRUPT alarm"), "{error}");
         let no_space =
             with_status(member(1, 10_000), |status| status.errors = vec!["memberID:1 alarm:NOSPACE ".into()]);

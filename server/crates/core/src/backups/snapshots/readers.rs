@@ -1,4 +1,5 @@
-//! Tracks readers and deletions of snapshots under one lock, so that whichever comes second is refused.
+//! Tracks readers and deletions of snapshots under one lock. If a read and a deletion conflict, the later request is
+//! refused.
 
 use super::locked;
 use crate::backups::Backups;
@@ -38,8 +39,8 @@ impl Readers {
         }
     }
 
-    /// Marks the snapshot as being deleted, which blocks new readers. The error is the end of a sentence about the
-    /// snapshot.
+    /// Marks the snapshot as being deleted, which blocks new readers. The caller prefixes the error with the snapshot's
+    /// name.
     fn start_delete(&self, id: &SnapshotId, allow_readers: bool) -> Result<(), &'static str> {
         let mut state = locked(&self.0);
         if !allow_readers && state.reading.contains_key(id) {
@@ -111,13 +112,13 @@ mod tests {
         assert!(readers.start_read(&id) && readers.start_read(&id));
         readers.end_read(&id);
         assert_eq!(readers.start_delete(&id, false), Err("is being read"));
-        assert_eq!(readers.start_delete(&id, true), Ok(()), "a local file is read to its end");
-        assert!(!readers.start_read(&id), "nobody comes any more");
+        assert_eq!(readers.start_delete(&id, true), Ok(()), "allow_readers permits the deletion");
+        assert!(!readers.start_read(&id), "new readers are refused");
         assert_eq!(readers.start_delete(&id, true), Err("is being deleted"));
         readers.end_read(&id);
         readers.end_delete(&id);
         assert_eq!(readers.start_delete(&id, false), Ok(()));
         readers.end_delete(&id);
-        assert!(readers.start_read(&id), "a deletion that came to nothing");
+        assert!(readers.start_read(&id), "reads are allowed after an aborted deletion");
     }
 }

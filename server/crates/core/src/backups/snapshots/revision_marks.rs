@@ -1,4 +1,4 @@
-//! Records each cluster's revision once a minute, for calculating a revision bump. Only a member of a quorum is used,
+//! Records each cluster's revision once a minute, for calculating a revision bump. Clusters without quorum are skipped,
 //! because an isolated member reports an old revision.
 
 use crate::backups::Backups;

@@ -1,5 +1,5 @@
-//! Scheduled snapshots and their retention. A due or missed run starts once. It waits while the cluster is busy, and
-//! for a few minutes if no member responds; otherwise a failure is recorded as a failed snapshot.
+//! Scheduled snapshots and their retention. A due or missed run starts once. A run waits while the cluster is busy, and
+//! for a few minutes if no member responds. Any other failure is recorded as a failed snapshot.
 
 use super::take::{ScheduledRun, SnapshotRequest, SnapshotStartError};
 use super::{calendar, locked};
@@ -256,8 +256,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Frees space for a schedule's next snapshot by deleting expired snapshots. If that is not enough, also deletes
-    /// snapshots that the next one will expire, but only if that frees enough space.
+    /// Frees space for a schedule's next snapshot by deleting expired snapshots. If more space is needed, also deletes
+    /// snapshots that would expire after the next snapshot, but only if that frees enough space.
     pub(super) async fn free_space_for(&self, id: &ScheduleId, bytes: u64) -> Result<(), CoreError> {
         let Some(schedule) = self.store.schedule(id).await? else { return Ok(()) };
         self.delete_expired(&self.expired_snapshots(&schedule, false).await?).await;

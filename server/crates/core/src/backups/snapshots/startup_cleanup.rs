@@ -1,6 +1,6 @@
-//! Startup cleanup of snapshots that a console stop interrupted. A snapshot that is complete in its vault becomes good,
-//! and the files of any other are deleted. A directory accepts no writes until it is cleaned up. Unresponsive storage
-//! does not block startup.
+//! Startup cleanup of snapshots that a console stop interrupted. A snapshot that is complete in its vault is marked as
+//! good, and the files of incomplete snapshots are deleted. A local vault accepts no writes until it is cleaned up.
+//! Unresponsive storage does not block startup.
 
 use super::{budget, locked};
 use crate::audit::AuditDraft;
@@ -125,7 +125,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Marks a snapshot as good whose files were complete before its record was updated.
+    /// Marks a snapshot as good. Used when the console stopped after writing the files but before updating the record.
     async fn recover_snapshot(&self, good: Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         match tx.snapshot(&good.id).await?.map(|row| row.state) {
@@ -214,7 +214,7 @@ mod tests {
     async fn recovering_an_interrupted_snapshot_wakes_waiting_operations() {
         let (_dir, console) = test_console().await;
         let store = &console.store;
-        console.start().await.expect("up");
+        console.start().await.expect("console starts");
         let vault = console.backups.default_vault().await.expect("a vault").vault;
         let mut ended = console.backups.snapshots.ended.subscribe();
         for complete in [false, true] {
@@ -226,16 +226,16 @@ mod tests {
                 .await
                 .expect("a row");
             let mut tx = store.begin().await.expect("begins");
-            tx.insert_snapshot(&row).await.expect("claimed");
+            tx.insert_snapshot(&row).await.expect("inserted");
             tx.commit().await.expect("commits");
-            assert!(!ended.has_changed().expect("the console runs"));
+            assert!(!ended.has_changed().expect("the channel is open"));
             if complete {
                 let good = Snapshot { state: SnapshotState::Good, sha256: "ab".into(), ..row };
-                console.backups.recover_snapshot(good).await.expect("good");
+                console.backups.recover_snapshot(good).await.expect("recovered");
             } else {
                 console.backups.fail_interrupted(&row, "").await;
             }
-            assert!(ended.has_changed().expect("the console runs"), "it was whole: {complete}");
+            assert!(ended.has_changed().expect("the channel is open"), "complete: {complete}");
             ended.mark_unchanged();
         }
         console.stop().await;

@@ -1,5 +1,6 @@
-//! Checks that a location really is the configured backup storage, so that an unmounted disk or another bucket does not
-//! mark snapshots as failed. A location that lost its marker is not marked again.
+//! Checks that a location really is the configured backup storage, so that an unmounted disk or a wrong bucket does not
+//! cause snapshots to be marked as failed. A lost marker file is rewritten only if the location still has a manifest of
+//! this storage.
 
 use super::{budget, locked};
 use crate::backups::Backups;
@@ -84,8 +85,8 @@ impl Backups {
         if self.is_vault_present(vault, storage).await? { Ok(()) } else { Err(vault_missing_problem(vault).into()) }
     }
 
-    /// Fails if the vault is suspended, missing or unreachable. The last two are stored as the vault's problem. Also
-    /// used by the CLI, which runs no startup cleanup.
+    /// Fails if the vault is suspended, missing or unreachable. If it is missing or unreachable, the error is also
+    /// stored as the vault's problem. Also used by the CLI, which runs no startup cleanup.
     pub(crate) async fn require_vault(&self, vault: &Vault, storage: &Storage) -> Result<(), CoreError> {
         if locked(&self.snapshots.suspended_vaults).contains(&vault.id) {
             return Err(self.vault_suspended_error(vault));

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The timeout for each of connecting to a member, reading its status and opening the stream.
+/// The timeout for each startup step: connecting to a member, reading its status and opening the stream.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for each chunk. A member with a busy disk can pause for a while.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,6 +1,6 @@
-//! Takes snapshots. A claim in the database allows one snapshot per cluster at a time, and none starts during a restore
-//! or quorum recovery. A snapshot becomes good only after the database, the members' files and the manifest are in the
-//! vault, in that order. On failure, the record contains the error and the files are removed.
+//! Takes snapshots. The database allows only one snapshot in progress per cluster, and no snapshot starts during a
+//! restore or quorum recovery. A snapshot becomes good only after the etcd database, the members' files and the
+//! manifest are in the vault, in that order. On failure, the record contains the error and the files are removed.
 
 use super::hung_storage::{TASK_FAILED_MESSAGE, stall_timeout};
 use super::stream::{SnapshotFailure, SnapshotSource};
@@ -161,8 +161,8 @@ impl Backups {
         }
     }
 
-    /// Claims the cluster, stores the record and starts the snapshot task. `draft` builds the audit record from the
-    /// snapshot's name.
+    /// Stores the snapshot's record, which blocks other snapshots of the cluster, and starts the snapshot task. `draft`
+    /// builds the audit record from the snapshot's name.
     pub(super) async fn start_snapshot(
         &self,
         mut request: SnapshotRequest,

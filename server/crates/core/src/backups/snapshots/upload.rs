@@ -31,7 +31,7 @@ type Body = BoxStream<'static, io::Result<Bytes>>;
 pub struct NewUpload {
     /// The cluster that the snapshot belongs to, if the console manages it.
     pub cluster: Option<ClusterId>,
-    /// `None` selects the oldest vault.
+    /// The destination. `None` selects the oldest vault.
     pub vault: Option<VaultId>,
     /// Used as the cluster name if `cluster` is `None`.
     pub name: String,
@@ -44,7 +44,7 @@ struct UploadJob {
     storage: Storage,
     snapshot: Snapshot,
     cluster: Option<ClusterId>,
-    /// Triggered by a user or by a console stop.
+    /// Cancelled by a user or when the console stops.
     cancel: CancellationToken,
     draft: AuditDraft,
 }
@@ -85,8 +85,8 @@ impl Backups {
         let storage = self.open_storage(&row).await?;
         self.require_vault(&row.vault, &storage).await?;
         let started_by = (permit.actor().label(), SnapshotOrigin::Upload);
-        // An upload does not claim the cluster, because a slow connection must not block schedules. The cluster's roles
-        // already apply to it.
+        // Leave `cluster` unset during the upload, because a slow connection must not block scheduled snapshots.
+        // `roles_of` already applies the cluster's roles to the snapshot.
         let blank = self.new_snapshot_record(&row.vault, cluster_name, self.clock.now(), started_by).await?;
         let expected = JsonU64(request.bytes.unwrap_or_default());
         let snapshot = Snapshot { roles_of: request.cluster.clone(), expected, ..blank };

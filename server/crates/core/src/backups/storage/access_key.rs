@@ -7,8 +7,9 @@ use quorate_domain::backups::snapshots::VaultLocation;
 use secrecy::{ExposeSecret, SecretString};
 
 impl NewVaultSecrets {
-    /// Checks the secrets for `place`, and moves the session token into `secret_access_key`, as it is stored.
-    pub(super) fn for_storage(mut self, place: &VaultLocation) -> Result<Self, Problem> {
+    /// Validates the secrets for `location`, and appends the session token to `secret_access_key`, which is the stored
+    /// format.
+    pub(super) fn for_storage(mut self, location: &VaultLocation) -> Result<Self, Problem> {
         let token = self.session_token.take();
         let (key, token) = (text(self.secret_access_key.as_ref()), text(token.as_ref()));
         if key.contains('\n') {
@@ -17,7 +18,7 @@ impl NewVaultSecrets {
         if key.is_empty() && !token.is_empty() {
             return Err(Problem::field("session_token", "Enter the secret access key that belongs to this token too"));
         }
-        if place.uses_aws_chain() {
+        if location.uses_aws_chain() {
             if !key.is_empty() {
                 let advice = "Leave the secret access key empty to use the AWS credential chain";
                 return Err(Problem::field("secret_access_key", advice));
@@ -35,7 +36,7 @@ fn text(secret: Option<&SecretString>) -> &str {
     secret.map_or("", |secret| secret.expose_secret().trim())
 }
 
-/// The secret access key and the session token in a stored secret.
+/// Splits a stored secret into the secret access key and the session token.
 pub(super) fn split(stored: Option<&SecretString>) -> (Option<SecretString>, Option<SecretString>) {
     let mut parts = stored.into_iter().flat_map(|stored| stored.expose_secret().lines()).map(SecretString::from);
     (parts.next(), parts.next())

@@ -1,5 +1,5 @@
-//! Prevents overlapping backup storage, where each would delete the other's unfinished files. Paths are compared with
-//! links resolved.
+//! Prevents backup storage locations from overlapping, because each would delete the other's unfinished files. Paths
+//! are compared after resolving symbolic links.
 
 use crate::backups::Backups;
 use crate::error::CoreError;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// If a disk does not respond in time, its path is compared without resolving links.
+/// The timeout for resolving symbolic links. After a timeout, the path is compared unresolved.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The vaults that a location was compared with.
@@ -34,12 +34,12 @@ impl Backups {
     pub(super) async fn check_no_overlap(&self, new: &Vault) -> Result<OverlapCheck, CoreError> {
         let rows = self.store.vaults().await?;
         let others: Vec<&Vault> = rows.iter().map(|row| &row.vault).filter(|vault| vault.id != new.id).collect();
-        let (place, places) = tokio::join!(
+        let (vault_location, other_locations) = tokio::join!(
             canonical_location(&new.location),
             join_all(others.iter().map(|other| canonical_location(&other.location)))
         );
-        for (other, other_place) in others.iter().zip(places) {
-            if let Some(field) = place.overlaps(&other_place).or_else(|| new.location.overlaps(&other.location)) {
+        for (other, other_location) in others.iter().zip(other_locations) {
+            if let Some(field) = vault_location.overlaps(&other_location).or_else(|| new.location.overlaps(&other.location)) {
                 let message = format!(
                     "This location overlaps backup storage {}, so their files would conflict. Choose another \
                      location",
@@ -53,8 +53,8 @@ impl Backups {
 }
 
 /// Resolves symbolic links in a local location.
-async fn canonical_location(place: &VaultLocation) -> VaultLocation {
-    let VaultLocation::Local { directory } = place else { return place.clone() };
+async fn canonical_location(vault_location: &VaultLocation) -> VaultLocation {
+    let VaultLocation::Local { directory } = vault_location else { return vault_location.clone() };
     let path = PathBuf::from(directory);
     let result = timeout(DISK_TIMEOUT, spawn_blocking(move || resolve_links(&path))).await;
     let directory = result.ok().and_then(Result::ok).unwrap_or_else(|| directory.clone());
@@ -76,8 +76,8 @@ mod tests {
     #[test]
     fn resolves_links_in_the_parents_of_a_missing_directory() {
         let dir = tempfile::tempdir().expect("a folder");
-        let real = dir.path().canonicalize().expect("its path");
-        std::fs::create_dir(real.join("disk")).expect("made");
+        let real = dir.path().canonicalize().expect("canonical path");
+        std::fs::create_dir(real.join("disk")).expect("created");
         std::os::unix::fs::symlink(real.join("disk"), real.join("link")).expect("linked");
         let text = |path: PathBuf| path.display().to_string();
         assert_eq!(resolve_links(&real.join("link/new/vault")), text(real.join("disk/new/vault")));

@@ -1,4 +1,5 @@
-//! Backup storage inside the data directory follows that directory when it is moved, copied or restored elsewhere.
+//! Updates the paths of backup storage inside the data directory after that directory is moved, copied or restored
+//! elsewhere.
 
 use super::{DEFAULT_DIRECTORY, describe_location};
 use crate::audit::AuditDraft;
@@ -12,22 +13,24 @@ use std::time::Duration;
 use tokio::fs;
 use tokio::time::timeout;
 
-/// Setting: the data directory at the last start, and earlier ones that still contain backup storage.
+/// The key of the setting that lists the data directory at the last start, and earlier data directories that still
+/// contain backup storage.
 const DATA_DIRECTORIES: &str = "data_directories";
-/// A hung network mount must not block the start.
+/// The timeout for checking a storage path, so that a hung network mount does not block startup.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Backups {
-    /// Updates the stored paths. Runs at startup, before any storage is used.
+    /// Updates the stored paths of backup storage after the data directory has moved. Runs at startup, before any
+    /// storage is used.
     pub(crate) async fn relocate_vaults(&self) -> Result<(), CoreError> {
         let mut former = self.former_data_directories().await?;
         let mut rows = self.store.vaults().await?;
         let mut moved = Vec::new();
         for row in &mut rows {
-            if let Some(place) = self.relocated_place(&row.vault, &former).await? {
+            if let Some(new_location) = self.relocated_location(&row.vault, &former).await? {
                 let detail =
-                    format!("from {} to {}", describe_location(&row.vault.location), describe_location(&place));
-                (row.vault.location, row.vault.problem) = (place, String::new());
+                    format!("from {} to {}", describe_location(&row.vault.location), describe_location(&new_location));
+                (row.vault.location, row.vault.problem) = (new_location, String::new());
                 moved.push((row.clone(), detail));
             } else if relative_to(&row.vault, &former).is_some() {
                 tracing::warn!(vault = row.vault.name, "backup storage remains in a previous data directory");
@@ -49,25 +52,26 @@ impl Backups {
     /// Applies the relocation in memory, for CLI commands. The path is not stored, because a running console may see
     /// the same directory under another path.
     pub(crate) async fn at_current_location(&self, mut row: VaultRow) -> Result<VaultRow, CoreError> {
-        if let Some(place) = self.relocated_place(&row.vault, &self.former_data_directories().await?).await? {
-            row.vault.location = place;
+        if let Some(new_location) = self.relocated_location(&row.vault, &self.former_data_directories().await?).await? {
+            row.vault.location = new_location;
         }
         Ok(row)
     }
 
-    /// `None` if the storage is not affected, or if its files were left at the old path and are still usable there.
-    async fn relocated_place(&self, vault: &Vault, former: &[PathBuf]) -> Result<Option<VaultLocation>, CoreError> {
+    /// Returns the storage's location in the current data directory. Returns `None` if the storage is not affected, or
+    /// if its files were left at the old path and are still usable there.
+    async fn relocated_location(&self, vault: &Vault, former: &[PathBuf]) -> Result<Option<VaultLocation>, CoreError> {
         let Some((old, relative)) = directory(vault).zip(relative_to(vault, former)) else { return Ok(None) };
         let new = VaultLocation::Local { directory: self.config.data_dir.join(relative).display().to_string() };
         if self.store.vaults().await?.iter().any(|row| row.vault.location == new) {
             return Ok(None);
         }
-        let follows = async {
-            let Ok(place) = Storage::open(&new, None, &VaultSecrets::default()) else { return false };
-            place.has_marker(&vault.id).await.unwrap_or(false) || fs::metadata(old).await.is_err()
+        let should_relocate = async {
+            let Ok(storage) = Storage::open(&new, None, &VaultSecrets::default()) else { return false };
+            storage.has_marker(&vault.id).await.unwrap_or(false) || fs::metadata(old).await.is_err()
         };
-        let follows = timeout(DISK_TIMEOUT, follows).await.unwrap_or(false);
-        Ok(follows.then_some(new))
+        let should_relocate = timeout(DISK_TIMEOUT, should_relocate).await.unwrap_or(false);
+        Ok(should_relocate.then_some(new))
     }
 
     async fn former_data_directories(&self) -> Result<Vec<PathBuf>, CoreError> {
@@ -79,14 +83,15 @@ impl Backups {
         Ok(directories)
     }
 
-    /// Release 0.1.0 did not record its data directory. It is the parent of the default storage, unless a user changed
-    /// that path.
+    /// Infers the previous data directory, which release 0.1.0 did not record. It is the parent of the default storage,
+    /// unless a user changed the storage's path.
     async fn unrecorded_data_directory(&self) -> Result<Option<PathBuf>, CoreError> {
         let store = &self.store;
         let Some(VaultRow { vault, .. }) = store.vaults().await?.into_iter().next() else { return Ok(None) };
         let Some(path) = directory(&vault).filter(|path| path.ends_with(DEFAULT_DIRECTORY)) else { return Ok(None) };
         let mut is_default = !store.vault_directory_was_entered(&describe_location(&vault.location)).await?;
-        // A user may have saved the default path unchanged. In that case, its files came along with the data directory.
+        // A user may have saved the default path unchanged. In that case, the storage's files are in the current data
+        // directory.
         let filter =
             SnapshotFilter { vault: Some(vault.id.clone()), state: Some(SnapshotState::Good), ..Default::default() };
         let snapshots = store.snapshots(&filter, 1).await?.into_iter().map(|snapshot| snapshot.name);
@@ -143,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn storage_follows_a_move_or_a_copy_but_not_without_its_files() {
+    async fn storage_path_is_updated_only_if_its_files_were_moved_or_copied() {
         let root = tempfile::tempdir().expect("directory");
         let [first, moved, copied, restored] = ["a", "b", "c", "d"].map(|name| root.path().join(name));
         storage_after_start(&first).await;

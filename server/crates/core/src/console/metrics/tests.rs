@@ -51,8 +51,8 @@ fn renders_cluster_metrics_and_omits_unknown_values() {
     ] {
         assert_line(&text, line);
     }
-    assert!(!text.contains("quorate_cluster_drill_age_seconds{"), "what is not known has no line");
-    assert!(!text.contains("quorate_cluster_peer_rtt_p99_seconds{"), "nor has this");
+    assert!(!text.contains("quorate_cluster_drill_age_seconds{"), "an unknown drill age has no sample");
+    assert!(!text.contains("quorate_cluster_peer_rtt_p99_seconds{"), "an unknown peer RTT has no sample");
 }
 
 #[test]

@@ -87,9 +87,9 @@ impl Hosts {
         Ok(ConsoleKeys { current: self.own_ssh_key().await?, previous })
     }
 
-    /// Returns the key to store for a host when a user selects `requested`. A host that may still have a previous
-    /// console key keeps that reference until a rotation removes the key, because selecting the console's key covers
-    /// both.
+    /// Returns the key ID to store for a host when a user selects `requested`. `None` selects the console's key, which
+    /// includes its previous keys. A host that may still have a previous key therefore keeps that key's ID until a
+    /// rotation removes the key.
     pub(crate) async fn effective_host_key(
         &self,
         host: &HostSummary,

@@ -20,9 +20,10 @@ use tokio::time::{Instant, sleep};
 
 /// How long to try to determine the outcome of a change whose response was lost.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer than a leader election, after which a pending change is either applied or lost.
+/// The interval between reads that determine a change's outcome. It is longer than a leader election, after which a
+/// pending change is either applied or lost.
 const OUTCOME_POLL_INTERVAL: Duration = Duration::from_millis(1500);
-/// How many members are tried, as long as the change has certainly not been applied.
+/// The maximum number of members to try. A change is resent only if it has certainly not been applied.
 const MAX_ATTEMPTS: usize = 3;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 
@@ -387,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn change_is_applied_only_if_the_key_has_its_value() {
+    fn change_counts_as_applied_only_if_the_key_has_the_written_value() {
         let change = GuardedTxn { guards: vec![(b"a".to_vec(), 5)], writes: vec![put(b"a", b"new")] };
         assert!(is_applied(&change, b"a", 5, Some(&pair(b"new", 6))));
         assert!(!is_applied(&change, b"a", 5, Some(&pair(b"new", 5))), "the same bytes as before");

@@ -128,26 +128,26 @@ fn isolated_member_does_not_determine_the_leader() {
     }
     for electing in [no_leader(5), no_leader(6)] {
         let view = ViewFixture::new(3).step(0, &[electing, electing, follows(5, 3)]);
-        assert_eq!(view.leader, None, "an old leader that lost the others leads nobody");
+        assert_eq!(view.leader, None, "a leader without followers is not reported");
     }
     assert_eq!(ViewFixture::new(3).step(0, &[no_leader(6), follows(5, 2), REFUSED]).leader, None);
 }
 
 #[test]
-fn new_leader_wins_over_members_in_the_old_term() {
+fn leader_of_the_newest_term_takes_precedence() {
     let view = ViewFixture::new(3).step(0, &[follows(6, 1), follows(5, 3), no_leader(5)]);
     assert_eq!(view.leader, Some(MemberId(1)));
 }
 
 #[test]
-fn uninformed_voters_count_briefly_but_the_old_leader_does_not() {
+fn voters_unaware_of_a_new_leader_are_briefly_healthy_except_the_old_leader() {
     let mut fixture = ViewFixture::new(3);
     fixture.step(0, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
     fixture.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
     let view = fixture.step(250, &[REFUSED, follows(6, 2), no_leader(5)]);
-    assert_eq!((view.leader, view.tolerance.healthy), (Some(MemberId(2)), 2), "a majority elected it");
+    assert_eq!((view.leader, view.tolerance.healthy), (Some(MemberId(2)), 2), "a majority elected m2");
     let view = fixture.step(3_200, &[REFUSED, follows(6, 2), no_leader(5)]);
-    assert_eq!(view.tolerance.healthy, 1, "a moment later it is cut off");
+    assert_eq!(view.tolerance.healthy, 1, "m3 counts as partitioned after the grace period");
 
     let mut fixture = ViewFixture::new(3);
     fixture.step(0, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
@@ -355,7 +355,7 @@ proptest! {
         let mut before: Option<ClusterView> = None;
         for row in rows {
             let view = fixture.step(250, &row);
-            prop_assert!(events_between(&view, &view).is_empty(), "nothing happened between a view and itself");
+            prop_assert!(events_between(&view, &view).is_empty(), "identical views produce no events");
             for event in before.iter().flat_map(|b| events_between(b, &view)) {
                 log.push((event.kind, event.text));
             }

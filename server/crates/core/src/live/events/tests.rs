@@ -6,12 +6,12 @@ use ClusterEventKind as K;
 use quorate_domain::clusters::MemberRole;
 
 fn events_after(fixture: &mut ViewFixture, step: impl FnOnce(&mut ViewFixture)) -> Vec<(K, String)> {
-    let before = fixture.view.clone().expect("a view before");
+    let before = fixture.view.clone().expect("a previous view");
     step(fixture);
     events_between(&before, fixture.view.as_ref().expect("a view")).into_iter().map(|e| (e.kind, e.text)).collect()
 }
 
-fn running() -> ViewFixture {
+fn healthy_fixture() -> ViewFixture {
     let mut fixture = ViewFixture::new(3);
     fixture.step(0, &[LATE, LATE, LATE]);
     fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
@@ -27,7 +27,7 @@ fn first_poll_produces_no_event() {
 
 #[test]
 fn killed_leader_produces_one_loss_and_one_election() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     let lost = events_after(&mut fixture, |s| _ = s.step(250, &[REFUSED, follows(5, 1), follows(5, 1)]));
     assert_eq!(lost, [(K::MemberLost, "m1 became unreachable: connection refused".into())]);
     let leaderless = events_after(&mut fixture, |s| _ = s.step(250, &[REFUSED, no_leader(5), no_leader(5)]));
@@ -40,7 +40,7 @@ fn killed_leader_produces_one_loss_and_one_election() {
 
 #[test]
 fn a_new_leader_in_the_previous_term_is_a_lagging_term() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     let leaderless = fixture.step(250, &[REFUSED, no_leader(5), no_leader(5)]);
     assert!(term_lags(&leaderless, &fixture.step(250, &[REFUSED, no_leader(5), follows(5, 3)])));
     let elected = fixture.step(250, &[REFUSED, follows(5, 3), follows(6, 3)]);
@@ -50,7 +50,7 @@ fn a_new_leader_in_the_previous_term_is_a_lagging_term() {
 
 #[test]
 fn election_between_two_ticks_is_reported_once() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     assert_eq!(
         events_after(&mut fixture, |s| _ = s.step(1000, &[follows(7, 1), follows(5, 1), follows(7, 1)])),
         [(K::LeaderChanged, "m1 was elected leader again (term 7)".into())]
@@ -62,7 +62,7 @@ fn election_between_two_ticks_is_reported_once() {
 
 #[test]
 fn no_leader_event_while_all_members_are_unreachable() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     let kinds = |events: Vec<(K, String)>| events.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
     let all_lost = events_after(&mut fixture, |s| _ = s.step(1000, &[REFUSED, REFUSED, REFUSED]));
     assert_eq!(kinds(all_lost), [K::MemberLost, K::MemberLost, K::MemberLost]);
@@ -72,7 +72,7 @@ fn no_leader_event_while_all_members_are_unreachable() {
 
 #[test]
 fn reports_added_promoted_and_removed_members() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     let agreed = [follows(5, 1), follows(5, 1), follows(5, 1), follows(5, 1)];
     let mut learner = fixture.members[2].clone();
     learner.id = MemberId(4);
@@ -81,7 +81,7 @@ fn reports_added_promoted_and_removed_members() {
     fixture.members.push(learner);
     let added = events_after(&mut fixture, |s| _ = s.step(1000, &agreed[..3]));
     assert_eq!(added, [(K::MemberAdded, "m4 was added as a learner".into())]);
-    assert!(events_after(&mut fixture, |s| _ = s.step(1000, &agreed)).is_empty(), "its first answer is no return");
+    assert!(events_after(&mut fixture, |s| _ = s.step(1000, &agreed)).is_empty(), "a first response is not a recovery");
     fixture.members[3].role = MemberRole::Voter;
     let promoted = events_after(&mut fixture, |s| _ = s.step(1000, &agreed));
     assert_eq!(promoted, [(K::MemberPromoted, "m4 was promoted to voter".into())]);
@@ -92,7 +92,7 @@ fn reports_added_promoted_and_removed_members() {
 
 #[test]
 fn first_member_list_produces_no_membership_event() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     fixture.cluster_id = None;
     fixture.step(10, &[follows(5, 1), follows(5, 1), follows(5, 1)]);
     fixture.cluster_id = Some(crate::live::assemble::tests::CLUSTER);
@@ -102,7 +102,7 @@ fn first_member_list_produces_no_membership_event() {
 
 #[test]
 fn reports_raised_and_cleared_alarms() {
-    let mut fixture = running();
+    let mut fixture = healthy_fixture();
     let mut nospace = fixture.reply(MemberId(1), crate::live::assemble::tests::RaftState(5, Some(1)));
     nospace.status.errors = vec!["memberID:1 alarm:NOSPACE".into()];
     let raised = events_after(&mut fixture, |s| _ = s.step_with(1000, vec![Some(Ok(nospace))]));

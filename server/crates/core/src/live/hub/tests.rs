@@ -75,10 +75,10 @@ async fn resends_the_full_state_after_lag_without_older_views() {
     fixture.hub.publish(LiveMessage::HostChanged { host: HostId::from_random([1; 10]) });
     let last = 2 * BACKLOG as u64;
     (2..=last).for_each(|n| fixture.publish(n));
-    assert!(matches!(tab.next().await, Some(LiveMessage::HostChanged { .. })), "missed, so told again");
+    assert!(matches!(tab.next().await, Some(LiveMessage::HostChanged { .. })), "the missed message is resent");
     assert_eq!(seq(tab.next().await), last);
     fixture.publish(last + 1);
-    assert_eq!(seq(tab.next().await), last + 1, "what was behind the picture is left out");
+    assert_eq!(seq(tab.next().await), last + 1, "views older than the full state are skipped");
 }
 
 #[tokio::test]
@@ -148,5 +148,5 @@ fn retains_a_limited_number_of_finished_operations() {
         retained.remember(&operation(n, OperationState::Done));
     }
     assert_eq!(retained.operations.len(), MAX_FINISHED + 1);
-    assert!(retained.operations.contains_key(&OperationId::from_random([0; 10])), "unfinished ones stay");
+    assert!(retained.operations.contains_key(&OperationId::from_random([0; 10])), "unfinished operations are retained");
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Rates and latencies need two readings, so the second one comes early.
+/// The delay between the first two scrapes. It is short, because rates and latencies need two readings.
 const SECOND_SCRAPE_DELAY: Duration = Duration::from_secs(10);
 
 impl Poller {
@@ -41,7 +41,7 @@ impl Poller {
     }
 }
 
-/// etcd does not require member names to be unique.
+/// Returns the member's name, or its ID if the name is empty or ambiguous. etcd does not require unique member names.
 fn series_name(view: &ClusterView, member: &MemberView) -> String {
     let ambiguous = member.name.is_empty() || view.members.iter().any(|m| m.name == member.name && m.id != member.id);
     if ambiguous { member.id.to_string() } else { member.name.clone() }

@@ -13,7 +13,7 @@ fn poll_interval_depends_on_watchers_and_health() {
         (poll_interval(&healthy, true, false, 0), poll_interval(&healthy, false, false, 0)),
         (WATCHED_INTERVAL, IDLE_INTERVAL)
     );
-    assert_eq!(poll_interval(&healthy, false, true, 0), FAST_INTERVAL, "an answer is late");
+    assert_eq!(poll_interval(&healthy, false, true, 0), FAST_INTERVAL, "a response is late");
     let one_unreachable = fixture.step(0, &[follows(5, 1), follows(5, 1), REFUSED]);
     assert_eq!(
         (poll_interval(&one_unreachable, true, false, 0), poll_interval(&one_unreachable, false, false, 0)),
@@ -29,7 +29,7 @@ fn poll_interval_depends_on_watchers_and_health() {
     assert_eq!(
         poll_interval(&all_unreachable, true, false, 50),
         WATCHED_INTERVAL,
-        "nothing is won by asking the silent more often"
+        "fast polling stops after a long outage"
     );
     let long_unreachable =
         ClusterView { taken_at: one_unreachable.taken_at.plus_millis(60_000), ..one_unreachable.clone() };
@@ -59,7 +59,7 @@ fn new_cluster_id_is_accepted_from_a_majority_of_voters() {
     assert!(cluster_id_changed(&members(&[Some(7), Some(7), None]), Some(CLUSTER)));
     assert!(!cluster_id_changed(&members(&[Some(7), Some(8), None]), Some(CLUSTER)));
     assert!(!cluster_id_changed(&members(&[Some(7), Some(CLUSTER), Some(CLUSTER)]), Some(CLUSTER)));
-    assert!(!cluster_id_changed(&members(&[Some(7), Some(7), None]), None), "nothing was believed yet");
+    assert!(!cluster_id_changed(&members(&[Some(7), Some(7), None]), None), "no cluster ID is known yet");
 }
 
 #[test]
@@ -71,12 +71,12 @@ fn member_list_is_accepted_after_a_restore_with_the_same_cluster_id() {
         view.members.iter_mut().filter_map(|m| m.status.as_mut()).for_each(|s| s.raft_applied = JsonU64(applied));
         view
     };
-    assert_eq!(min_applied_index(90_000, &view_at(90_001)), 90_000, "an older list is not taken over this one");
-    assert_eq!(min_applied_index(90_000, &view_at(7)), 7, "it begins anew");
+    assert_eq!(min_applied_index(90_000, &view_at(90_001)), 90_000, "an older member list must not replace this list");
+    assert_eq!(min_applied_index(90_000, &view_at(7)), 7, "a restore resets the applied index");
     let leaderless = fixture.step(0, &[no_leader(5), no_leader(5), no_leader(5)]);
     assert_eq!(min_applied_index(90_000, &leaderless), 90_000);
     let one_unreachable = fixture.step(0, &[REFUSED, follows(5, 1), follows(5, 1)]);
     assert_eq!(min_applied_index(90_000, &one_unreachable), 90_000, "followers may be behind");
     let alone = fixture.step(0, &[follows(5, 1), REFUSED, REFUSED]);
-    assert_eq!(min_applied_index(90_000, &alone), 90_000, "another may lead the others by now");
+    assert_eq!(min_applied_index(90_000, &alone), 90_000, "the other members may have a new leader");
 }

@@ -1,6 +1,6 @@
-//! Rules for who may decide an approval request. It takes two users, who must both be authorized in the approving
-//! transaction. A service account never approves, and a request made with a token counts as made by the token's
-//! creator.
+//! Rules for who may decide an approval request. The requester and the approver must be different users, and both must
+//! still be authorized in the approving transaction. A service account never approves, and a request made with a token
+//! counts as made by the token's creator.
 
 use super::ApprovalContext;
 use crate::actor::{Actor, AuthMethod};
@@ -174,7 +174,7 @@ mod tests {
 
     /// The access that is revoked between planning and the commit.
     #[derive(Clone, Copy, Debug)]
-    enum Revoked {
+    enum RevokedAccess {
         Nothing,
         RoleOfRequester,
         RoleOfApprover,
@@ -190,11 +190,11 @@ mod tests {
         let tokens = console.auth.permit::<act::ManageOwnTokens>(&Actor::cli(), Scope::Global).await.expect("a permit");
         let password = || SecretString::from("tide lamp orbit fig");
         for revoked in [
-            Revoked::RoleOfRequester,
-            Revoked::RoleOfApprover,
-            Revoked::SessionsOfApprover,
-            Revoked::TokenOfApprover,
-            Revoked::Nothing,
+            RevokedAccess::RoleOfRequester,
+            RevokedAccess::RoleOfApprover,
+            RevokedAccess::SessionsOfApprover,
+            RevokedAccess::TokenOfApprover,
+            RevokedAccess::Nothing,
         ] {
             let name = |label: &str| format!("{label}-{revoked:?}").to_lowercase();
             let anna = console.auth.add_user(&name("anna"), Role::Admin, password()).await.expect("a user");
@@ -204,16 +204,16 @@ mod tests {
             let actor = console.auth.actor_for_token(secret.expose_secret(), "").await.expect("read").expect("known");
             let request = request(&anna);
             let (requester_access, approver_access) = (
-                console.operations.requester_access(&request, None).await.expect("read").expect("may"),
-                console.operations.approver_access(&actor).await.expect("may"),
+                console.operations.requester_access(&request, None).await.expect("read").expect("authorized"),
+                console.operations.approver_access(&actor).await.expect("authorized"),
             );
             let demote = async |user: &UserId| console.auth.set_role(&manage, user, Role::Operator).await;
             match revoked {
-                Revoked::Nothing => {}
-                Revoked::RoleOfRequester => _ = demote(&anna).await.map(|user: UserSummary| user.id).expect("lowered"),
-                Revoked::RoleOfApprover => _ = demote(&bea).await.expect("lowered"),
-                Revoked::SessionsOfApprover => _ = console.auth.end_sessions(&manage, &bea).await.expect("ended"),
-                Revoked::TokenOfApprover => console.auth.revoke_token(&tokens, &token.id).await.expect("revoked"),
+                RevokedAccess::Nothing => {}
+                RevokedAccess::RoleOfRequester => _ = demote(&anna).await.map(|user: UserSummary| user.id).expect("demoted"),
+                RevokedAccess::RoleOfApprover => _ = demote(&bea).await.expect("demoted"),
+                RevokedAccess::SessionsOfApprover => _ = console.auth.end_sessions(&manage, &bea).await.expect("ended"),
+                RevokedAccess::TokenOfApprover => console.auth.revoke_token(&tokens, &token.id).await.expect("revoked"),
             }
             let approval = ApprovalContext {
                 request: &request,
@@ -224,8 +224,8 @@ mod tests {
             };
             let tx = store.begin().await.expect("begins");
             let result = console.operations.ensure_access_unchanged(&approval).await;
-            tx.rollback().await.expect("taken back");
-            assert_eq!(result.is_ok(), matches!(revoked, Revoked::Nothing), "{revoked:?}: {result:?}");
+            tx.rollback().await.expect("rolled back");
+            assert_eq!(result.is_ok(), matches!(revoked, RevokedAccess::Nothing), "{revoked:?}: {result:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The backup status of a cluster. A scheduled snapshot is overdue one hour after its latest start time. No snapshot is
-//! overdue while one is in progress, unless that one is stalled. A snapshot that etcd refused to restore counts as
-//! failed.
+//! The backup status of a cluster. A scheduled snapshot is overdue one hour after its latest start time. Nothing is
+//! overdue while a snapshot is in progress, unless that snapshot is stalled. A snapshot that etcd refused to restore
+//! counts as failed.
 
 use super::{Drill, Schedule, Snapshot, SnapshotState};
 use crate::time::Timestamp;
@@ -33,9 +33,10 @@ pub struct BackupHealth {
 
 /// How late a snapshot can be before it is overdue.
 const GRACE_MILLIS: u64 = 3_600_000;
-/// A snapshot that takes longer is stalled, for example on an unresponsive disk. It blocks all other snapshots.
+/// The duration after which a snapshot counts as stalled, for example on an unresponsive disk. A stalled snapshot
+/// blocks all other snapshots.
 const STALLED_AFTER_MILLIS: u64 = 6 * 3_600_000;
-/// A drill reads a whole database and may have to wait for other drills.
+/// How late a drill can be before it is overdue. A drill reads a whole database and may have to wait for other drills.
 const DRILL_GRACE_MILLIS: u64 = 6 * 3_600_000;
 
 impl BackupHealth {
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_snapshot_is_overdue_after_an_hour_until_one_succeeds() {
+    fn failed_snapshot_is_overdue_after_an_hour_until_the_next_success() {
         let every_six_hours = [schedule(Some(6 * HOUR), 12 * HOUR)];
         let old = snapshot(0, SnapshotState::Good);
         let failed = snapshot(6 * HOUR, SnapshotState::Failed);
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_snapshot_is_overdue_unless_one_is_in_progress() {
+    fn missed_run_is_overdue_unless_a_snapshot_is_in_progress() {
         let pending = [schedule(None, 6 * HOUR)];
         assert_eq!(health(&pending, None, None, 6 * HOUR).overdue_since, None);
         assert_eq!(health(&pending, None, None, 8 * HOUR).overdue_since, Some(Timestamp(6 * HOUR)));
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn stalled_snapshot_does_not_hide_an_overdue_one() {
+    fn stalled_snapshot_does_not_suppress_the_overdue_status() {
         let every_six_hours = [schedule(Some(6 * HOUR), 12 * HOUR)];
         let (good, stuck) = (snapshot(0, SnapshotState::Good), snapshot(6 * HOUR, SnapshotState::Taking));
         assert_eq!(health(&every_six_hours, Some(&good), Some(&stuck), 12 * HOUR).overdue_since, None);
@@ -186,7 +187,7 @@ mod tests {
         let mut jittered = schedule(None, 6 * HOUR);
         jittered.settings.jitter_seconds = 3 * 3600;
         let jittered = [jittered];
-        assert_eq!(health(&jittered, None, None, 10 * HOUR).overdue_since, None, "it may begin until nine");
+        assert_eq!(health(&jittered, None, None, 10 * HOUR).overdue_since, None, "jitter allows a start until 09:00");
         assert_eq!(health(&jittered, None, None, 10 * HOUR + 1).overdue_since, Some(Timestamp(6 * HOUR)));
     }
 
@@ -197,7 +198,7 @@ mod tests {
             Snapshot { rejected_by_etcd: true, problem: message.clone(), ..snapshot(HOUR, SnapshotState::Good) };
         let unverified = Snapshot { rejected_by_etcd: false, ..refused.clone() };
         assert_eq!(health(&[], None, Some(&refused), 2 * HOUR).problem, message);
-        assert_eq!(health(&[], None, Some(&unverified), 2 * HOUR).problem, "", "nobody could look");
+        assert_eq!(health(&[], None, Some(&unverified), 2 * HOUR).problem, "", "an unverified snapshot is not a failure");
     }
 
     #[test]
@@ -213,7 +214,7 @@ mod tests {
         encrypted.drills_disabled = true;
         assert_eq!(health(std::slice::from_ref(&readable)), (false, true));
         assert_eq!(health(std::slice::from_ref(&encrypted)), (true, false));
-        assert_eq!(health(&[encrypted, readable]), (false, true), "one of them still drills");
+        assert_eq!(health(&[encrypted, readable]), (false, true), "one schedule can still run drills");
     }
 
     #[test]

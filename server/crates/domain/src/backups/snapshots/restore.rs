@@ -27,7 +27,7 @@ pub enum RevisionBump {
     Disabled,
 }
 
-/// Revisions are signed 64-bit numbers, and half of the range is left for future writes.
+/// The largest allowed bump. Revisions are signed 64-bit numbers, and half of the range is left for future writes.
 const MAX_BUMP: u64 = i64::MAX.unsigned_abs() / 2;
 impl RevisionBump {
     /// Returns the number of revisions to add, if the bump is a fixed number.

@@ -41,7 +41,7 @@ pub struct RetentionCandidate {
 }
 
 const DAY_MILLIS: i64 = 86_400_000;
-/// 1970-01-01 was a Thursday, three days after a Monday.
+/// The offset that makes weeks start on Monday. 1970-01-01 was a Thursday, three days after a Monday.
 const WEEK_OFFSET_MILLIS: i64 = 3 * DAY_MILLIS;
 
 /// Maps a timestamp to the number of its period.
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(retained(Retention { daily: 2, ..KEEP_NONE }, &snapshots, now), [11, 15]);
         assert_eq!(retained(Retention { daily: 2, last: 2, ..KEEP_NONE }, &snapshots, now), [11, 14, 15]);
         assert_eq!(retained(Retention { weekly: 5, ..KEEP_NONE }, &snapshots, now), [15]);
-        assert_eq!(retained(KEEP_NONE, &snapshots, now), [15], "the newest stays whatever the rules say");
+        assert_eq!(retained(KEEP_NONE, &snapshots, now), [15], "the newest snapshot is always kept");
         let aged = Retention { last: 16, max_age_days: Some(1), ..KEEP_NONE };
         assert_eq!(retained(aged, &snapshots, now), [12, 13, 14, 15]);
     }
@@ -142,12 +142,12 @@ mod tests {
             times in proptest::collection::vec((0_i64..10_000, any::<bool>()), 1..40), last in 0_u32..5, daily in 0_u32..5,
         ) {
             let snapshots: Vec<RetentionCandidate> = times.iter().enumerate().map(|(i, (hours, protected))| RetentionCandidate {
-                protected: *protected, ..candidate(u8::try_from(i).expect("few"), hours * HOUR)
+                protected: *protected, ..candidate(u8::try_from(i).expect("fits in u8"), hours * HOUR)
             }).collect();
             let now = Timestamp(10_000 * HOUR);
             let policy = Retention { last, daily, ..KEEP_NONE };
             let expired = policy.expired(&snapshots, now);
-            let newest = snapshots.iter().max_by_key(|snapshot| (snapshot.at, snapshot.id.clone())).expect("one");
+            let newest = snapshots.iter().max_by_key(|snapshot| (snapshot.at, snapshot.id.clone())).expect("at least one snapshot");
             prop_assert!(!expired.contains(&newest.id));
             prop_assert!(snapshots.iter().all(|snapshot| !snapshot.protected || !expired.contains(&snapshot.id)));
             let expired_with_larger_policy = Retention { last: last + 1, daily: daily + 1, ..KEEP_NONE }.expired(&snapshots, now);

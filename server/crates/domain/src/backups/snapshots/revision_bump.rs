@@ -4,9 +4,10 @@
 use crate::json_u64::JsonU64;
 use crate::time::Timestamp;
 
-/// A bump costs nothing, and this is more than a cluster can write unobserved in one minute.
+/// The smallest calculated bump. A large bump has no cost, and this exceeds what a cluster can write between two
+/// observations, which are one minute apart.
 const MIN_BUMP: u64 = 1_000_000;
-/// Used if nothing is known since the snapshot: one week at 1500 writes per second, as in OpenShift.
+/// The bump if no revision was observed since the snapshot: one week at 1500 writes per second, as in OpenShift.
 const FALLBACK_BUMP: u64 = 1_000_000_000;
 
 /// Calculates the revision bump for restoring a snapshot of `revision` at `now`.
@@ -78,14 +79,14 @@ mod tests {
     }
 
     #[test]
-    fn quiet_cluster_gets_the_minimum_bump_and_unknown_the_fallback() {
+    fn idle_cluster_gets_the_minimum_bump_and_unknown_history_gets_the_fallback() {
         let quiet = marks(&[(0, 50), (5, 50), (10, 51)]);
         assert_eq!(calculate_bump(&quiet, None, JsonU64(50), Timestamp(10 * MINUTE)), JsonU64(MIN_BUMP));
         assert_eq!(calculate_bump(&[], None, JsonU64(50), Timestamp(0)), JsonU64(FALLBACK_BUMP));
         assert_eq!(
             calculate_bump(&quiet, None, JsonU64(900), Timestamp(10 * MINUTE)),
             JsonU64(FALLBACK_BUMP),
-            "not of this history"
+            "the snapshot is from another history"
         );
     }
 
@@ -105,7 +106,7 @@ mod tests {
         let (snapshot_revision, live) = (JsonU64(10_000_500), Some(JsonU64(10_000_600)));
         assert!(
             calculate_bump(&history, live, snapshot_revision, Timestamp(MINUTE)) < JsonU64(FALLBACK_BUMP),
-            "it was taken since the newest mark"
+            "the snapshot is newer than the last mark"
         );
     }
 

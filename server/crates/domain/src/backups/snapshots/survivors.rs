@@ -162,10 +162,10 @@ impl Survivor {
     }
 
     /// Whether the member could rejoin without a quorum recovery: it is running, or only needs to be started or to have
-    /// its disk mounted. Unreadable data may still be valid, which starting etcd shows.
+    /// its disk mounted. Data that the console cannot read may still be valid; starting etcd shows whether it is.
     pub fn can_rejoin(&self) -> bool {
         match self.state {
-            // etcd's state without the disk says nothing about the data on the disk.
+            // While the data disk is unmounted, etcd's state does not show whether the data on that disk is usable.
             SurvivorState::Running | SurvivorState::Stopped | SurvivorState::Failed if !self.unmounted.is_empty() => {
                 true
             }

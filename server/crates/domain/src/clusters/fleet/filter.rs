@@ -156,22 +156,22 @@ mod tests {
             assert!(matches(query), "{query}");
         }
         assert!(!matches("orders nowhere"));
-        assert!(!matches_at("maintenance", 20), "it is over");
+        assert!(!matches_at("maintenance", 20), "the maintenance window has ended");
     }
 
     #[test]
     fn label_terms_match_exactly_and_minus_negates() {
         assert!(matches("env=prod") && matches("ENV=Prod team=") && matches("-env=test"));
         assert!(!matches("env=pro") && !matches("region=") && !matches("-env=prod") && !matches("-orders"));
-        assert!(!matches("-"), "a lone minus is a word like others");
+        assert!(!matches("-"), "a single minus is a plain term");
     }
 
     #[test]
     fn saved_filter_needs_a_name_and_a_query() {
         let saved = |name: &str, query: &str| SavedFilter { name: name.into(), query: query.into() }.normalize();
-        let normalized = saved(" mine ", " env=prod   team=db ").expect("tidy");
+        let normalized = saved(" mine ", " env=prod   team=db ").expect("valid filter");
         assert_eq!((normalized.name.as_str(), normalized.query.as_str()), ("mine", "env=prod team=db"));
-        let errors = saved("", " ").expect_err("wrong");
+        let errors = saved("", " ").expect_err("invalid filter");
         assert_eq!(errors.iter().map(|w| w.field.as_str()).collect::<Vec<_>>(), ["name", "query"]);
     }
 }

@@ -7,7 +7,7 @@ use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 const DAY_MILLIS: i64 = 86_400_000;
-/// A longer window is likely to be forgotten.
+/// The maximum duration of a maintenance window. A longer window is likely to be forgotten.
 const MAX_DURATION_DAYS: i64 = 30;
 const MAX_DAYS_AHEAD: i64 = 90;
 const MAX_REASON_CHARS: usize = 200;
@@ -123,11 +123,11 @@ mod tests {
 
     #[test]
     fn rejects_maintenance_with_invalid_times_or_reason() {
-        assert_eq!(request_window(None, 0, "").expect_err("wrong"), ["until", "reason"]);
-        assert_eq!(request_window(Some(5000), 5000, "x").expect_err("wrong"), ["until"]);
-        assert_eq!(request_window(None, 31 * DAY_MILLIS, "x").expect_err("wrong"), ["until"]);
-        assert_eq!(request_window(Some(91 * DAY_MILLIS), 92 * DAY_MILLIS, "x").expect_err("wrong"), ["from"]);
-        assert_eq!(request_window(None, 1000, "a\nb").expect_err("wrong"), ["reason"]);
-        assert_eq!(request_window(None, 1000, &"x".repeat(201)).expect_err("wrong"), ["reason"]);
+        assert_eq!(request_window(None, 0, "").expect_err("invalid"), ["until", "reason"]);
+        assert_eq!(request_window(Some(5000), 5000, "x").expect_err("invalid"), ["until"]);
+        assert_eq!(request_window(None, 31 * DAY_MILLIS, "x").expect_err("invalid"), ["until"]);
+        assert_eq!(request_window(Some(91 * DAY_MILLIS), 92 * DAY_MILLIS, "x").expect_err("invalid"), ["from"]);
+        assert_eq!(request_window(None, 1000, "a\nb").expect_err("invalid"), ["reason"]);
+        assert_eq!(request_window(None, 1000, &"x".repeat(201)).expect_err("invalid"), ["reason"]);
     }
 }

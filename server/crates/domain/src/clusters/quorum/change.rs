@@ -301,7 +301,7 @@ mod tests {
             assert_eq!((verdict.now.healthy, verdict.now.voters), (healthy, voters));
             if verdict.refused.is_none() {
                 assert!(2 * healthy > voters, "{change:?} was allowed without quorum: {before:?}");
-                assert!(2 * healthy_after > voters_after, "{change:?} took quorum away: {before:?}");
+                assert!(2 * healthy_after > voters_after, "{change:?} caused quorum loss: {before:?}");
                 assert_eq!(
                     (verdict.after.healthy, verdict.after.voters),
                     (healthy_after, voters_after),
@@ -330,7 +330,7 @@ mod tests {
             assert_allowed_changes_keep_quorum(&roster(&members));
         }
 
-        /// The converse: a safe removal is never refused.
+        /// A removal that keeps quorum is never refused.
         #[test]
         fn safe_voter_removals_are_allowed(
             members in proptest::collection::vec((any::<bool>(), any::<bool>()), 1..=9),
@@ -346,8 +346,8 @@ mod tests {
     }
 
     proptest! {
-        /// Removing voters in this order is never refused halfway, and keeps at least as much fault tolerance as any
-        /// other order.
+        /// Removing voters in the order of `surplus_voters` is never refused partway, and keeps at least as much fault
+        /// tolerance as any other order.
         #[test]
         fn surplus_voters_can_be_removed_in_order(
             healthy in proptest::collection::vec(any::<bool>(), 2..=9), seed in any::<usize>(),
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn one_learner_at_a_time_and_none_before_3_5_30_if_a_voter_is_down() {
+    fn add_learner_is_refused_with_another_learner_or_with_a_voter_down_before_3_5_30() {
         assert!(
             roster(&[UP, LEARNER]).evaluate(&MembershipChange::AddLearner).refused.expect("refused").contains("m2")
         );
@@ -425,7 +425,7 @@ mod tests {
         assert!(roster(&[UP, (false, false)]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some());
         assert!(
             roster(&[UP, UP]).evaluate(&MembershipChange::Promote(MemberId(2))).refused.is_some(),
-            "it votes already"
+            "the member is already a voter"
         );
     }
 

@@ -59,7 +59,7 @@ impl Setting {
     }
 }
 
-/// etcd 3.7 has no `experimental-` flags.
+/// Defines a setting that exists until etcd 3.6, because etcd 3.7 has no `experimental-` flags.
 const fn experimental(name: &'static str, value: Value) -> Setting {
     setting(name, value).until(6)
 }

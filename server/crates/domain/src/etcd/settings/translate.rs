@@ -84,8 +84,9 @@ fn format_gates(gates: &BTreeMap<String, bool>) -> String {
 mod tests {
     use super::*;
 
-    /// Settings are written as `name:value`, separated by spaces.
-    fn run(settings: &str, from: &str, to: &str) -> (String, Translation) {
+    /// Translates `settings`, given as space-separated `name:value` pairs. Returns the resulting settings in the same
+    /// format, and the translation.
+    fn apply_translation(settings: &str, from: &str, to: &str) -> (String, Translation) {
         let pairs = settings.split(' ').filter_map(|pair| pair.split_once(':'));
         let mut settings: Settings = pairs.map(|(name, value)| (name.into(), value.into())).collect();
         let translation = translate(&settings, from.parse().expect("a version"), to.parse().expect("a version"));
@@ -99,30 +100,30 @@ mod tests {
     #[test]
     fn experimental_settings_survive_an_upgrade_and_a_downgrade() {
         let old = "experimental-corrupt-check-time:1h experimental-initial-corrupt-check:true mine:1 name:a";
-        let (new, translation) = run(old, "3.5.36", "3.6.17");
+        let (new, translation) = apply_translation(old, "3.5.36", "3.6.17");
         assert_eq!(new, "corrupt-check-time:1h feature-gates:InitialCorruptCheck=true mine:1 name:a");
         assert_eq!((translation.gates, translation.dropped), (vec![("InitialCorruptCheck".into(), true)], vec![]));
-        assert_eq!(run(old, "3.6.17", "3.7.4").0, new);
-        assert_eq!(run(&new, "3.6.17", "3.7.4").1.changes, []);
-        let (back, translation) = run(&new, "3.6.17", "3.5.36");
+        assert_eq!(apply_translation(old, "3.6.17", "3.7.4").0, new);
+        assert_eq!(apply_translation(&new, "3.6.17", "3.7.4").1.changes, []);
+        let (back, translation) = apply_translation(&new, "3.6.17", "3.5.36");
         assert_eq!((back.as_str(), translation.gates), (old, vec![]));
     }
 
     #[test]
     fn a_patch_upgrade_changes_nothing() {
         let settings = "enable-v2:true experimental-memory-mlock:true log-format:json v2-deprecation:not-yet";
-        assert_eq!(run(settings, "3.5.16", "3.5.36").1, Translation::default());
+        assert_eq!(apply_translation(settings, "3.5.16", "3.5.36").1, Translation::default());
     }
 
     #[test]
     fn reports_only_dropped_settings_that_had_an_effect() {
         let sample =
             "discovery-fallback:proxy enable-v2:false proxy:off proxy-dial-timeout:1000 v2-deprecation:not-yet";
-        let (after, translation) = run(sample, "3.5.36", "3.6.17");
+        let (after, translation) = apply_translation(sample, "3.5.36", "3.6.17");
         assert_eq!((after.as_str(), translation.dropped), ("", vec![]));
-        assert_eq!(run("enable-v2:true", "3.5.36", "3.6.17").1.dropped, ["enable-v2"]);
-        assert_eq!(run("max-learners:2", "3.6.17", "3.5.36").1.dropped, ["max-learners"]);
-        let (after, translation) = run("feature-gates:PriorityRequest=true,LeaseCheckpoint=true", "3.7.4", "3.6.17");
+        assert_eq!(apply_translation("enable-v2:true", "3.5.36", "3.6.17").1.dropped, ["enable-v2"]);
+        assert_eq!(apply_translation("max-learners:2", "3.6.17", "3.5.36").1.dropped, ["max-learners"]);
+        let (after, translation) = apply_translation("feature-gates:PriorityRequest=true,LeaseCheckpoint=true", "3.7.4", "3.6.17");
         assert_eq!(after, "feature-gates:LeaseCheckpoint=true");
         assert_eq!(translation.dropped, ["feature gate PriorityRequest"]);
     }
@@ -131,6 +132,6 @@ mod tests {
     fn the_log_settings_of_3_4_are_replaced() {
         let old = "debug:true experimental-initial-corrupt-check:true log-output:stderr logger:capnslog";
         let new = "experimental-initial-corrupt-check:true log-level:debug log-outputs:stderr";
-        assert_eq!(run(old, "3.4.23", "3.5.36").0, new);
+        assert_eq!(apply_translation(old, "3.4.23", "3.5.36").0, new);
     }
 }

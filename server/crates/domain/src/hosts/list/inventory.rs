@@ -6,7 +6,7 @@ use crate::names::{SshTarget, check_name, split_port, url_host};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Bounds the expansion of ranges and the depth of groups; parsing runs on every keystroke.
+/// Limits the expansion of host ranges, as `MAX_DEPTH` limits group nesting, because parsing runs on every keystroke.
 const MAX_HOSTS: usize = 1000;
 const MAX_DEPTH: usize = 16;
 
@@ -36,7 +36,8 @@ struct Host {
     groups: Vec<String>,
 }
 
-/// Hosts are resolved at the end, because their variables and groups can follow them.
+/// A partly parsed inventory. Hosts are resolved after the last line, because their variables and groups can be defined
+/// later in the file.
 #[derive(Default)]
 pub(super) struct Inventory {
     section: Option<(String, Section)>,
@@ -45,7 +46,8 @@ pub(super) struct Inventory {
 }
 
 impl Inventory {
-    /// If `text` has a group, all of it is an inventory, including the lines before that group.
+    /// If `text` has a group header, the entire text is treated as an inventory, including the lines before that
+    /// header.
     pub(super) fn new(text: &str) -> Self {
         let has_groups = text.lines().any(|line| header(line.trim()).is_some());
         Self { section: has_groups.then(ungrouped), ..Self::default() }
@@ -104,7 +106,7 @@ impl Inventory {
             } else if self.hosts.len() < MAX_HOSTS {
                 self.hosts.push(Host { line, alias: alias.to_owned(), variables, groups: vec![group.to_owned()] });
             } else {
-                return Err(too_many());
+                return Err(too_many_hosts_error());
             }
         }
         Ok(())
@@ -113,7 +115,7 @@ impl Inventory {
     /// Adds the hosts to `list`.
     pub(super) fn resolve(&self, list: &mut HostList) {
         for host in &self.hosts {
-            let mut variables = self.inherited(host);
+            let mut variables = self.inherited_variables(host);
             variables.extend(host.variables.clone());
             let address = variables.remove(HOST).unwrap_or_else(|| host.alias.clone());
             let user = variables.remove(USER).unwrap_or_else(|| "root".into());
@@ -121,9 +123,9 @@ impl Inventory {
             variables.keys().for_each(|name| list.ignore(name));
             let target = format!("{user}@{}:{port}", url_host(&address));
             // An alias that is another IP address would be a misleading name.
-            let named = host.alias != address && host.alias.parse::<IpAddr>().is_err();
-            let name = if named { host.alias.clone() } else { String::new() };
-            match SshTarget::parse(&target).and_then(|_| if named { check_name(&name) } else { Ok(()) }) {
+            let has_name = host.alias != address && host.alias.parse::<IpAddr>().is_err();
+            let name = if has_name { host.alias.clone() } else { String::new() };
+            match SshTarget::parse(&target).and_then(|_| if has_name { check_name(&name) } else { Ok(()) }) {
                 Ok(()) => list.hosts.push((host.line, NewHost { target, name, ..NewHost::default() })),
                 Err(error) => list.errors.push((host.line, error)),
             }
@@ -131,7 +133,7 @@ impl Inventory {
     }
 
     /// Group variables in Ansible's order: `all`, then parents before children, then by group name.
-    fn inherited(&self, host: &Host) -> Variables {
+    fn inherited_variables(&self, host: &Host) -> Variables {
         let mut groups: Vec<(usize, &str)> = vec![(0, "all")];
         for group in host.groups.iter().map(String::as_str) {
             for name in self.ancestry(group).into_iter().flatten().filter(|name| *name != "all") {
@@ -223,7 +225,7 @@ fn expand(pattern: &str) -> Result<Vec<String>, String> {
         let values = values.ok_or("Invalid host range. Use the form db[01:03] or db-[a:c]")?;
         pending.extend(values.iter().rev().map(|value| format!("{before}{value}{after}")));
         if pending.len() + expanded.len() > MAX_HOSTS {
-            return Err(too_many());
+            return Err(too_many_hosts_error());
         }
     }
     Ok(expanded)
@@ -240,6 +242,6 @@ fn range_values(bounds: &[&str]) -> Option<Vec<String>> {
     Some((letter(from)?..=letter(to)?).step_by(step).map(String::from).collect())
 }
 
-fn too_many() -> String {
+fn too_many_hosts_error() -> String {
     format!("The inventory has more than {MAX_HOSTS} hosts. Paste only the hosts that run etcd")
 }

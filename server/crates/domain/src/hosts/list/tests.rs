@@ -1,7 +1,7 @@
 use super::*;
 use proptest::prelude::*;
 
-/// Each host as `user@address:port name labels`.
+/// Parses `text` and formats each host as `user@address:port name labels`.
 fn hosts(text: &str) -> Vec<String> {
     let list = HostList::parse(text);
     assert_eq!(list.errors, [], "{text}");
@@ -90,7 +90,7 @@ fn expands_ranges_up_to_a_limit() {
 }
 
 #[test]
-fn never_keeps_or_repeats_a_password() {
+fn passwords_appear_in_neither_hosts_nor_errors() {
     for text in [
         "a ansible_password=hunter2",
         "a ansible_become_pass=x hunter2",

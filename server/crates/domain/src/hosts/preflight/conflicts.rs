@@ -7,7 +7,7 @@ use crate::hosts::{EtcdFacts, HostFacts};
 use crate::operations::install::Footprint;
 use crate::operations::plan::{Check, Verdict};
 
-/// Returns the conflict checks of the host `name` for an etcd with this footprint and these ports.
+/// Checks the host `name` for conflicts with a new etcd that uses the paths in `footprint` and listens on `ports`.
 pub(super) fn checks(name: &str, facts: &HostFacts, footprint: &Footprint, ports: [u16; 2]) -> Vec<Check> {
     let (etcd, data_dir) = (&facts.etcd, &footprint.data_dir);
     let mut checks = vec![
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(verdict("", "", &[]), Pass);
         assert_eq!(verdict("loaded", UNIT_PATH, &[]), Pass);
         assert_eq!(verdict("loaded", UNIT_PATH, &[DROP_IN_PATH]), Pass);
-        assert_eq!(verdict("bad-setting", UNIT_PATH, &[]), Pass, "it is replaced");
+        assert_eq!(verdict("bad-setting", UNIT_PATH, &[]), Pass, "the invalid unit is replaced");
         assert_eq!(verdict("masked", "/etc/systemd/system/etcd.service", &[]), Fail);
         assert_eq!(verdict("loaded", "/etc/systemd/system/etcd.service", &[]), Fail);
         assert_eq!(verdict("loaded", UNIT_PATH, &["/etc/systemd/system/etcd.service.d/override.conf"]), Fail);

@@ -116,7 +116,7 @@ mod tests {
         let verdict = |data_dir: &str| {
             let checks = install_checks(&host(), &host_facts, &params(), "10.77.0.11", &Footprint::new(data_dir));
             let mut disk_checks = checks.into_iter().filter(|c| c.name == "disk_latency");
-            let result = disk_checks.next().map(|c| (c.verdict, c.message)).expect("said");
+            let result = disk_checks.next().map(|c| (c.verdict, c.message)).expect("a disk latency check");
             assert_eq!(disk_checks.next(), None);
             result
         };

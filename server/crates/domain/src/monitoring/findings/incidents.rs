@@ -3,13 +3,14 @@
 use super::{Alert, Finding, FindingCode as Code, FindingStatus};
 use crate::Timestamp;
 
-/// The seconds that a finding must last before its alert fires, and be absent before the alert resolves.
+/// Returns two delays in seconds: how long a finding must last before its alert fires, and how long it must be absent
+/// before the alert resolves.
 fn delays(code: Code) -> (u64, u64) {
     match code {
         // Longer than a leader election.
         Code::NoQuorum => (5, 3),
         Code::Unreachable => (10, 3),
-        // Longer than a restart, and than the time between the hosts of one power loss.
+        // Longer than a member restart, and longer than the interval between host failures in a single power outage.
         Code::MemberDown => (20, 10),
         Code::Corrupt | Code::NoSpace | Code::Unfenced => (3, 3),
         Code::BackupFailed | Code::BackupOverdue | Code::DrillFailed | Code::DrillOverdue => (3, 3),
@@ -23,14 +24,15 @@ fn delays(code: Code) -> (u64, u64) {
     }
 }
 
-/// After a restart, the console needs this long to measure rates and latencies again.
+/// The time that the console needs after a restart to measure rates and latencies again.
 const WARM_UP_SECONDS: u64 = 15 * 60;
 
 fn needs_warm_up(code: Code) -> bool {
     matches!(code, Code::QuotaUsage | Code::FrequentElections | Code::SlowFsync | Code::SlowCommit | Code::SlowPeers)
 }
 
-/// The findings of one incident. An outage can alternate between "unreachable" and "no quorum".
+/// Whether two findings belong to the same incident. For example, an outage can alternate between "unreachable" and "no
+/// quorum".
 fn same_incident(a: &Finding, b: &Finding) -> bool {
     let family = |code| match code {
         Code::Unreachable => Code::NoQuorum,

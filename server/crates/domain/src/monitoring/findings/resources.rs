@@ -8,7 +8,8 @@ use crate::monitoring::history::RecentMemberMetrics;
 use crate::operations::OperationKind;
 use crate::plural::{format_bytes, pluralize};
 
-/// A defragmentation that frees less is not worth its pause.
+/// Minimum reclaimable space for a fragmentation finding. Defragmentation blocks the member, which is not worthwhile
+/// for less.
 const MIN_RECLAIMABLE_BYTES: u64 = 100 << 20;
 const HOUR_SECONDS: u64 = 3600;
 
@@ -16,11 +17,11 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> impl Iterator<Item 
     let limits = observed.thresholds;
     let rules = [
         quota(observed),
-        fragmented(observed),
+        fragmentation_finding(observed),
         elections(observed),
-        slow(observed, Code::SlowFsync, "WAL fsync", limits.fsync_millis, |member| member.fsync_micros),
-        slow(observed, Code::SlowCommit, "Backend commit", limits.commit_millis, |member| member.commit_micros),
-        slow(observed, Code::SlowPeers, "Peer round trip", limits.peer_rtt_millis, |member| member.peer_rtt_micros),
+        latency_finding(observed, Code::SlowFsync, "WAL fsync", limits.fsync_millis, |member| member.fsync_micros),
+        latency_finding(observed, Code::SlowCommit, "Backend commit", limits.commit_millis, |member| member.commit_micros),
+        latency_finding(observed, Code::SlowPeers, "Peer round trip", limits.peer_rtt_millis, |member| member.peer_rtt_micros),
     ];
     rules.into_iter().flatten()
 }
@@ -69,7 +70,7 @@ fn time_left(seconds: u64) -> String {
     }
 }
 
-fn fragmented(observed: &ClusterObservation<'_>) -> Option<Finding> {
+fn fragmentation_finding(observed: &ClusterObservation<'_>) -> Option<Finding> {
     let free = |status: &MemberStatus| status.db_size.0.saturating_sub(status.db_size_in_use.0);
     let (member, status, _) = members(observed).into_iter().max_by_key(|(_, status, _)| free(status))?;
     let percent = u32::from(fragmentation(status.db_size.0, status.db_size_in_use.0));
@@ -91,7 +92,7 @@ fn elections(observed: &ClusterObservation<'_>) -> Option<Finding> {
     })
 }
 
-fn slow(
+fn latency_finding(
     observed: &ClusterObservation<'_>,
     code: Code,
     metric: &str,

@@ -9,7 +9,7 @@ use crate::monitoring::history::RecentMetrics;
 use crate::operations::{OperationKind, OperationState, OperationSummary};
 use crate::plural::pluralize;
 
-/// An operation that waits this long for a confirmation was probably forgotten.
+/// The time after which an operation that awaits confirmation counts as forgotten.
 const FORGOTTEN_MILLIS: u64 = 15 * 60_000;
 
 /// Everything that is known about a cluster.
@@ -41,7 +41,8 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let outage = outage(view);
     let mut undecided = Vec::new();
     if outage.is_some() || !view.is_polled() {
-        // One incident gives one alert. Unreachable members also report nothing that could resolve an older alert.
+        // Suspend the other alerts, so that an outage fires only one alert. Unreachable members also report nothing
+        // that could resolve an older alert.
         let independent = [Code::NoQuorum, Code::Unreachable, Code::Unfenced];
         undecided.extend(Code::ALL.iter().copied().filter(|code| !view.is_polled() || !independent.contains(code)));
     }
@@ -65,7 +66,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
 
     let mut hidden = operation.map(|operation| expected_findings(operation, view)).unwrap_or_default();
     if view.is_polled() && hidden.contains(&Code::NoQuorum) {
-        // No alert reports the planned outage, so a forgotten confirmation must have its own.
+        // No alert reports a planned outage, so a forgotten confirmation must still fire its own alert.
         undecided.retain(|code| *code != Code::OperationPaused);
     }
     if findings.iter().any(|finding| finding.code == Code::NoSpace) {
@@ -141,7 +142,7 @@ fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
     )
 }
 
-/// One finding for all members, because each of them can raise the same alarm.
+/// Returns a single finding for `alarm`, even if several members raised it.
 fn alarm(view: &ClusterView, alarm: &str) -> Option<Finding> {
     // The last status of an unreachable member can contain an alarm that was disarmed since.
     let statuses =

@@ -12,7 +12,7 @@ pub struct ThresholdField {
     pub label: &'static str,
     /// The largest valid value. The smallest is 1.
     pub max: u32,
-    /// Selects the value.
+    /// Returns this threshold's field in `Thresholds`.
     pub value: fn(&mut Thresholds) -> &mut u32,
 }
 

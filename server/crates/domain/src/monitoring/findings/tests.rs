@@ -1,4 +1,4 @@
-//! The rules and the alert timing, driven together as the console drives them.
+//! Tests the finding rules together with the alert timing, as the console uses them.
 
 use super::{FindingCode as Code, *};
 use crate::backups::snapshots::BackupHealth;
@@ -100,7 +100,7 @@ impl Cluster {
         findings.remove(0)
     }
 
-    /// Lets time pass, and returns the notifications as `+code` and `-code`.
+    /// Advances the clock, and returns the notifications: `+code` for a fired alert and `-code` for a resolved alert.
     fn wait(&mut self, seconds: u32) -> Vec<String> {
         let mut sent = Vec::new();
         for _ in 0..seconds {
@@ -152,7 +152,7 @@ fn code_names_match_the_api() {
 }
 
 #[test]
-fn an_outage_that_changes_form_gives_one_alert_and_one_resolution() {
+fn outage_alternating_between_no_quorum_and_unreachable_fires_one_alert() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.evaluate(), Evaluation::default());
     let mut sent = Vec::new();
@@ -176,7 +176,7 @@ fn an_election_gives_no_alert_but_a_crash_loop_does() {
 }
 
 #[test]
-fn an_operation_hides_its_restarts_but_not_an_unplanned_outage() {
+fn operation_suppresses_alerts_for_planned_restarts_but_not_for_unplanned_outages() {
     let mut cluster = Cluster::new();
     cluster.set_operation("rolling_restart", OperationState::Running);
     cluster.set_responding(2);
@@ -193,7 +193,7 @@ fn an_operation_hides_its_restarts_but_not_an_unplanned_outage() {
 }
 
 #[test]
-fn forgotten_confirmation_alerts_during_a_planned_outage() {
+fn overdue_confirmation_fires_an_alert_during_a_planned_outage() {
     let mut cluster = Cluster::new();
     cluster.set_responding(0);
     cluster.set_operation("restore_in_place", OperationState::Waiting);
@@ -216,7 +216,7 @@ fn a_maintenance_window_delays_alerts_but_not_resolutions() {
 }
 
 #[test]
-fn missing_data_after_a_restart_resolves_nothing() {
+fn missing_data_after_a_console_restart_does_not_resolve_alerts_early() {
     let mut cluster = Cluster::new();
     let disks = vec![Disk { member: "m1".into(), size: 100 * GIB, free: GIB }];
     cluster.inspection = Some(Inspection { disks, ..Inspection::default() });
@@ -248,7 +248,7 @@ fn quota_alert_escalates_once_and_is_replaced_by_nospace() {
 }
 
 #[test]
-fn each_remaining_rule_reports_its_condition() {
+fn finding_rules_report_the_expected_code_and_severity() {
     use Severity::*;
     let check = |code, severity, change: fn(&mut Cluster)| {
         let mut cluster = Cluster::new();

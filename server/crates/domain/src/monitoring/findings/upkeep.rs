@@ -11,19 +11,17 @@ use crate::plural::{format_bytes, pluralize};
 
 const DAY_MILLIS: i64 = 86_400_000;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
-/// A large disk is not low if it has this many free bytes and space for two more copies of the database.
+/// Free space that prevents a low-disk finding on a large disk, if it also fits two more copies of the database.
 const AMPLE_FREE_BYTES: u64 = 20 << 30;
-/// etcd preallocates WAL segments of 64 MB.
+/// Free space below which a low-disk finding is critical. etcd preallocates WAL segments of 64 MB.
 const CRITICAL_FREE_BYTES: u64 = 256 << 20;
 
 /// The file system that holds a member's data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disk {
-    /// The member's name.
     pub member: String,
     /// Size in bytes.
     pub size: u64,
-    /// Free bytes.
     pub free: u64,
 }
 
@@ -95,7 +93,8 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
     findings
 }
 
-/// A failed snapshot also becomes overdue, which is the same incident. The same applies to drills.
+/// Returns the snapshot and restore drill findings. A failure also makes the snapshot or drill overdue, so only the
+/// failure is reported.
 fn backups(health: &BackupHealth) -> Vec<Finding> {
     let mut findings = Vec::new();
     let last = || match health.last_good {
@@ -156,7 +155,7 @@ pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp)
     })
 }
 
-/// Names only the settings: their values need the operator role.
+/// Returns the drift finding. It lists only setting names, because viewing the values requires the operator role.
 fn drift(inspection: &Inspection) -> Option<Finding> {
     let members: Vec<String> =
         inspection.drift.iter().map(|(member, settings)| format!("{member} ({})", settings.join(", "))).collect();

@@ -13,7 +13,7 @@ fn case(name: &str) -> Vec<u8> {
     fs::read(directory().join(name)).unwrap()
 }
 
-/// The same text as other programs save it.
+/// Returns `file` and its variants with CRLF, byte order marks, UTF-16 and gzip.
 fn encodings(file: &[u8]) -> Vec<Vec<u8>> {
     let mut all = vec![file.to_vec()];
     if let Ok(text) = std::str::from_utf8(file) {
@@ -28,7 +28,7 @@ fn encodings(file: &[u8]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn files_give_the_expected_keys_in_every_encoding_with_or_without_their_name() {
+fn sample_files_parse_in_every_encoding_with_or_without_a_file_name() {
     let mut checked = 0;
     for entry in fs::read_dir(directory()).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();

@@ -26,7 +26,7 @@ fn the_selected_format_overrides_detection() {
 }
 
 #[test]
-fn scalars_keep_their_spelling() {
+fn json_and_yaml_scalars_are_imported_verbatim() {
     let pairs = [("a", "1.10"), ("b", "1e3"), ("c", "123456789012345678901234567890"), ("d", "true"), ("e", "")];
     assert_reads(
         r#"{"a":1.10,"b":1e3,"c":123456789012345678901234567890,"d":true,"e":null}"#,
@@ -88,7 +88,7 @@ fn json_from_other_tools_is_read() {
 }
 
 #[test]
-fn tables_are_read_as_spreadsheets_save_them() {
+fn csv_and_tsv_exports_from_spreadsheets_are_parsed() {
     for file in [
         "Key;Value\r\n/app/host;db1\r\n;\r\n/app/port;5432\r\n",
         "sep=;\nkey;value;\n/app/host;db1;\n/app/port;5432;\n",
@@ -111,14 +111,14 @@ fn tables_are_read_as_spreadsheets_save_them() {
 }
 
 #[test]
-fn a_value_that_resembles_a_header_does_not_make_a_table() {
+fn value_resembling_a_csv_header_is_not_detected_as_csv() {
     assert_reads("COLUMNS=id,name,value\n", AUTO, Env, &[("COLUMNS", "id,name,value")], &[]);
     assert_reads("columns: id,name,value\n", AUTO, Yaml, &[("columns", "id,name,value")], &[]);
     assert_reads("table: |-\n  key,value\n", AUTO, Yaml, &[("table", "key,value")], &[]);
 }
 
 #[test]
-fn env_files_have_quotes_and_comments_but_no_variables() {
+fn env_files_support_quotes_and_comments_but_not_variable_expansion() {
     let file = "# note\nexport A=1 # note\nB = 'x # \\n'\nC=\"a\\n\\\"b\\\"\nc\"\nD=$HOME#1\nE=\nF=a=b\n";
     let pairs = [("A", "1"), ("B", "x # \\n"), ("C", "a\n\"b\"\nc"), ("D", "$HOME#1"), ("E", ""), ("F", "a=b")];
     assert_reads(file, AUTO, Env, &pairs, &[]);

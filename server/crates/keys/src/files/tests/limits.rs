@@ -1,9 +1,9 @@
-//! Small files that would expand to gigabytes, and input without an end.
+//! Tests the import limits with small files that would expand to gigabytes, and with infinite input.
 
 use super::*;
 use std::io::Read as _;
 
-const EXPANDS: &str = "expand the file beyond the size limit";
+const EXPANSION_ERROR: &str = "expand the file beyond the size limit";
 
 #[test]
 fn aliases_of_a_large_value_are_refused_early() {
@@ -14,7 +14,7 @@ fn aliases_of_a_large_value_are_refused_early() {
         emitted += 1;
         Ok(())
     });
-    assert!(error.unwrap_err().message.contains(EXPANDS));
+    assert!(error.unwrap_err().message.contains(EXPANSION_ERROR));
     assert!(emitted < 40, "{emitted} MB were expanded");
 }
 
@@ -24,8 +24,8 @@ fn nested_aliases_are_refused() {
         let level = |n: usize| format!("a{n}: &a{n} {}\n", node.replace('*', &format!("*a{}", n - 1)));
         format!("a0: &a0 {{}}\n{}", (1..count).map(level).collect::<String>())
     };
-    assert_refused(levels(20, "[*, *, *, *, *, *, *, *, *]"), EXPANDS);
-    assert_refused(levels(20, "{<<: [*, *, *, *, *, *, *, *, *]}"), EXPANDS);
+    assert_refused(levels(20, "[*, *, *, *, *, *, *, *, *]"), EXPANSION_ERROR);
+    assert_refused(levels(20, "{<<: [*, *, *, *, *, *, *, *, *]}"), EXPANSION_ERROR);
     assert_refused(levels(10_000, "[*]"), "levels deep");
     assert_refused("a: &a [*a]\n", "the alias is recursive");
 }
@@ -34,7 +34,7 @@ fn nested_aliases_are_refused() {
 fn deep_nesting_and_repeated_prefixes_are_refused() {
     assert_refused(format!("{}1{}", "{\"a\":".repeat(50_000), "}".repeat(50_000)), "levels deep");
     assert_refused(format!("a: {}", "[".repeat(50_000)), "recursion limit");
-    assert_refused(format!("{{\"{}\":[{}0]}}", "k".repeat(4000), "0,".repeat(100_000)), EXPANDS);
+    assert_refused(format!("{{\"{}\":[{}0]}}", "k".repeat(4000), "0,".repeat(100_000)), EXPANSION_ERROR);
     assert_refused(format!("{{\"{}\":[0]}}", "k".repeat(5000)), "the key is longer");
 }
 

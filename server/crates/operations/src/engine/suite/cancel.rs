@@ -34,7 +34,7 @@ impl Fixture {
 
     async fn step_state(&self, step: usize) -> StepState {
         let log = self.store.log(&self.id).await.expect("log");
-        Progress::replay(self.plan.steps.len(), &log).expect("legal").steps[step]
+        Progress::replay(self.plan.steps.len(), &log).expect("a valid log").steps[step]
     }
 
     async fn last_entry(&self) -> (usize, LogKind) {
@@ -50,7 +50,7 @@ async fn cancel_pauses_at_the_end_of_the_current_step() {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.cancel_during(Fault::Pause(step)).await;
             assert_eq!(fixture.state().await, OperationState::Stuck, "step {step}");
-            assert_eq!(fixture.started_steps(), (0..=step).collect(), "nothing after step {step} was begun");
+            assert_eq!(fixture.started_steps(), (0..=step).collect(), "no step after {step} started");
             assert_eq!(fixture.apply_and_run(OperationAction::Retry, Fault::None).await, OperationState::Done);
         }
     }
@@ -64,7 +64,7 @@ async fn step_cancelled_midway_can_be_retried_or_rolled_back() {
             fixture.cancel_during(Fault::PauseThenCheckCancel(step)).await;
             assert_eq!(fixture.last_entry().await, (step, LogKind::Cancelled));
             assert_eq!(fixture.step_state(step).await, StepState::Stopped);
-            assert_eq!(fixture.started_steps(), (0..=step).collect(), "nothing after step {step} was begun");
+            assert_eq!(fixture.started_steps(), (0..=step).collect(), "no step after {step} started");
             assert_eq!(fixture.apply_and_run(OperationAction::Retry, Fault::None).await, OperationState::Done);
             assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
             if !can_roll_back(&plan, step) {
@@ -73,7 +73,7 @@ async fn step_cancelled_midway_can_be_retried_or_rolled_back() {
             let fixture = Fixture::new(plan.clone()).await;
             fixture.cancel_during(Fault::PauseThenCheckCancel(step)).await;
             assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "also what the stopped step had done");
+            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "the cancelled step is rolled back too");
         }
     }
 }
@@ -87,7 +87,7 @@ async fn crash_during_a_cancel_pauses_the_operation_after_restart() {
             assert_eq!(fixture.state().await, OperationState::Cancelling);
             assert_eq!(fixture.run(Fault::None, None).await, OperationState::Stuck);
             assert_eq!(fixture.step_state(step).await, StepState::Stopped);
-            assert_eq!(fixture.started_steps(), (0..=step).collect(), "nothing more was begun");
+            assert_eq!(fixture.started_steps(), (0..=step).collect(), "no later step started");
             assert_eq!(fixture.apply_and_run(OperationAction::Retry, Fault::None).await, OperationState::Done);
         }
     }
@@ -115,5 +115,5 @@ async fn cancel_interrupts_a_long_wait() {
             .await
     };
     assert!(matches!(wait(3600).await, Err(OperationError::Cancelled)));
-    assert!(matches!(wait(0).await, Err(OperationError::Timeout { .. })), "a short one ends by itself");
+    assert!(matches!(wait(0).await, Err(OperationError::Timeout { .. })), "a short wait times out instead");
 }

@@ -17,7 +17,7 @@ pub(super) async fn empty_store() -> (TempDir, Store) {
     for (name, bytes) in TEMPLATE.get_or_init(create_template).await {
         let path = dir.path().join(name);
         fs::write(&path, bytes).expect("written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("for its owner");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("permissions set");
     }
     let store = open(&dir).await;
     (dir, store)

@@ -17,7 +17,7 @@ async fn shutdown_during_a_step_resumes_after_restart() {
             assert_eq!(fixture.state().await, OperationState::Running, "{}: step {step} has not failed", plan.kind);
             assert_eq!(fixture.run(Fault::None, None).await, OperationState::Done);
             assert_eq!(fixture.applied_lanes(), fixture.all_lanes());
-            assert_eq!(fixture.start_count().await, plan.steps.len() + 1, "step {step} twice");
+            assert_eq!(fixture.start_count().await, plan.steps.len() + 1, "step {step} starts twice");
         }
     }
 }

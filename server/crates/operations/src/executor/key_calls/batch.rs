@@ -158,12 +158,12 @@ mod tests {
         assert!(matches!(key_rollback(&put, Some(&record("old")), Some(&pair("old"))), KeyRollback::Unchanged));
         assert!(
             matches!(key_rollback(&put, Some(&record("new")), Some(&pair("new"))), KeyRollback::Unchanged),
-            "it was so before"
+            "the key already had this value"
         );
         assert!(matches!(key_rollback(&put, Some(&record("old")), Some(&pair("third"))), KeyRollback::Skipped));
         assert!(
             matches!(key_rollback(&put, Some(&record("old")), None), KeyRollback::Skipped),
-            "somebody deleted it since"
+            "the key was deleted after the put"
         );
         assert!(matches!(key_rollback(&put, None, None), KeyRollback::Unchanged));
     }
@@ -174,7 +174,7 @@ mod tests {
         let client = etcd.client(0);
         let live = client.grant_lease(3600, CALL_TIMEOUT).await.expect("a lease");
         let revoked = client.grant_lease(3600, CALL_TIMEOUT).await.expect("a lease");
-        client.revoke_lease(revoked, CALL_TIMEOUT).await.expect("ended");
+        client.revoke_lease(revoked, CALL_TIMEOUT).await.expect("revoked");
         let leased = |key: &str, lease: Option<i64>| KeyRecord {
             key: Key::raw(key),
             lease: lease.map(|id| LeaseId(id.cast_unsigned())),

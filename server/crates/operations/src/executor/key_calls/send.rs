@@ -57,8 +57,8 @@ impl BulkRun<'_> {
         }
     }
 
-    /// Reads the next page, switching members if one does not respond. If only unchanged keys count, a compacted
-    /// revision is replaced by the current one.
+    /// Reads the next page, switching to another member if there is no response. With `only_unchanged`, falls back to
+    /// the current revision if the requested revision was compacted.
     pub(super) async fn next_page(
         &mut self,
         reader: &mut RangeReader,
@@ -95,7 +95,7 @@ impl BulkRun<'_> {
         {
             return Err(explain(error).into());
         }
-        // Only this member may be partitioned, so try another one.
+        // The member may be the only one that is partitioned, so reconnect to any responding member.
         if error.is_unresponsive() || matches!(error, EtcdError::NoLeader | EtcdError::NoMajority { .. }) {
             self.client = None;
         }

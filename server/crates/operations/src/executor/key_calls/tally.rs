@@ -51,8 +51,8 @@ impl BulkRun<'_> {
         let parts = [(done, done_label), (unchanged, unchanged_label), (skipped, skipped_label)];
         let labels: Vec<String> = parts
             .into_iter()
-            .filter(|(count, labels)| **count > 0 || *labels == done_label)
-            .map(|(count, labels)| format!("{} {labels}", format_thousands(*count)))
+            .filter(|(count, label)| **count > 0 || *label == done_label)
+            .map(|(count, label)| format!("{} {label}", format_thousands(*count)))
             .collect();
         self.executor.print(self.location, format!("keys: {}", labels.join(", ")));
     }

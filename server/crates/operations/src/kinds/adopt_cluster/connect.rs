@@ -23,7 +23,7 @@ pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
     ClusterTarget { name: params.name.clone(), reach: params.reach, access: params.access.clone(), members: Vec::new() }
 }
 
-/// Connects to the first endpoint that responds, and makes it the only one in `params`.
+/// Connects to the first endpoint that responds, and sets `params.endpoint` to its URL.
 pub(super) async fn first_member(
     planner: &Planner,
     hosts: &[HostSummary],
@@ -78,7 +78,7 @@ async fn connect(
     };
     let mut target = target(params);
     let mut direct_error = None;
-    // With a host, a loopback URL means that host and not the console's machine.
+    // If a host is selected, a loopback URL refers to that host and not to the console's machine.
     if params.reach == ConnectionMode::Direct && !(params.host.is_some() && urls.iter().any(|url| is_local_url(url))) {
         target.members = urls.iter().map(|url| seed(url, None)).collect();
         match first_responding(planner, &target).await {

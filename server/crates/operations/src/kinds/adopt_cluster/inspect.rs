@@ -15,7 +15,7 @@ use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberLis
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
-/// Read to test the user's permissions; never written.
+/// The key that is read to test the etcd user's permissions. It is never written.
 const PROBE_KEY: &[u8] = b"quorate/canary/adopt";
 
 pub(super) struct ClusterInspection {
@@ -37,7 +37,7 @@ pub(super) struct InspectedMember {
     pub listed: ListedMember,
     /// The client URL that the console uses.
     pub client_url: String,
-    /// `None` if the member responds.
+    /// Why the status request failed; `None` if the member responds.
     pub status_error: Option<String>,
     pub host: Option<HostSummary>,
     /// The name of another cluster that has a member on the same host.
@@ -110,7 +110,7 @@ pub(super) async fn inspect_cluster(
         params.reach == ConnectionMode::Direct && connect::tunnel_reaches_more(planner, &target).await;
     if fell_back_to_ssh {
         (params.reach, target.reach) = (ConnectionMode::Ssh, ConnectionMode::Ssh);
-        // Planning again reaches the endpoint through this host.
+        // Record a host, so that the endpoint is reachable through SSH when the plan is created again.
         params.host = params.host.take().or_else(|| target.members.iter().find_map(|member| member.host.clone()));
     }
     let observation = planner.observe(&target).await;
@@ -145,7 +145,7 @@ pub(super) async fn inspect_cluster(
     })
 }
 
-/// The member list, confirmed by a majority if there is one.
+/// The member list, read linearizably if the cluster has quorum and serializably otherwise.
 async fn member_list(client: &MemberClient) -> Result<MemberList, EtcdError> {
     match client.members(Consistency::Linearizable, DEADLINE).await {
         Ok(list) => Ok(list),

@@ -69,14 +69,14 @@ fn plan(inspection: &ClusterInspection) -> Plan {
     build_plan(&params(), inspection).expect("a plan")
 }
 
-/// Three members, one of them on an unregistered host.
+/// A plan that adopts three members, one of them on an unregistered host.
 pub(crate) fn sample_plan() -> Plan {
     let mut inspection = inspection();
     (inspection.members[2].host, inspection.members[2].process) = (None, Ok(None));
     plan(&inspection)
 }
 
-fn registered(plan: &Plan) -> NewCluster {
+fn registered_cluster(plan: &Plan) -> NewCluster {
     match &plan.steps[0].lanes[0].actions[0].effect {
         Effect::RegisterCluster(new) => new.clone(),
         other => panic!("{other:?}"),
@@ -91,7 +91,7 @@ fn verdict(plan: &Plan, name: &str, subject: &str) -> Option<Verdict> {
 fn adoption_only_records_the_inspected_cluster() {
     let plan = plan(&inspection());
     assert!(plan.can_start() && plan.steps.len() == 1 && plan.hosts.len() == 3);
-    let new = registered(&plan);
+    let new = registered_cluster(&plan);
     assert_eq!((new.token.as_str(), new.quota, new.adopted), ("orders-7", JsonU64(5 << 30), true));
     assert_eq!((new.members[0].data_dir.as_str(), &new.members[1].host), ("/srv/etcd", &Some(host(2).id)));
     assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
@@ -111,7 +111,7 @@ fn uninspected_members_get_warnings_and_stay_unmanaged() {
     for (name, subject) in warned {
         assert_eq!(verdict(&plan, name, subject), Some(Verdict::Warn), "{name} {subject}");
     }
-    let members = registered(&plan).members;
+    let members = registered_cluster(&plan).members;
     assert!(members.iter().all(|m| m.check_can_retire().is_err()), "{members:?}");
     assert_eq!(members[0].check_can_retire(), Err("its host is not registered in the console".into()));
 }
@@ -149,7 +149,7 @@ fn records_the_credentials_id_and_warns_about_an_old_version() {
     let tls_params = AdoptParams { access: access.clone(), endpoint: "https://10.77.0.11:2379".into(), ..params() };
     let plan =
         build_plan(&tls_params, &ClusterInspection { status: status("3.4.23"), ..inspection() }).expect("a plan");
-    let new = registered(&plan);
+    let new = registered_cluster(&plan);
     assert_eq!((new.access, new.scheme), (access, Scheme::Https));
     assert_eq!(verdict(&plan, "version", ""), Some(Verdict::Warn));
     let unknown = build_plan(&params(), &ClusterInspection { status: status("four"), ..inspection() });

@@ -1,11 +1,12 @@
-//! The configurations that a member passes through on its way from HTTP to HTTPS.
+//! The intermediate and final configurations of a member during the migration from HTTP to HTTPS.
 
 use crate::certificates::{Side, managed_settings};
 use crate::config::{MemberConfig, SettingChange};
 
 const CLIENT_LISTENERS: [&str; 2] = ["listen-client-urls", "listen-client-http-urls"];
 
-/// A member's configuration after each of the three passes. A pass with nothing to do repeats the previous one.
+/// A member's configuration after each of the three passes. If a pass changes nothing, its configuration equals that of
+/// the previous pass.
 pub(super) struct Stages {
     /// Has TLS files and listens for both HTTP and HTTPS. It still advertises HTTP, because Patroni and other clients
     /// that discover members switch to the advertised URLs, with or without a certificate.
@@ -87,7 +88,7 @@ pub(super) fn https(url: &str) -> String {
     url.strip_prefix("http://").map_or_else(|| url.to_owned(), |rest| format!("https://{rest}"))
 }
 
-/// A setting's value, without duplicates.
+/// Joins URLs into a comma-separated setting value, without duplicates.
 fn join_urls<'a>(urls: impl IntoIterator<Item = &'a String>) -> Option<String> {
     let mut distinct: Vec<&str> = Vec::new();
     for url in urls {

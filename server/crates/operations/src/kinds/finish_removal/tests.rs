@@ -37,7 +37,7 @@ fn plan_for_task(
     super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")
 }
 
-/// The host of the removed member lab3 is back online.
+/// A plan that cleans up the host of the removed member lab3.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(&leftover(Some(CONF), true), &MembershipStatus::NotMember)
 }
@@ -65,21 +65,21 @@ fn rejects_an_etcd_that_may_belong_to_another_cluster() {
     for conf in [&other_name, &other_url, &other_dir] {
         assert!(!plan_for(&leftover(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
     }
-    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "data of nobody knows whom");
-    assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a host that was set up anew");
+    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "unidentified data");
+    assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a reinstalled host");
     assert!(!plan_for(&Err("no route to the host".into()), &MembershipStatus::NotMember).can_start());
-    let mut serving = leftover(Some(CONF), true).expect("seen");
+    let mut serving = leftover(Some(CONF), true).expect("a host state");
     serving.serving = true;
-    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "whoever serves was not removed");
+    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "a removed member cannot serve");
     let state = leftover(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
     let (params, task_with_token) =
         (FinishRemovalParams { task: task().id }, |token: &str| HostTask { cluster_token: token.into(), ..task() });
     let plan = |token| plan_for_task(&params, &task_with_token(token), &state, &MembershipStatus::NotMember);
-    assert!(plan("new").can_start() && !plan("old").can_start(), "a new cluster from the same file");
+    assert!(plan("new").can_start() && !plan("old").can_start(), "the cluster token must match");
 }
 
 #[test]
-fn fencing_after_rescue_stops_only_the_old_etcd_even_if_serving() {
+fn fencing_stops_a_serving_etcd_only_if_it_is_the_excluded_member() {
     let fence = HostTask { fences_member: true, cluster_token: "old".into(), ..task() };
     let params = FinishRemovalParams { task: task().id };
     let plan = |conf: &str, membership: &MembershipStatus| {
@@ -91,7 +91,7 @@ fn fencing_after_rescue_stops_only_the_old_etcd_even_if_serving() {
         let plan = plan(&own_conf, &membership);
         assert!(plan.checks.iter().all(|c| c.verdict == Verdict::Pass), "{:?}", plan.checks);
     }
-    assert!(!plan(&own_conf, &MembershipStatus::Rejoined).can_start(), "it was added again");
+    assert!(!plan(&own_conf, &MembershipStatus::Rejoined).can_start(), "the member has rejoined");
     assert!(!plan(&format!("{CONF}initial-cluster-token: 'new'\n"), &MembershipStatus::NotMember).can_start());
 }
 
@@ -104,12 +104,12 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
         let state = state.map(|state| LeftoverState { earlier_tokens: vec!["first".into()], ..state });
         plan_for_task(&params, &fence, &state, &MembershipStatus::NotMember)
     };
-    assert!(plan("second").can_start() && plan("first").can_start(), "of an earlier rescue of this cluster");
-    assert!(!plan("another").can_start(), "a cluster that somebody made anew there");
+    assert!(plan("second").can_start() && plan("first").can_start(), "token of an earlier recovery");
+    assert!(!plan("another").can_start(), "token of an unrelated cluster");
 }
 
 #[test]
-fn lifts_the_hold_of_the_removed_member() {
+fn removes_the_start_block_from_the_removed_members_unit() {
     let plan = |held| {
         plan_for(&leftover(Some(CONF), true).map(|state| LeftoverState { held, ..state }), &MembershipStatus::NotMember)
     };

@@ -1,4 +1,5 @@
-//! The steps of an install. Pure. Host work has one lane per host, and cluster-wide work runs from the console.
+//! Builds the steps of an install, without I/O. Host work has one lane per host, and cluster-wide work runs from the
+//! console.
 
 use crate::certificates;
 use crate::config::MemberConfig;

@@ -1,4 +1,4 @@
-//! The checks, warnings and notes of a quorum recovery. Pure.
+//! Builds the checks, warnings and notes of a quorum recovery, without I/O.
 
 use super::steps::{DataSource, RecoveryPlanBuilder};
 use super::{MemberDisposition, SourceInputs, SurvivorReport, source_host};
@@ -121,7 +121,7 @@ pub(super) fn host_checks(
         .as_ref()
         .map(|snapshot| snapshot.bytes)
         .or_else(|| report.member_data(source_host(source)).map(|r| r.db_bytes));
-    // The source host needs a second copy to open, and etcd preallocates a WAL for it.
+    // The source host needs a second copy of the data for the temporary etcd, which also preallocates a WAL.
     let temp_etcd_bytes =
         if source_host(source) == Some(&member_host.host.id) { own_bytes + restoring::WAL_BYTES } else { 0 };
     // Every host needs a cold copy, and 2.5 times the database for the restore.

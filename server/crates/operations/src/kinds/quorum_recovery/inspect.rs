@@ -37,7 +37,7 @@ pub(super) struct SurvivorReport {
     pub survivors: Vec<Survivor>,
     /// The architectures of the reachable hosts.
     pub archs: BTreeMap<HostId, Arch>,
-    /// The hosts where an unfinished operation holds the unit, whether or not etcd is running.
+    /// The hosts where an unfinished operation blocks the unit from starting, whether or not etcd is running.
     pub held: BTreeSet<HostId>,
     /// A majority responds, so no recovery is needed.
     pub has_quorum: bool,
@@ -45,7 +45,7 @@ pub(super) struct SurvivorReport {
     pub membership: MembershipDifference,
     /// Usable snapshots, in the order in which they are offered.
     pub snapshots: Vec<Snapshot>,
-    /// The recorded revisions, oldest first.
+    /// The cluster revisions that the console has recorded over time, oldest first.
     pub marks: Vec<(Timestamp, JsonU64)>,
     pub now: Timestamp,
 }
@@ -98,7 +98,7 @@ pub async fn survivors(
     })
 }
 
-/// Inspects the cluster and all of its hosts. `off` lists the hosts that the user declared off.
+/// Inspects the cluster and all of its hosts. `off` lists the hosts that the user declared powered off or isolated.
 pub(super) async fn inspect_survivors(
     planner: &Planner,
     record: &ClusterRecord,
@@ -148,7 +148,8 @@ pub(super) async fn inspect_survivors(
     })
 }
 
-/// Runs one command, so that a dead host costs one timeout. A pooled connection can outlive its host.
+/// Tests reachability with a single command, so that an unreachable host causes only one timeout. Connecting is not
+/// enough, because a pooled connection can appear open after the host has gone down.
 async fn contact(planner: &Planner, host: &HostId, name: &str, declared_off: bool) -> Result<(), CallError> {
     let run = async {
         let connection = planner.connect(host, name).await?;
@@ -209,8 +210,8 @@ async fn inspect_survivor(
             survivor.problem.clear();
             match data {
                 Ok(DataDirState::Present(member_data)) => survivor.data = Some(member_data),
-                // Report this for finished operations too: a rollback or fence may have moved aside the only copy of
-                // some data.
+                // Report the path even if no operation is unfinished: a rollback or fencing may have moved aside the
+                // only copy of some data.
                 Ok(DataDirState::Empty { aside }) => survivor.moved_data_path = aside.unwrap_or_default(),
                 Ok(DataDirState::Unmounted { mount_point: at }) => {
                     survivor.problem = format!("{at} is not mounted");
@@ -226,7 +227,7 @@ async fn inspect_survivor(
 struct UnitStatus {
     presence: SurvivorState,
     arch: Option<Arch>,
-    /// An unfinished operation holds the unit.
+    /// An unfinished operation blocks the unit from starting.
     held: bool,
 }
 
@@ -294,7 +295,7 @@ mod tests {
             newest_patch(&base, version, Arch::Amd64).await.map(|release| (release.version, release.sha256))
         };
         assert_eq!(newest(AVAILABLE[0]).await, Some((AVAILABLE[1], "ab".repeat(32))));
-        assert_eq!(newest(Version::new(3, 5, 33)).await, None, "nothing older opens it");
-        assert_eq!(newest(Version::new(3, 4, 23)).await, None, "and nothing of another line");
+        assert_eq!(newest(Version::new(3, 5, 33)).await, None, "an older patch release is never used");
+        assert_eq!(newest(Version::new(3, 4, 23)).await, None, "another minor version is never used");
     }
 }

@@ -1,7 +1,7 @@
-//! The steps of a quorum recovery. Pure.
+//! Builds the steps of a quorum recovery, without I/O.
 //!
 //! - The old data can be restored until the cluster is opened to clients.
-//! - Nothing is held or stopped while a majority responds, however old the plan is.
+//! - No member is blocked or stopped while a majority responds, regardless of the plan's age.
 //! - No member is dropped or fenced before the user opens the new cluster, or while the excluded members have a quorum
 //!   of their own.
 //! - Data is copied before it is opened or moved.
@@ -58,7 +58,7 @@ pub(super) struct ExcludedMember<'a> {
 pub(super) struct RecoveryPlanBuilder<'a> {
     /// The restore of the included members.
     pub restore: RestorePlanBuilder<'a>,
-    /// The data of each included member, in the same order.
+    /// The data of each included member, in the order of `restore.members`.
     pub member_data: Vec<Option<&'a SurvivingData>>,
     pub source: DataSource<'a>,
     pub excluded: Vec<ExcludedMember<'a>>,
@@ -109,8 +109,8 @@ impl RecoveryPlanBuilder<'_> {
         Ok((steps, point_of_no_return))
     }
 
-    /// Guards that there is still no quorum. A step can start or be retried days after planning, and members that came
-    /// back in the meantime must lose nothing.
+    /// A guard that fails if the cluster has regained quorum. A step can start or be retried days after planning, and
+    /// members that came back in the meantime must lose no data.
     fn still_no_quorum_guard(&self) -> Action {
         let members = self.members_before.iter().map(MemberTarget::from).collect();
         let cluster = ClusterTarget { members, ..self.restore.target.clone() };
@@ -119,7 +119,7 @@ impl RecoveryPlanBuilder<'_> {
         self.no_quorum_guard(&cluster, otherwise)
     }
 
-    /// Continues only while `cluster` has no quorum.
+    /// A guard that fails with `otherwise` if `cluster` has quorum.
     fn no_quorum_guard(&self, cluster: &ClusterTarget, otherwise: &str) -> Action {
         let off = self.unfenced.iter().map(|task| task.member.clone()).collect();
         let condition = Condition::NoQuorum { cluster: cluster.clone(), off };
@@ -134,8 +134,8 @@ impl RecoveryPlanBuilder<'_> {
         ClusterTarget { members: excluded.map(MemberTarget::from).collect(), ..self.restore.target.clone() }
     }
 
-    /// Runs after the user's confirmation. The excluded members may have regained quorum during the recovery. Their
-    /// data is then the newest, and a rollback lets the included members rejoin them.
+    /// A step that verifies, after the user's confirmation, that the excluded members have not regained quorum. If they
+    /// have, their data is the newest, and a rollback lets the included members rejoin them.
     fn verify_excluded_step(&self, excluded: &ClusterTarget, confirmation: Option<Confirmation>) -> Step {
         let otherwise = "the excluded members are back and have quorum with all committed data. Roll back this operation to \
          avoid data loss";
@@ -276,12 +276,13 @@ impl ExcludedMember<'_> {
         Lane { diagnose: vec![self.service().log_tail()], ..Lane::new(LaneLocation::for_host(self.host), work) }
     }
 
-    /// Stops the member and verifies it, so that old data is never served alongside the recovered cluster.
+    /// Stops the member and verifies that it has stopped, so that old data is never served alongside the recovered
+    /// cluster.
     fn stop(&self) -> Vec<Action> {
         self.service().stop_and_verify(&self.member.data_dir, ports(self.member), service::STOP_WITHOUT_QUORUM_SECONDS)
     }
 
-    /// Moves the data aside and disables the unit, after which the hold can be lifted.
+    /// Moves the data aside, disables the unit, and then removes the unit's start block.
     fn retire(&self, token: &str) -> ReversibleActions {
         let retirement =
             Retirement { service: self.service(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }

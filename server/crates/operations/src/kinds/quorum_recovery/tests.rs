@@ -28,7 +28,8 @@ fn member_data(term: u64, index: u64) -> SurvivingData {
     }
 }
 
-/// `lab1` to `labN`, of which the first `up` survive. Each has a longer WAL than the previous one.
+/// A cluster of `size` members, `lab1` to `labN`, of which the first `up` survive. Each survivor has a longer WAL than
+/// the previous survivor.
 fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
     let record = sample::context(size, &[]).record;
     let is_reachable = |n: u8| n <= up;
@@ -77,7 +78,7 @@ struct Request {
 }
 
 fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: Request) -> Plan {
-    let source = request.source.map_or_else(|| best_source(report), Ok).expect("a way");
+    let source = request.source.map_or_else(|| best_source(report), Ok).expect("a recovery source");
     let release = matches!(source, RecoverySource::Survivor { .. }).then(|| Release {
         version: Version::new(3, 5, 33),
         arch: Arch::Amd64,
@@ -100,7 +101,7 @@ fn host_ids(from: u8, to: u8) -> Vec<HostId> {
     (from..=to).map(|n| host(n).id).collect()
 }
 
-/// One of three members survives.
+/// A plan that recovers a three-member cluster from its only survivor.
 pub(crate) fn sample_plan() -> Plan {
     let (record, report) = survivor_report(3, 1);
     plan_for(&record, &report, Request { unfenced: host_ids(2, 3), ..Request::default() })
@@ -119,7 +120,7 @@ fn to_json(value: &impl serde::Serialize) -> String {
 }
 
 #[test]
-fn rescue_copies_data_first_and_opens_only_after_confirmation() {
+fn recovery_copies_data_first_and_admits_clients_only_after_confirmation() {
     let plan = sample_plan();
     let expected = [
         "hold",
@@ -159,7 +160,7 @@ fn force_new_cluster_files(plan: &Plan) -> Vec<(String, String)> {
             continue;
         }
         let Action { effect: Effect::PutFile { path, content, .. }, .. } = action else {
-            panic!("never by a command: {action:?}")
+            panic!("force-new-cluster appears outside a file: {action:?}")
         };
         files.push((path.clone(), content.clone()));
     }
@@ -195,7 +196,7 @@ fn force_new_cluster_never_touches_live_data_or_member_config() {
 }
 
 #[test]
-fn two_survivors_both_restore_from_the_most_recent_one() {
+fn both_survivors_restore_from_the_longest_wal() {
     let (record, report) = survivor_report(5, 2);
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
@@ -218,7 +219,7 @@ fn only_receiving_hosts_need_staging_space() {
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| format!("{} {}", c.name, c.subject)).collect()
     };
     report.member_hosts[1].inspection.as_mut().expect("found").staging_free_bytes = Some(0);
-    assert_eq!(failed(&report), [] as [&str; 0], "it has the data that is taken");
+    assert_eq!(failed(&report), [] as [&str; 0], "the source host needs no staging space");
     report.member_hosts[0].inspection.as_mut().expect("found").staging_free_bytes = Some(0);
     assert_eq!(failed(&report), ["staging_disk lab1"]);
 }
@@ -243,7 +244,7 @@ fn database_and_snapshot_sources_need_no_temporary_etcd() {
 }
 
 #[test]
-fn unmet_rescue_preconditions_are_failed_checks() {
+fn unmet_recovery_preconditions_are_failed_checks() {
     let failed = |change: fn(&mut SurvivorReport), unfenced: Vec<HostId>| -> Vec<String> {
         let (record, mut report) = survivor_report(3, 1);
         change(&mut report);
@@ -255,8 +256,8 @@ fn unmet_rescue_preconditions_are_failed_checks() {
         plan.checks.iter().filter(|c| c.verdict == Verdict::Fail).map(|c| c.name.clone()).collect()
     };
     assert_eq!(failed(|_| {}, host_ids(2, 3)), [] as [&str; 0]);
-    assert_eq!(failed(|_| {}, host_ids(2, 2)), ["fenced"], "until a person says so of each");
-    assert_eq!(failed(|_| {}, host_ids(1, 3)), ["fenced"], "one that is reached is not off");
+    assert_eq!(failed(|_| {}, host_ids(2, 2)), ["fenced"], "every unreachable host must be declared off");
+    assert_eq!(failed(|_| {}, host_ids(1, 3)), ["fenced"], "a reachable host cannot be declared off");
     assert_eq!(failed(|report| report.has_quorum = true, host_ids(2, 3)), ["no_quorum"]);
     let damaged = |report: &mut SurvivorReport| {
         let data = report.survivors[0].data.as_mut().expect("read");
@@ -282,10 +283,10 @@ fn hold_and_stop_steps_first_verify_that_there_is_no_quorum() {
             let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, .. } = &lane.actions[0].effect else {
                 panic!("{key} begins with {:?}", lane.actions[0])
             };
-            assert_eq!(cluster.members.len(), 5, "those that are gone are asked, too");
+            assert_eq!(cluster.members.len(), 5, "unreachable members are probed too");
         }
     }
-    let first = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions).next().expect("one");
+    let first = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions).next().expect("an action");
     assert!(matches!(first.effect, Effect::Guard { .. }), "{first:?}");
 }
 
@@ -302,11 +303,11 @@ fn snapshot_from_a_newer_etcd_is_a_refused_option() {
     let refused = |id: &quorate_domain::SnapshotId| {
         let options = report.options(None);
         let option = options.iter().find(|option| option.source == RecoverySource::Snapshot { snapshot: id.clone() });
-        option.expect("a way").refused.clone()
+        option.expect("a recovery option").refused.clone()
     };
     assert_eq!(refused(&newer.id), "snapshot is from etcd 3.6; target version is 3.5.16");
     assert_eq!(refused(&report.snapshots[1].id), "");
-    let best = best_source(&report).expect("a way");
+    let best = best_source(&report).expect("a recovery source");
     assert_eq!(best, RecoverySource::Snapshot { snapshot: report.snapshots[1].id.clone() });
     // A snapshot that the user names is offered even if it belongs to another cluster.
     let extra = Snapshot { id: quorate_domain::SnapshotId::from_random([9; 10]), cluster: None, ..newer };
@@ -318,10 +319,10 @@ fn snapshot_from_a_newer_etcd_is_a_refused_option() {
 #[test]
 fn advises_starting_members_if_that_restores_quorum() {
     let (record, mut report) = survivor_report(3, 2);
-    let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("there");
+    let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("lab2");
     second.state = SurvivorState::Stopped;
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
-    let refused = plan.checks.iter().find(|check| check.name == "no_quorum").expect("there");
+    let refused = plan.checks.iter().find(|check| check.name == "no_quorum").expect("a check");
     assert_eq!(refused.verdict, Verdict::Fail);
     assert!(refused.advice.starts_with("Start etcd on lab2"), "{}", refused.advice);
 }
@@ -355,10 +356,10 @@ fn runbook_with_a_host_to_host_copy_is_valid_shell() {
 }
 
 #[test]
-fn member_with_an_unregistered_host_blocks_the_rescue() {
+fn member_with_an_unregistered_host_blocks_the_recovery() {
     let (record, mut report) = survivor_report(3, 1);
     report.member_hosts.retain(|member_host| member_host.member.name != "lab3");
-    let third = report.survivors.iter_mut().find(|s| s.member == "lab3").expect("there");
+    let third = report.survivors.iter_mut().find(|s| s.member == "lab3").expect("lab3");
     (third.host, third.state) = (None, SurvivorState::Unknown);
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(2, 2), ..Request::default() });
     let failed: Vec<&Check> = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail).collect();
@@ -370,12 +371,12 @@ fn member_with_an_unregistered_host_blocks_the_rescue() {
 #[test]
 fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
     let (record, mut report) = survivor_report(5, 2);
-    let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("there");
+    let second = report.survivors.iter_mut().find(|s| s.member == "lab2").expect("lab2");
     (second.data, second.problem, second.state) = (None, "Input/output error".into(), SurvivorState::Failed);
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
     let check = |name: &str, subject: &str| {
-        let matching = plan.checks.iter().find(|check| check.name == name && check.subject == subject).expect("there");
+        let matching = plan.checks.iter().find(|check| check.name == name && check.subject == subject).expect("a check");
         (matching.verdict, matching.message.clone())
     };
     let (verdict, message) = check("survivor", "lab2");
@@ -412,7 +413,7 @@ fn excluded_member_is_verified_to_be_stopped() {
 }
 
 #[test]
-fn rescue_accepts_held_hosts_and_rollback_keeps_the_hold() {
+fn recovery_accepts_start_blocked_hosts_and_rollback_keeps_the_block() {
     let (record, mut report) = survivor_report(3, 2);
     for n in 1..=2u8 {
         report.held.insert(host(n).id);
@@ -426,12 +427,12 @@ fn rescue_accepts_held_hosts_and_rollback_keeps_the_hold() {
     }
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
-    let majority = plan.checks.iter().find(|check| check.name == "no_quorum").expect("there");
+    let majority = plan.checks.iter().find(|check| check.name == "no_quorum").expect("a check");
     assert!(majority.verdict == Verdict::Warn && majority.message.contains("lab2"), "{majority:?}");
-    assert!(!majority.advice.contains("Start etcd"), "it would not start: {}", majority.advice);
+    assert!(!majority.advice.contains("Start etcd"), "etcd is blocked from starting: {}", majority.advice);
     assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty() && !lane.actions.is_empty()));
-    assert!(to_json(&step(&plan, "start").lanes).contains("quorate-hold"), "the rescue's own end lifts it");
-    // An excluded member keeps its hold too.
+    assert!(to_json(&step(&plan, "start").lanes).contains("quorate-hold"), "the start step removes the block");
+    // The rollback also keeps the start block of an excluded member.
     report.member_hosts[0].inspection.as_mut().expect("found").etcdutl_version = None;
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
     assert!(step(&plan, "hold").lanes.iter().all(|lane| lane.undo.is_empty()), "{:?}", step(&plan, "hold"));

@@ -13,7 +13,8 @@ struct EtcdMember {
     is_voter: bool,
 }
 
-/// Uses `live` if a member responded, and otherwise the database of the best of the ranked `survivors`.
+/// Compares etcd's member list with the inventory. Uses the `live` list if a member responded, and otherwise the list
+/// in the database of the highest-ranked survivor.
 pub(super) async fn difference(
     planner: &Planner,
     record: &ClusterRecord,
@@ -49,7 +50,8 @@ async fn stored_members(
     let member_host = member_hosts.iter().find(|member_host| member_host.member.name == best.member)?;
     let host = planner.connect(&member_host.host.id, &member_host.host.name).await.ok()?;
     let members = survivor::stored_members(&host, &member_host.member.data_dir).await.ok()?;
-    // The database can still mark a promoted member as a learner, and the console promotes all that it adds.
+    // The database can still mark a promoted member as a learner. The console promotes every member that it adds, so a
+    // member in the inventory counts as a voter.
     let listed = members
         .into_iter()
         .map(|m| EtcdMember { is_voter: !m.learner || is_recorded(record, &m.peer_urls), peer_urls: m.peer_urls });

@@ -53,7 +53,7 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
     build_plan(&record, &params, &snapshot, &live, &member_hosts, &[]).expect("a plan")
 }
 
-/// Three responding members.
+/// A plan that restores three responding members.
 pub(crate) fn sample_plan() -> Plan {
     plan_with(|_, _, _| {})
 }
@@ -63,7 +63,7 @@ fn lanes<'p>(plan: &'p Plan, key: &str) -> &'p [Lane] {
 }
 
 #[test]
-fn restore_finishes_before_start_and_opens_after_confirmation() {
+fn restore_precedes_start_and_admits_clients_after_confirmation() {
     let plan = sample_plan();
     let keys: Vec<&str> = plan.steps.iter().map(|s| s.key.as_str()).collect();
     let expected = [
@@ -98,14 +98,14 @@ fn restore_finishes_before_start_and_opens_after_confirmation() {
 }
 
 #[test]
-fn rollback_holds_before_stopping_and_restarts_last() {
+fn rollback_blocks_the_unit_before_stopping_and_restarts_last() {
     let plan = sample_plan();
     let undo = |key: &str| serde_json::to_string(&lanes(&plan, key)[0].undo).expect("json");
     let start = undo("start");
     assert!(start.find("quorate-hold").expect("held") < start.find("\"stop\"").expect("stopped"), "{start}");
     assert!(!undo("close").contains("\"start\"") && undo("close").contains("cp"));
     assert!(undo("hold").contains("\"start\""), "the old cluster starts again");
-    assert!(undo("save").contains("members_agree"), "and is seen to be back");
+    assert!(undo("save").contains("members_agree"), "the rollback waits for the old cluster");
 }
 
 #[test]
@@ -117,11 +117,11 @@ fn unresponsive_cluster_is_restored_without_safety_snapshots() {
     assert_eq!(plan.steps[0].key, "fetch");
     assert!(plan.can_start(), "{:?}", plan.checks);
     let undo = serde_json::to_string(&lanes(&plan, "hold")[0].undo).expect("json");
-    assert!(!undo.contains("\"start\""), "what did not run stays as it was: {undo}");
+    assert!(!undo.contains("\"start\""), "a stopped member stays stopped: {undo}");
 }
 
 #[test]
-fn rollback_keeps_an_earlier_hold_and_restore_reopens_listeners() {
+fn rollback_keeps_an_earlier_start_block_and_restore_reopens_listeners() {
     let closed = CONF.replace("http://10.77.0.11:2379,http://localhost:2379", "http://127.0.0.1:2379");
     let plan = plan_with(|member_hosts, _, _| {
         let inspection = member_hosts[0].inspection.as_mut().expect("found");
@@ -142,7 +142,7 @@ fn content_is_verified_at_the_initial_revision() {
     assert_eq!(content.matches("\"revision\":\"1001000\"").count(), 3, "{content}");
     let unknown = plan_with(|_, _, snapshot| snapshot.revision = None);
     let content = serde_json::to_string(lanes(&unknown, "content")).expect("json");
-    assert!(!content.contains("revision"), "as it is: {content}");
+    assert!(!content.contains("revision"), "the current revision is checked: {content}");
 }
 
 #[test]
@@ -168,24 +168,24 @@ fn unmet_restore_preconditions_are_failed_checks() {
     assert_eq!(failed(|member_hosts, _, _| edit_second(member_hosts, |f| f.token_used = true)), ["token_used"]);
     assert_eq!(failed(|_, _, s| s.version = Some(Version::new(3, 6, 0))), ["version"; 3]);
     assert_eq!(
-        failed(|_, live, _| live.observation.as_mut().expect("seen").list.members.truncate(2)),
+        failed(|_, live, _| live.observation.as_mut().expect("an observation").list.members.truncate(2)),
         ["expected_members"]
     );
 }
 
 #[test]
-fn member_listens_on_loopback_until_it_is_opened() {
+fn member_listens_on_loopback_until_opened_to_clients() {
     let member = sample::context(1, &[]).record.members.remove(0);
     let configs_for = |text: &str| {
         open_and_closed_configs(&member, &MemberConfig::from_yaml(text), "lab1=http://10.77.0.11:2380", "new")
     };
-    let (open, closed) = configs_for(CONF).expect("understood");
+    let (open, closed) = configs_for(CONF).expect("a valid configuration");
     let (open, closed) = (&open.main_file().text, &closed.main_file().text);
     assert!(open.contains("initial-cluster-token: 'new'") && open.contains("initial-cluster-state: 'existing'"));
     assert!(open.contains("http://10.77.0.11:2379,http://localhost:2379"), "{open}");
     assert!(closed.contains("listen-client-urls: 'http://127.0.0.1:2379'\n"), "{closed}");
     let other_port = CONF.replace(":2379", ":2399");
-    assert!(configs_for(&other_port).is_err(), "another port than the console knows");
+    assert!(configs_for(&other_port).is_err(), "the port differs from the inventory");
     assert!(configs_for("name: other\n").is_err() && configs_for(&format!("{CONF}force-new-cluster: true\n")).is_err());
     let (discovered, _) =
         configs_for(&format!("{CONF}discovery-srv: example.net\n")).expect("discovery does not matter");

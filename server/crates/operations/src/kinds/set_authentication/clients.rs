@@ -1,4 +1,4 @@
-//! The clients that can be recognized by their keys, and how authentication affects them.
+//! Detects Patroni and Kubernetes from their keys in etcd, and reports how authentication affects them.
 
 use quorate_domain::clusters::patroni::{LOGIN_FIX, PatroniNode, PatroniScope, describe_nodes, etcd_requires_login};
 use quorate_domain::etcd::auth::{EtcdAuth, ROOT};
@@ -26,7 +26,8 @@ impl Clients {
         Ok(Self { patroni, kubernetes: count > 0 })
     }
 
-    /// Warnings only: the console cannot see whether a client is configured already.
+    /// The checks for the detected clients. They are only warnings, because the console cannot tell whether a client
+    /// already has credentials.
     pub fn checks(&self, auth: &EtcdAuth, etcd: Version) -> Vec<Check> {
         let mut checks = Vec::new();
         for (scope, nodes) in &self.patroni {

@@ -1,4 +1,4 @@
-//! Surveys for tests of the TLS plans.
+//! `TlsSurvey` fixtures for the tests of the TLS plans.
 
 use super::{Node, TlsSurvey};
 use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id};
@@ -64,7 +64,7 @@ pub fn secured() -> TlsSurvey {
     survey
 }
 
-/// The same cluster `years` later, when etcd does not respond.
+/// The cluster from `secured`, `years` later and with etcd not responding.
 pub fn unreachable_after(years: i64) -> TlsSurvey {
     let mut survey = TlsSurvey { now: NOW.plus_millis(years * YEAR), ..secured() };
     (survey.context.observation, survey.context.members) = (Err("no response".into()), Vec::new());

@@ -8,7 +8,7 @@ use crate::plan::{Lane, Step};
 use crate::steps::{ReversibleActions, files, start_marker};
 use quorate_domain::pki::CaSlot;
 
-/// Includes the start of a member that was not running.
+/// How long to wait for a member to serve a new certificate, including the time to start a stopped member.
 const SERVE_SECONDS: u32 = 60;
 
 /// A step that changes only the console.
@@ -16,15 +16,15 @@ pub fn console_step(key: &str, title: &str, actions: Vec<Action>, undo: Vec<Acti
     Step::new(key, title, vec![Lane::new(LaneLocation::Console, ReversibleActions { actions, undo })])
 }
 
-/// Generates a CA, unless `slot` already has one.
+/// A step that generates a CA; `None` if `slot` already holds a CA.
 pub fn create_ca(survey: &TlsSurvey, slot: CaSlot) -> Option<Step> {
     let (create, discard) = (PkiWork::CreateCa { slot }, PkiWork::DiscardCa { slot });
     let step = console_step("create_ca", "Generate a CA", vec![create.into()], vec![discard.into()]);
     survey.pki.ca(slot).is_none().then_some(step)
 }
 
-/// Replaces a certificate and its key, and keeps the Common Name and the names. etcd reads both files at each
-/// handshake.
+/// Replaces a certificate and its key, keeping the Common Name and the subject alternative names. etcd reads both files
+/// at each handshake.
 pub fn replace_pair(node: &Node, pair: &KeyPairFiles, issuer: Issuer, token: &str) -> ReversibleActions {
     let write = PkiWork::WriteCertificate {
         issuer,
@@ -39,10 +39,10 @@ pub fn replace_pair(node: &Node, pair: &KeyPairFiles, issuer: Issuer, token: &st
     files::back_up(&pair.certificate, token).then(files::back_up(&pair.key, token)).then(write)
 }
 
-/// Writes `files`, then waits until the member serves them.
+/// Writes `files`, then waits until the member serves the new certificates.
 ///
-/// A running member is not restarted. A stopped one is started, because a power failure between the writes of a
-/// certificate and its key leaves a pair that etcd refuses.
+/// A running member is not restarted. A stopped member is started, because a power failure between writing a
+/// certificate and writing its key leaves a mismatched pair that etcd refuses.
 pub fn write_and_verify_lane(node: &Node, cluster: &ClusterTarget, mut files: ReversibleActions) -> Lane {
     let service = node.config.service();
     let start = service.start();
@@ -87,7 +87,8 @@ impl Restart<'_> {
         let prepare = membership::before_restart(self.before, self.member, self.outage);
         let restart = vec![service.reset_failure(), service.restart()];
         let agree = |target: &ClusterTarget| vec![membership::wait_for_agreement(target, &[])];
-        // Without a spare voter, a member that did not start leaves no quorum for a leadership transfer.
+        // In a cluster without failure tolerance, a member that failed to start leaves no quorum for a leadership
+        // transfer, so the rollback skips the transfer.
         let prepare_undo = if self.outage { Vec::new() } else { prepare.clone() };
         let actions = ReversibleActions {
             actions: [

@@ -68,7 +68,7 @@ fn reissue_actions(
         if missing.is_empty() {
             continue;
         }
-        // etcd serves the new certificate at once, also at the old URLs.
+        // etcd serves the new certificate immediately, also at the old URLs, so it must cover both addresses.
         let needed: Vec<String> = moves.flat_map(|moved| [moved.from.clone(), moved.to.clone()]).collect();
         let issuer = issuer(pki, member, &needed, tls, now).map_err(|check| Check {
             message: format!("{} is not valid for {}, and {}", pair.certificate, missing.join(", "), check.message),

@@ -25,7 +25,7 @@ pub(super) struct UrlPreflight {
 }
 
 impl UrlPreflight {
-    /// Runs the checks. Returns none for an unreachable host, which the configuration check reports.
+    /// Runs the checks. Returns no checks for an unreachable host, which the configuration check reports.
     pub(super) async fn run(
         planner: &Planner,
         context: &PlanningContext,
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn port_must_be_free_or_own_and_address_must_be_local() {
+    fn port_must_be_free_or_used_by_the_member_and_address_must_be_local() {
         let result = |name: &str, passes: bool| (name.to_owned(), passes);
         assert_eq!(verdicts("", ""), []);
         assert_eq!(verdicts("http://10.77.0.12:2390", ""), [result("port_2390", true)]);
@@ -156,6 +156,6 @@ mod tests {
         assert_eq!(swapped, [result("port_2379", true), result("port_2380", true)]);
         let foreign_address = verdicts("", "http://10.0.0.9:2379");
         assert_eq!(foreign_address, [result("port_2379", true), result("address", false)]);
-        assert_eq!(verdicts("", "http://db2:2379"), [result("port_2379", true)], "a name is not listened at");
+        assert_eq!(verdicts("", "http://db2:2379"), [result("port_2379", true)], "a DNS name gets no address check");
     }
 }

@@ -5,7 +5,7 @@ use crate::membership::sample;
 use quorate_domain::MemberId;
 
 /// Gives the members the configuration that an install writes.
-fn configured(mut context: PlanningContext) -> PlanningContext {
+fn with_install_config(mut context: PlanningContext) -> PlanningContext {
     let peers = membership::initial_cluster(&context, &[], &[]);
     for (n, member) in (1..).zip(&mut context.members) {
         let url = |port: u16| format!("http://10.77.0.1{n}:{port}");
@@ -23,7 +23,7 @@ fn configured(mut context: PlanningContext) -> PlanningContext {
 
 /// The plan that gives member `n` these ports. A port of 0 stays unchanged.
 fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<Plan, PlanError> {
-    let context = configured(context);
+    let context = with_install_config(context);
     let url = |port| if port == 0 { String::new() } else { format!("http://10.77.0.1{n}:{port}") };
     let mut params = UpdateUrlsParams {
         cluster: context.record.id.clone(),
@@ -36,7 +36,7 @@ fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<P
     build_plan(&context, &params, UrlPreflight::default())
 }
 
-/// Changes both ports of the second of three members.
+/// A plan that changes both ports of the second member in a three-member cluster.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(sample::context(3, &[]), 2, 2390, 2389).expect("a plan")
 }
@@ -62,7 +62,7 @@ fn updates_etcd_first_and_the_other_members_last() {
     let leader = plan_for(sample::context(3, &[]), 1, 2390, 0).expect("a plan");
     assert_eq!(keys(&leader)[..2], ["step_aside", "update_peer_url"]);
     let client = plan_for(sample::context(3, &[]), 2, 0, 2389).expect("a plan");
-    assert_eq!(keys(&client), ["write_urls", "restart_lab2", "record", "verify"], "peers need not know");
+    assert_eq!(keys(&client), ["write_urls", "restart_lab2", "record", "verify"], "other members are not updated");
     let notes = client.notes.join("\n");
     assert!(notes.contains("http://10.77.0.11:2379,http://10.77.0.13:2379,http://10.77.0.12:2389"), "{notes}");
 }
@@ -82,7 +82,7 @@ fn files_get_the_new_urls_in_the_same_order() {
         assert!(written.contains(&line), "{line} in {written}");
     }
     let others = &plan.steps[4].lanes;
-    assert_eq!(others.len(), 2, "its own file is written already");
+    assert_eq!(others.len(), 2, "lab2's file is already written");
     assert!(others.iter().all(|lane| json(&lane.actions).contains(peers)));
 }
 
@@ -94,11 +94,11 @@ fn each_step_targets_the_members_current_urls() {
         let text = step_json(step);
         (text.contains("\"client_url\":\"http://10.77.0.12:2379\",\"peer_url\""), text.contains("10.77.0.12:2389"))
     };
-    assert_eq!(uses_old_and_new(0), (true, false), "it is where it was when etcd is told");
+    assert_eq!(uses_old_and_new(0), (true, false), "the peer URL update uses the old address");
     assert_eq!(uses_old_and_new(2), (true, true), "a restart can be repeated");
     assert_eq!(uses_old_and_new(5), (false, true));
     assert!(step_json(3).contains("http://10.77.0.12:2389"));
-    assert!(!json(&plan.steps[3].lanes[0].undo).contains("2389"), "the record comes back as it was");
+    assert!(!json(&plan.steps[3].lanes[0].undo).contains("2389"), "the rollback restores the record");
 }
 
 #[test]
@@ -117,12 +117,12 @@ fn rollback_reverts_peer_url_then_file_then_restart() {
         position("members_agree"),
     ];
     assert!(order.is_sorted(), "{order:?}");
-    assert!(position("members_agree") < position("begun-write_urls"), "the note goes last");
+    assert!(position("members_agree") < position("begun-write_urls"), "the start marker is removed last");
     assert!(json(&undo[position("can_stop")..=position("members_agree")]).matches("begun-restart_urls").count() == 3);
     let restart = &plan.steps[2].lanes[0].actions;
     let marker_index =
         restart.iter().position(|action| json(std::slice::from_ref(action)).contains("begun-restart_urls"));
-    assert_eq!(marker_index, Some(restart.len() - 3), "noted right before the restart, once it is allowed");
+    assert_eq!(marker_index, Some(restart.len() - 3), "the marker is written between the guard and the restart");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn rejects_unchanged_or_unsafe_url_changes() {
     let unchanged = plan_for(sample::context(3, &[]), 2, 2380, 0).expect("a plan");
     assert_eq!((failed(&unchanged), keys(&unchanged).len()), (vec!["urls"], 0));
     let unreachable = plan_for(sample::context(3, &[2]), 2, 2390, 0).expect("a plan");
-    assert_eq!(failed(&unreachable), ["etcd_conf"], "a URL is nothing without its file");
+    assert_eq!(failed(&unreachable), ["etcd_conf"], "the configuration must be writable");
     let quorum_loss = plan_for(sample::context(3, &[3]), 2, 2390, 0).expect("a plan");
     assert_eq!(failed(&quorum_loss), ["quorum"]);
     let mut several = sample::context(3, &[]);

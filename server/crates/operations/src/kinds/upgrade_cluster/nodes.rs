@@ -13,7 +13,7 @@ use quorate_remote::{Command, Host, RemoteError, packages};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The space for one staged release.
+/// The disk space that one staged release needs.
 const RELEASE_BYTES: u64 = 100 << 20;
 
 /// The releases whose etcdutl checks both the v2 store and the WAL.
@@ -35,14 +35,14 @@ true"#;
 #[derive(Default)]
 pub(super) struct Facts {
     pub arch: Option<Arch>,
-    /// Free bytes next to etcd.
+    /// Free bytes in the directory of the etcd binary.
     pub free: u64,
     pub has_tar: bool,
     /// The version of the binary on disk.
     pub installed: Option<Version>,
-    /// The version of the etcdutl next to it.
+    /// The version of the etcdutl in the same directory.
     pub etcdutl: Option<Version>,
-    /// Set only if etcd belongs to a package.
+    /// The host's etcd packages; `None` unless the binary belongs to a package.
     pub packages: Option<Packages>,
 }
 
@@ -55,10 +55,10 @@ pub(super) struct Node<'a> {
     pub facts: Facts,
 }
 
-/// All members, by name.
+/// Inspects all members and returns them sorted by name.
 ///
-/// # Errors
-/// The failed checks. Empty if the cluster has no confirmed member list, which the common checks report.
+/// On failure, returns the failed checks. The list is empty if the cluster has no confirmed member list, which the
+/// common checks report.
 pub(super) async fn inspect(context: &PlanningContext) -> Result<Vec<Node<'_>>, Vec<Check>> {
     let (mut nodes, mut failed) = (Vec::new(), Vec::new());
     let results = join_all(context.members.iter().map(|member| inspect_node(context, member))).await;
@@ -105,14 +105,16 @@ async fn read_facts(host: &Host, binary: &str) -> Result<Facts, RemoteError> {
 }
 
 impl Node<'_> {
-    /// The release to stage only for its etcdutl, which the member needs before 3.6. Many installations lack that tool.
+    /// A release to stage only for its etcdutl, which must check the v2 store before an upgrade to 3.6. Many
+    /// installations lack etcdutl.
     pub fn tool_release(&self, path: &[Version]) -> Option<Version> {
         let next = path.iter().find(|version| **version > self.running)?;
         let usable = self.facts.etcdutl.is_some_and(|etcdutl| V2_CHECK_VERSIONS.contains(&etcdutl));
         (V2_CHECK_VERSIONS.contains(&self.running) && *next >= V2_CHECK_VERSIONS.end && !usable).then_some(self.running)
     }
 
-    /// Whether the host can stage this many releases and restore the running one.
+    /// Checks that the host has space to stage this many releases, and that a rollback would restore the running
+    /// version.
     pub fn checks(&self, releases: usize) -> Vec<Check> {
         let (name, binary) = (self.member.name(), &self.config.binary);
         let (free, needed) = (self.facts.free, RELEASE_BYTES * releases as u64);

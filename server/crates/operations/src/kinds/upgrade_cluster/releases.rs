@@ -1,4 +1,4 @@
-//! Chooses the source of the binaries and the releases of the path, and verifies that the hosts can get them.
+//! Chooses the source of the binaries and the releases on the upgrade path, and verifies that the hosts can get them.
 
 use super::nodes::Node;
 use crate::error::PlanError;
@@ -16,23 +16,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The releases that the members run one after another.
 pub(super) struct Releases {
-    /// Ends with the target.
+    /// The intermediate releases in order, followed by the target release.
     pub path: Vec<Version>,
     pub source: BinarySource,
-    /// Empty for packages.
+    /// The archive of each release. Empty if the source is a package.
     pub archives: BTreeMap<Version, ResolvedRelease>,
     pub checks: Vec<Check>,
     pub warnings: Vec<String>,
 }
 
-/// Finds the releases, and completes `via` and `source` in `params`.
-///
-/// # Errors
-/// The given `via` is not a valid path.
+/// Finds the releases, and completes `via` and `source` in `params`. Fails if the given `via` is not a valid upgrade
+/// path.
 pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
     let to = params.version;
     let stops = upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
-    let offers: Vec<Option<Packages>> = nodes.iter().map(offered).collect();
+    let offers: Vec<Option<Packages>> = nodes.iter().map(offered_packages).collect();
     let packaged = shared_releases(offers.iter().map(Option::as_ref));
     let packaged_stop =
         |stop: &Version| packaged.iter().copied().find(|v| v.major_minor() == stop.major_minor() && v >= stop);
@@ -46,7 +44,7 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
         (None, Some(via)) if source == BinarySource::Package => via,
         (None, _) => {
             let arch = nodes.iter().find_map(|node| node.facts.arch).unwrap_or(Arch::Amd64);
-            join_all(stops.iter().map(|&stop| archived_stop(&params.download_url, stop, arch))).await
+            join_all(stops.iter().map(|&stop| newest_intermediate_patch(&params.download_url, stop, arch))).await
         }
     };
     let path = upgrade::upgrade_path(from, &via, to).map_err(|reason| PlanError::field("via", reason))?;
@@ -65,15 +63,15 @@ pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut Upgrade
     Ok(releases)
 }
 
-/// The newest release that the source has for a stop. If the console cannot tell, the newest known release: the hosts
-/// may reach a source that the console does not.
-async fn archived_stop(base_url: &str, stop: Version, arch: Arch) -> Version {
+/// The newest patch of the intermediate release `stop` that is available at `base_url`. Falls back to the newest known
+/// patch, because the hosts may reach a download server that the console cannot.
+async fn newest_intermediate_patch(base_url: &str, stop: Version, arch: Arch) -> Version {
     let candidates: Vec<Version> = stop.patch_releases().into_iter().filter(|version| *version >= stop).collect();
     newest_available(base_url, &candidates, arch).await.or(candidates.first().copied()).unwrap_or(stop)
 }
 
-/// The packages that a member's repositories offer, without those that are only installed.
-fn offered(node: &Node) -> Option<Packages> {
+/// The packages that a member's repositories offer, ignoring the installed versions.
+fn offered_packages(node: &Node) -> Option<Packages> {
     let mut packages = node.facts.packages.clone()?;
     packages.packages.iter_mut().for_each(|package| package.installed = None);
     Some(packages)
@@ -81,7 +79,7 @@ fn offered(node: &Node) -> Option<Packages> {
 
 /// The offered packages of a release.
 pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec<PinnedPackage>)> {
-    let packages = offered(node)?;
+    let packages = offered_packages(node)?;
     Some((packages.manager, packages.for_release(version)?))
 }
 

@@ -15,7 +15,7 @@ use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::install::BinarySource;
 use quorate_domain::operations::plan::{Check, Verdict};
 
-/// The leader updates the cluster version every 4 s.
+/// How long to wait for a new cluster version. The leader updates it every 4 s.
 const CLUSTER_VERSION_SECONDS: u32 = 60;
 /// The first minor version without the v2 store.
 const WITHOUT_V2: (u16, u16) = (3, 6);
@@ -42,7 +42,7 @@ struct StepBuilder<'a> {
     context: &'a PlanningContext,
     target: ClusterTarget,
     members: Vec<PlannedMember<'a>>,
-    /// The expected leader. It decides only the order: each restart transfers leadership if necessary.
+    /// The expected leader. It affects only the restart order, because each restart transfers leadership if necessary.
     leader: Option<MemberId>,
     token: &'a str,
     is_upgrade: bool,
@@ -166,7 +166,7 @@ impl StepBuilder<'_> {
 
     /// Prepares the cluster for its first member on the minor version of `to`.
     fn start_minor_change(&mut self, to: Version, v2: &V2Data) {
-        // The cluster version follows the oldest member.
+        // The cluster version is the minor version of the oldest member.
         let oldest = self.members.iter().map(PlannedMember::version).min().unwrap_or(to);
         let cancel = (oldest >= Version::OLDEST_MANAGED).then(|| self.downgrade(None));
         let reset_actions: Vec<Action> = cancel.into_iter().chain([self.cluster_version(oldest, false)]).collect();
@@ -216,7 +216,7 @@ impl StepBuilder<'_> {
     fn finish_minor_change(&mut self, to: Version) {
         let minor = minor_version(to);
         if !self.is_upgrade {
-            // etcd does this by itself within seconds. Until then it rejects another downgrade.
+            // etcd completes the downgrade by itself within seconds, but rejects another downgrade until then.
             let (end, title) = (vec![self.downgrade(None)], format!("Complete the downgrade to {minor}"));
             return self.cluster_step(format!("complete_downgrade_{minor}"), title, end, Vec::new());
         }
@@ -231,7 +231,7 @@ impl StepBuilder<'_> {
         self.cluster_step(format!("cluster_version_{minor}"), title, wait, Vec::new());
     }
 
-    /// Makes the next step the point of no return, unless an earlier step is.
+    /// Makes the next step the point of no return, unless the plan already has a point of no return.
     fn mark_point_of_no_return(&mut self) {
         self.plan.point_of_no_return = self.plan.point_of_no_return.or(u32::try_from(self.plan.steps.len()).ok());
     }
@@ -247,7 +247,7 @@ impl StepBuilder<'_> {
             changes.extend(v2.settings());
         }
         let config = planned.config.with(&changes)?;
-        // Each release has its own copies of the replaced files.
+        // Use a token per release, so that each release has its own backups of the replaced files.
         let token = format!("{}-{to}", self.token);
         let (marker, not_started) = start_marker(&token, "upgrade");
         let files = config.write(&planned.config, &token).then(ReversibleActions {
@@ -273,7 +273,8 @@ impl StepBuilder<'_> {
                 format!("etcd {from} can no longer join. To return to it, finish manually and downgrade the cluster"),
             )
         });
-        // Stopping a member that is down costs no vote, and a cluster of two cannot respond without it.
+        // The rollback skips the leadership transfer and quorum check if the member is down: stopping it loses no vote,
+        // and a two-member cluster could not respond to these requests.
         let down = service.is_not_ready();
         let before_undo = before.iter().map(|action| action.clone().unless(down.clone()));
         let before_undo: Vec<Action> = before_undo.chain(reversible).collect();

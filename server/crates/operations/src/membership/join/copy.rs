@@ -1,4 +1,4 @@
-//! The layout of a new member, derived from the template. Pure.
+//! Derives a new member's layout from the template member, without I/O.
 
 use super::identity::{Translation, distinct};
 use super::template::{TLS_SETTINGS, Template, ancestors, parent};
@@ -23,7 +23,7 @@ pub(super) enum UnitSource {
     SamePath,
     /// A copy in /etc/systemd/system, because the template's path belongs to a package.
     Local,
-    /// The package provides it.
+    /// The etcd package installs the unit file.
     Package,
 }
 
@@ -59,7 +59,8 @@ impl Template {
             ("name", Some(translation.to.name.clone())),
             ("initial-advertise-peer-urls", Some(translation.advertised(&self.peer_url))),
             ("advertise-client-urls", Some(self.client_urls_for(translation).join(","))),
-            // The new host may have no disk for it, and the directory may hold the WAL of an earlier member.
+            // Unset `wal-dir`: the new host may have no separate WAL disk, and the directory may hold the WAL of an
+            // earlier member.
             ("wal-dir", None),
             ("force-new-cluster", None),
         ];
@@ -103,7 +104,7 @@ impl Template {
             let path = match (file.role, unit) {
                 (FileRole::Unit, UnitSource::Package) => return None,
                 (FileRole::Unit, UnitSource::Local) => format!("/etc/systemd/system/{}", config.unit),
-                // A drop-in for all services belongs to the host.
+                // A drop-in in `service.d` applies to all services on the host, so it is not copied.
                 (FileRole::DropIn, _) if parent(&file.loaded_as).ends_with("/service.d") => return None,
                 _ if file.loaded_as.starts_with("/lib/") => format!("/usr{}", file.loaded_as),
                 _ => file.loaded_as.clone(),
@@ -117,7 +118,7 @@ impl Template {
         config.files().iter().filter_map(copy).collect()
     }
 
-    /// `ownership` with only the accounts that a new host is sure to have.
+    /// `ownership` restricted to the accounts that every new host has: root and the etcd service account.
     pub fn portable_ownership(&self, ownership: &Ownership) -> Ownership {
         let (user, group) = (self.config.user.as_str(), self.config.group.as_str());
         let owner = if ownership.owner == user { user } else { "root" };
@@ -128,10 +129,10 @@ impl Template {
     pub fn blueprint(&self, translation: &Translation, files: &[NewFile], required: &[String]) -> Blueprint {
         let config = &self.config;
         let data_dir = self.translate_path(translation, &self.data_dir);
-        let named: Vec<(String, String)> =
+        let referenced_files: Vec<(String, String)> =
             self.named_files().into_iter().map(|path| (self.translate_path(translation, &path), path)).collect();
         let mut leaves = vec![(data_dir.as_str(), self.data_dir.as_str())];
-        leaves.extend(named.iter().map(|(translated, original)| (parent(translated), parent(original))));
+        leaves.extend(referenced_files.iter().map(|(translated, original)| (parent(translated), parent(original))));
         let unchanged = [parent(&config.binary), config.working_directory.as_str()];
         leaves.extend(files.iter().map(|file| parent(&file.path)).chain(unchanged).map(|dir| (dir, dir)));
         // Sorted by path, so parents come first.
@@ -154,7 +155,7 @@ impl Template {
             directories: directories.into_values().collect(),
             files: paths
                 .into_iter()
-                .chain(named.iter().map(|(translated, _)| translated.clone()))
+                .chain(referenced_files.iter().map(|(translated, _)| translated.clone()))
                 .chain(required.to_vec())
                 .collect(),
         }

@@ -1,4 +1,4 @@
-//! Translates the names, addresses and URLs of an existing member into those of a new member. Pure.
+//! Translates the names, addresses and URLs of an existing member into those of a new member, without I/O.
 
 use quorate_domain::clusters::is_local_url;
 use quorate_domain::names::{is_loopback, split_url, url_host};
@@ -26,8 +26,8 @@ pub(super) struct Identity {
 pub(super) struct Translation {
     pub from: Identity,
     pub to: Identity,
-    /// For each DNS name that `from` advertises, the name that `to` advertises. Without an entry, it advertises its
-    /// address.
+    /// For each DNS name that `from` advertises, the name that `to` advertises. Without an entry, `to` advertises its
+    /// IP address.
     pub dns: BTreeMap<String, String>,
 }
 
@@ -75,8 +75,8 @@ impl Translation {
         distinct(urls.split(',').map(str::trim).map(translate)).join(",")
     }
 
-    /// The new member's address for the purpose that `old` has on the old member. Hosts can have a separate client
-    /// network.
+    /// The new member's address in the same network as the old member's address `old`, or else its peer address. Hosts
+    /// can have a separate client network.
     fn address(&self, old: &str) -> String {
         let other_network =
             self.to.addresses.iter().find(|address| old != self.from.address && same_network(address, old));
@@ -111,7 +111,7 @@ pub(super) fn url_address(url: &str) -> String {
     split_url(url).map(|(host, _)| host).unwrap_or_default()
 }
 
-/// The non-empty values in order, each once.
+/// The non-empty values in order, without duplicates.
 pub(super) fn distinct(values: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut unique = Vec::new();
     for value in values {

@@ -73,8 +73,8 @@ pub(crate) async fn inspect_hosts(
     Ok(joining)
 }
 
-/// Completes the members and the source of the binaries. A host's paths depend on its name, so this precedes the
-/// survey.
+/// Fills in the members' names and addresses and the source of the binaries. This must precede the host survey, because
+/// a member's paths depend on its name.
 async fn fill_defaults(
     planner: &Planner,
     joining: &mut JoinPlan,
@@ -92,7 +92,7 @@ async fn fill_defaults(
     let footprint = template.footprint();
     let results = join_all(joining.hosts.iter().map(|host| provision::gather(planner, params, host, &footprint))).await;
     let facts: Vec<Option<HostFacts>> =
-        results.into_iter().map(|results| results.ok().map(|(_, facts)| facts)).collect();
+        results.into_iter().map(|result| result.ok().map(|(_, facts)| facts)).collect();
     for ((member, host), facts) in params.members.iter_mut().zip(&joining.hosts).zip(&facts) {
         if member.name.is_empty() {
             member.name.clone_from(&host.name);
@@ -103,7 +103,7 @@ async fn fill_defaults(
             let mut candidates =
                 std::iter::once(&default_address).chain(facts.iter().flat_map(|facts| &facts.addresses));
             member.address = candidates
-                .find(|candidates| same_network(candidates, &template.identity.address))
+                .find(|candidate| same_network(candidate, &template.identity.address))
                 .unwrap_or(&default_address)
                 .clone();
         }
@@ -218,7 +218,7 @@ async fn peer_port_checks(context: &PlanningContext, joining: &JoinPlan) -> Vec<
     join_all(probes).await.concat()
 }
 
-/// The certificates that the new host already has, as after a failure of its own member.
+/// The certificates that are already on the new host, for example from a failed member that ran there.
 async fn present_certificates(template: &Template, new: &NewMember, surveyed: &SurveyedHost) -> TlsFiles {
     let Some(host) = surveyed.connection.as_ref().filter(|_| !template.tls.pairs.is_empty()) else {
         return TlsFiles::default();
@@ -228,7 +228,7 @@ async fn present_certificates(template: &Template, new: &NewMember, surveyed: &S
     files
 }
 
-/// The parts of the template that new members cannot copy.
+/// Checks for the template settings that new members cannot copy.
 pub(super) fn template_checks(template: &Template) -> Vec<Check> {
     let mut checks = Vec::new();
     let mut add = |name: &str, verdict, message: String, advice: &str| {

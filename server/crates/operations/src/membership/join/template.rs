@@ -40,7 +40,8 @@ pub(super) struct Template {
     pub peer_url: String,
     pub client_urls: Vec<String>,
     pub data_dir: String,
-    /// The settings of the other members. A path that they share is not named after one member.
+    /// The setting values of the other members. A path that also occurs here is not specific to the template member, so
+    /// it is not translated.
     pub shared_values: Vec<String>,
     pub tls: TlsFiles,
     /// Whether the package manager installed etcd.

@@ -53,7 +53,7 @@ pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&C
 }
 
 #[test]
-fn members_join_one_at_a_time_and_each_lists_the_earlier_ones() {
+fn members_join_sequentially_and_initial_cluster_lists_earlier_members() {
     let context = sample::context(3, &[]);
     let joining = join_plan(&context, &[4, 5], &[]);
     assert_eq!(sample::names(&joining.target(&context, 0)), ["lab1", "lab2", "lab3"]);

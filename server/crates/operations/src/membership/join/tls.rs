@@ -94,7 +94,7 @@ impl Template {
 /// The requirements that other members and clients place on a new member's certificate.
 struct CertificateRequirements<'a> {
     member: &'a str,
-    /// The subject alternative names that it must have.
+    /// The subject alternative names that the certificate must have.
     names: Vec<String>,
     /// The Common Names that peers accept; empty for any.
     allowed_common_names: Vec<&'a str>,
@@ -141,13 +141,14 @@ impl<'a> CertificateRequirements<'a> {
         }
     }
 
-    /// Evaluates a certificate on the host by the rules for an uploaded certificate.
+    /// Whether a certificate already on the host meets the requirements, using the rules for an uploaded certificate.
     fn met_by(&self, info: &CertificateInfo, peers: &TlsFiles, now: Timestamp) -> bool {
         let supplied = [(self.member.to_owned(), info.clone())].into();
         self.issuer(&ClusterPki { supplied, ..ClusterPki::default() }, peers, now).is_ok()
     }
 
-    /// The names for a new certificate. Those of the template's certificate can include a load balancer.
+    /// The subject alternative names for a new certificate. They include the translated names of the template's
+    /// certificate, which can list a load balancer.
     fn all_names(&self, translation: &Translation, config: &MemberConfig, model: &CertificateInfo) -> Vec<String> {
         let listeners = list_setting(config, "listen-client-urls")
             .filter(|url| !is_local_url(url) || is_loopback(&url_address(url)));

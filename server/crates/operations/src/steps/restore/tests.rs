@@ -55,7 +55,7 @@ fn restore_sets_old_data_aside_and_rollback_returns_it() {
         let (restored_moved, old_returned) = (undo.find("aside-tok/restored"), undo.rfind("aside-tok/member"));
         assert!(
             restored_moved < old_returned && restored_moved.is_some(),
-            "what was restored makes room first: {undo}"
+            "the restored data is moved away first: {undo}"
         );
         assert_eq!(json.contains("*.wal"), wal.is_some());
     }
@@ -64,7 +64,7 @@ fn restore_sets_old_data_aside_and_rollback_returns_it() {
 #[test]
 fn uploaded_snapshot_is_verified_before_the_restore() {
     let json = to_json(&spec(None, None).prepare(&snapshot(), true).actions);
-    let position = |text: &str| json.find(text).expect("there");
+    let position = |text: &str| json.find(text).expect(text);
     assert!(position("bring") < position("sha256sum") && position("sha256sum") < position("etcdutl"), "{json}");
 }
 
@@ -82,7 +82,7 @@ fn stopped_check_requires_inactive_unit_free_ports_and_closed_files() {
     let program = |name: &str, text: &str| {
         let path = programs.path().join(name);
         std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).expect("written");
-        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("a program");
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("made executable");
     };
     let path = format!("{}:{}", programs.path().display(), std::env::var("PATH").expect("a path"));
     let data = tempfile::tempdir().expect("a directory");
@@ -101,10 +101,10 @@ fn stopped_check_requires_inactive_unit_free_ports_and_closed_files() {
     assert!(!is_down("echo active", 2));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     assert!(!is_down("echo inactive", listener.local_addr().expect("an address").port()));
-    assert!(!is_down("exit 1", 2), "nobody looked");
+    assert!(!is_down("exit 1", 2), "a systemctl failure does not count as stopped");
     std::fs::create_dir(data.path().join("member")).expect("made");
     let open_file = std::fs::File::create(data.path().join("member/db")).expect("opened");
-    assert!(!is_down("echo inactive", 2), "a process has its data open, whoever started it");
+    assert!(!is_down("echo inactive", 2), "a process has a data file open");
     drop(open_file);
 }
 
@@ -119,7 +119,7 @@ fn run(actions: &[Action]) {
         Condition::Succeeds { argv } => {
             std::process::Command::new(&argv[0]).args(&argv[1..]).status().expect("runs").success()
         }
-        _ => panic!("a file's condition"),
+        _ => panic!("expected a file test"),
     };
     for action in actions {
         if action.unless.as_ref().is_some_and(holds) {
@@ -155,7 +155,7 @@ fn directory_moves_are_idempotent_and_reversible() {
     assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("new"));
     write(spec.database_path(), "left by a console that died");
     run(&spec.clean_up());
-    assert!(!std::path::Path::new(&spec.database_path()).exists(), "nothing is left of what was brought");
+    assert!(!std::path::Path::new(&spec.database_path()).exists(), "the uploaded database is removed");
     for work in [spec.move_into_place(), spec.set_aside()] {
         run(&work.undo);
         run(&work.undo);

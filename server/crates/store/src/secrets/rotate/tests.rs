@@ -102,7 +102,7 @@ async fn crash_after_the_commit_is_completed_by_the_next_open() {
         let store = open(dir.path()).await.unwrap();
         reencrypt(&store, &path, "cli", NOW).await.unwrap();
         store.close().await;
-        assert_eq!(key_file_content(dir.path()), before, "the name still belongs to the old key");
+        assert_eq!(key_file_content(dir.path()), before, "the key file still has the old key");
         if rotate_again {
             let rotated = rotate_master_key(dir.path(), None, "cli", NOW).await.unwrap();
             assert!(rotated.resumed);
@@ -145,7 +145,7 @@ async fn rotation_fails_with_a_running_console_or_a_bad_key() {
     let empty = tempfile::tempdir().unwrap();
     let error = rotate_master_key(empty.path(), None, "cli", NOW).await.unwrap_err();
     assert!(matches!(error, StoreError::NothingToRotate { missing: "database", .. }), "{error:?}");
-    assert_eq!(fs::read_dir(empty.path()).unwrap().count(), 0, "nothing was made");
+    assert_eq!(fs::read_dir(empty.path()).unwrap().count(), 0, "no file was created");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 /// The maximum length of a subject (OpenID Connect Core 1.0, 2).
 const MAX_SUBJECT_LEN: usize = 255;
-/// Groups beyond this number are ignored.
+/// The maximum number of groups that are read from a claim. Further groups are ignored.
 const MAX_GROUPS: usize = 2000;
 
 /// The claims that the specification does not define.

@@ -1,5 +1,5 @@
-//! Replaces the console's key on one host. The old key is removed only after the new one works alone, and is put back
-//! over the open connection if the login then fails.
+//! Replaces the console's key on one host. The old key is removed only after a login with only the new key succeeds. If
+//! that login fails after the removal, the key that should remain is installed again over the open connection.
 
 use quorate_domain::hosts::KeyInstallResult;
 use quorate_operations::effect::SshKeySlot;
@@ -19,8 +19,8 @@ pub(super) struct RotationKeys<'a> {
     pub all_previous: Vec<ConsoleKey>,
 }
 
-/// Authorizes or revokes a key. Transient errors are retried here as often as the executor would, because the executor
-/// never sees the failure and an unchanged host needs manual action.
+/// Authorizes or revokes a key. Transient errors are retried here, with the executor's number of attempts, because the
+/// executor never sees the failure and a skipped host needs manual action.
 pub(super) async fn change(
     pool: &HostPool,
     target: &Target,

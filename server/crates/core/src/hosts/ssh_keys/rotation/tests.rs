@@ -24,7 +24,7 @@ fn host(n: u8, name: &str, trusted: bool) -> HostSummary {
 
 async fn start_console(dir: &TempDir) -> Console {
     let console = console_in(dir.path()).await;
-    console.start().await.expect("up");
+    console.start().await.expect("console starts");
     console
 }
 
@@ -37,11 +37,11 @@ async fn add_hosts(console: &Console, hosts: &[HostSummary]) {
 }
 
 async fn recorded_key(console: &Console, host: &HostSummary) -> Option<SshKeyId> {
-    console.store.host(&host.id).await.expect("read").expect("there").key
+    console.store.host(&host.id).await.expect("read").expect("host exists").key
 }
 
 fn console_fingerprint(console: &Console) -> String {
-    console.hosts.pool().expect("up").own_key().fingerprint()
+    console.hosts.pool().expect("pool is started").own_key().fingerprint()
 }
 
 #[tokio::test]
@@ -59,7 +59,7 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     let second = console_fingerprint(&console);
     assert_ne!(first, second);
     run_step(&console, None, SshKeyWork::Renew).await;
-    assert_eq!(console_fingerprint(&console), second, "a console that died over it makes no third one");
+    assert_eq!(console_fingerprint(&console), second, "repeating the step generates no further key");
     let previous = console.hosts.previous_ssh_keys().await.expect("read");
     assert_eq!(previous.len(), 1);
     for host in [&known, &waiting] {
@@ -71,18 +71,18 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     run_step(&console, Some(&known.id), SshKeyWork::Revoke(SshKeySlot::Previous)).await;
     let output = run_step(&console, None, SshKeyWork::DeleteUnused).await;
     assert!(output.starts_with("known, waiting: still using the previous key"), "{output}");
-    let row = console.store.host(&known.id).await.expect("read").expect("there");
+    let row = console.store.host(&known.id).await.expect("read").expect("host exists");
     let effective = console.hosts.effective_host_key(&row, None).await.expect("read");
-    assert_eq!(effective.as_ref(), Some(&previous[0].id), "the console's own means both");
+    assert_eq!(effective.as_ref(), Some(&previous[0].id), "selecting the console's key keeps the previous key");
 
     console.stop().await;
     let console = start_console(&dir).await;
     assert_eq!(console_fingerprint(&console), second);
     let own = console.hosts.own_keys().await.expect("read");
-    assert_eq!(own.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(), [first], "it is offered yet");
+    assert_eq!(own.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(), [first], "the previous key is still stored");
     let mut tx = console.store.begin().await.expect("begins");
     for host in [&known, &waiting] {
-        tx.delete_host(&host.id).await.expect("forgotten");
+        tx.delete_host(&host.id).await.expect("deleted");
     }
     tx.commit().await.expect("commits");
     assert!(run_step(&console, None, SshKeyWork::DeleteUnused).await.starts_with("deleted: "));
@@ -91,7 +91,7 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
 }
 
 #[tokio::test]
-async fn rollback_restores_the_old_key_and_keeps_the_new_one_for_new_hosts() {
+async fn rollback_restores_the_old_key_and_keeps_the_new_key_for_new_hosts() {
     let dir = tempfile::Builder::new().prefix("q").tempdir().expect("a directory");
     let console = start_console(&dir).await;
     let (known, added_later) = (host(1, "known", true), host(2, "since", true));

@@ -57,10 +57,10 @@ fn key_rules_apply_on_top_of_the_cluster_role() {
     let allowed = |action, n, key: &str| rights.allows(action, &Scope::Keys(cluster(n), key.as_bytes().to_vec()));
     assert!(
         allowed(Action::WriteKeys, 1, "/app/x") && !allowed(Action::ReadValues, 1, "/other"),
-        "narrowed and widened"
+        "the rule grants writes under /app/ and hides other keys"
     );
-    assert!(allowed(Action::DeleteKeys, 2, "/other"), "an admin there is not narrowed");
-    assert!(!allowed(Action::ViewKeys, 3, "/app/x"), "no rule opens a cluster that is not seen");
+    assert!(allowed(Action::DeleteKeys, 2, "/other"), "key rules do not restrict a cluster admin");
+    assert!(!allowed(Action::ViewKeys, 3, "/app/x"), "key rules grant nothing in a hidden cluster");
     assert!(allowed(Action::DeleteKeys, 4, "/other"));
     assert_eq!(rights.prefixes(Action::ReadValues, &cluster(1)), Some(vec![Key::raw("/app/")]));
     assert_eq!(rights.prefixes(Action::ReadValues, &cluster(2)), None);
@@ -99,7 +99,8 @@ fn cluster_token_is_limited_by_owner_role_and_clusters() {
         ..Rights::from_role(Role::Admin)
     };
     let token = rights(&scope);
-    // Cluster 3 is visible to the owner but outside the token's scope. Neither of them names cluster 6.
+    // Cluster 3 is visible to the owner but outside the token's scope. Cluster 6 is in neither the owner's roles nor
+    // the token's scope.
     let expected_roles = [
         (1, None),
         (2, Some(Role::Viewer)),
@@ -121,7 +122,7 @@ fn cluster_token_is_limited_by_owner_role_and_clusters() {
         assert_eq!(
             token.allows(action, &Scope::Global),
             allows(Role::Viewer, action),
-            "the console is not its own: {action:?}"
+            "a cluster token is only a viewer in the console: {action:?}"
         );
     }
     assert_eq!((token.console_role(), token.highest_role()), (Role::Viewer, Role::Operator));
@@ -182,7 +183,7 @@ proptest! {
                     None => prop_assert_eq!(allowed, without_cluster_roles.allows(action, &scope)),
                 }
                 let owner = Rights { token: None, ..rights.clone() };
-                prop_assert!(owner.allows(action, &scope) || !allowed, "a token may nothing that its owner may not");
+                prop_assert!(owner.allows(action, &scope) || !allowed, "a token never exceeds its owner's permissions");
                 if !keys::is_key_action(action) {
                     prop_assert_eq!(allowed, rights.role_in(&cluster_id).is_some_and(|role| allows(role, action)));
                 }

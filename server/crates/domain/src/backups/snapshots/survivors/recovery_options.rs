@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 use std::cmp::Reverse;
 
 const UNDETECTABLE_LOSS: &str = "Writes that were committed only on the lost members cannot be detected.";
-/// For data whose revisions cannot be compared with the other members'.
+/// The data loss message for a source whose revisions cannot be compared with those of the other members.
 const DIFFERENT_HISTORY: &str =
     "This data belongs to a different history of the cluster: a restore separates it from most of the surviving data.";
 

@@ -49,7 +49,7 @@ fn survivors_rank_by_term_then_index_then_applied_index() {
     assert_eq!(names, ["m4", "m3", "m2", "m1"]);
     members[0].data.as_mut().expect("read").log_end = WalState::Damaged;
     rank_survivors(&mut members);
-    assert_eq!(members[0].member, "m3", "what etcd refuses comes after what it opens");
+    assert_eq!(members[0].member, "m3", "a damaged WAL ranks below usable data");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn advice_names_the_members_to_start_for_a_majority() {
     assert!(
         restart_advice(&members_with(SurvivorState::Failed, SurvivorState::Unreachable), &Default::default(), &[])
             .is_none(),
-        "it was tried"
+        "etcd already failed to start"
     );
     assert!(
         restart_advice(&members_with(SurvivorState::Unreachable, SurvivorState::Unreachable), &Default::default(), &[])
@@ -79,7 +79,7 @@ fn advice_names_the_members_to_start_for_a_majority() {
         member(2, SurvivorState::Stopped, None),
         member(3, SurvivorState::Stopped, None),
     ];
-    assert!(restart_advice(&empty, &Default::default(), &[]).is_none(), "without data they bring nothing back");
+    assert!(restart_advice(&empty, &Default::default(), &[]).is_none(), "members without data cannot restore quorum");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn unreadable_data_counts_unless_etcd_failed_to_start() {
     let members =
         [member(1, SurvivorState::Running, position), unreadable.clone(), member(3, SurvivorState::Unreachable, None)];
     assert_eq!((members[1].read_error(), members[2].read_error()), (Some("Input/output error"), None));
-    assert!(restart_advice(&members, &Default::default(), &[]).is_none(), "etcd itself could not use it");
+    assert!(restart_advice(&members, &Default::default(), &[]).is_none(), "etcd failed to start with this data");
     // The data of a stopped member may be valid, and starting it to find out is harmless.
     let members = [members[0].clone(), Survivor { state: SurvivorState::Stopped, ..unreadable }, members[2].clone()];
     let advice = restart_advice(&members, &Default::default(), &[]).expect("advice");
@@ -100,17 +100,17 @@ fn unreadable_data_counts_unless_etcd_failed_to_start() {
 }
 
 #[test]
-fn advice_mounts_disks_first_and_skips_excluded_hosts() {
+fn advice_is_to_mount_disks_first_and_ignores_excluded_hosts() {
     let position = Some((5, 300, 290, 290));
     let lost = unmounted(2, SurvivorState::Failed);
     let members =
         [member(1, SurvivorState::Running, position), lost.clone(), member(3, SurvivorState::Unreachable, None)];
-    assert!(lost.read_error().is_some(), "it is not a member without data");
-    let advice = restart_advice(&members, &Default::default(), &[]).expect("etcd failed for want of the disk");
+    assert!(lost.read_error().is_some(), "an unmounted disk counts as unreadable, not as empty");
+    let advice = restart_advice(&members, &Default::default(), &[]).expect("etcd failed only because the disk is unmounted");
     let expected = "Mount /var/lib/etcd on lab2 first, then restart etcd on lab2: with those disks, 2 of 3";
     assert!(advice.starts_with(expected), "{advice}");
     let hosts = [HostId::from_random([1; 10]), HostId::from_random([2; 10])];
-    assert!(restart_advice(&members, &Default::default(), &hosts).is_none(), "a person says that the disk is gone");
+    assert!(restart_advice(&members, &Default::default(), &hosts).is_none(), "the user excluded the host");
     let two_with_data = [
         member(1, SurvivorState::Running, position),
         member(2, SurvivorState::Stopped, position),
@@ -118,12 +118,12 @@ fn advice_mounts_disks_first_and_skips_excluded_hosts() {
     ];
     assert!(
         restart_advice(&two_with_data, &Default::default(), &hosts).is_some(),
-        "data that is there counts, whatever a person says"
+        "a member with data counts even if its host is excluded"
     );
 }
 
 #[test]
-fn advice_never_starts_a_held_member() {
+fn advice_omits_members_blocked_by_an_operation() {
     let emptied =
         Survivor { moved_data_path: "/var/lib/etcd/aside-tok/member".into(), ..member(2, SurvivorState::Held, None) };
     let members = [

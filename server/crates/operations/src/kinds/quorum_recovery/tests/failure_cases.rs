@@ -26,7 +26,7 @@ fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
     assert_eq!(changing_steps, ["fence"]);
     let fence = step(&plan, "fence");
     assert_eq!(to_json(&fence.lanes).matches("leave_host_task").count(), 2);
-    assert!(fence.lanes.iter().all(|lane| lane.undo.is_empty()), "there is no way back");
+    assert!(fence.lanes.iter().all(|lane| lane.undo.is_empty()), "fencing has no rollback");
     assert_eq!(
         (plan.point_of_no_return, position("alone") + 1),
         (u32::try_from(position("fence")).ok(), position("fence"))
@@ -40,11 +40,11 @@ fn fencing_needs_confirmation_and_no_quorum_among_the_excluded() {
     // If the excluded members are back after the confirmation, a rollback is still possible.
     let mut progress = Progress::new(plan.steps.len());
     for number in 0..position("alone") {
-        progress.apply(number, LogKind::Started).expect("legal");
-        progress.apply(number, LogKind::Succeeded).expect("legal");
+        progress.apply(number, LogKind::Started).expect("a valid transition");
+        progress.apply(number, LogKind::Succeeded).expect("a valid transition");
     }
     for kind in [LogKind::Paused, LogKind::Proceeded, LogKind::Started, LogKind::Failed] {
-        progress.apply(position("alone"), kind).expect("legal");
+        progress.apply(position("alone"), kind).expect("a valid transition");
     }
     assert!(available_actions(&progress, &[], plan.point_of_no_return).contains(&OperationAction::Undo));
 }
@@ -55,7 +55,7 @@ fn no_fencing_if_all_members_are_included() {
     report.survivors.iter_mut().for_each(|survivor| survivor.state = SurvivorState::Failed);
     let plan = plan_for(&record, &report, Request::default());
     assert!(!keys(&plan).contains(&"alone") && !keys(&plan).contains(&"fence"), "{:?}", keys(&plan));
-    let first = plan.steps.iter().position(|step| step.confirmation.is_some()).expect("one waits");
+    let first = plan.steps.iter().position(|step| step.confirmation.is_some()).expect("a confirmation step");
     assert!(plan.steps[first].key.starts_with("open_") && plan.point_of_no_return == u32::try_from(first).ok());
     let script = crate::runbook::render(&plan);
     assert!(std::process::Command::new("bash").args(["-n", "-c", &script]).status().expect("bash runs").success());
@@ -64,22 +64,22 @@ fn no_fencing_if_all_members_are_included() {
 #[test]
 fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
     let (record, mut report) = survivor_report(3, 2);
-    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("there");
+    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("lab2");
     (second.data, second.state, second.problem) = (None, SurvivorState::Failed, "/var/lib/etcd is not mounted".into());
     second.unmounted = "/var/lib/etcd".into();
     let refused = |left_out: Vec<HostId>| -> Vec<(String, String)> {
         let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), left_out, ..Request::default() });
         assert!(
             !to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""),
-            "nothing is restored over the bare directory"
+            "nothing is restored into an empty mount point"
         );
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
     };
     let pair = |name: &str, subject: &str| (name.to_owned(), subject.to_owned());
-    assert_eq!(refused(Vec::new()), [pair("no_quorum", ""), pair("survivor", "lab2")], "with it there is a majority");
+    assert_eq!(refused(Vec::new()), [pair("no_quorum", ""), pair("survivor", "lab2")], "mounting the disk would restore quorum");
     assert_eq!(refused(host_ids(2, 2)), []);
-    assert_eq!(refused(host_ids(1, 2)), [pair("survivor", "lab1")], "one that has its disk counts");
+    assert_eq!(refused(host_ids(1, 2)), [pair("survivor", "lab1")], "a host with a mounted disk cannot be excluded");
 }
 
 #[test]
@@ -102,10 +102,10 @@ fn only_the_source_hosts_copy_must_be_complete() {
 #[test]
 fn most_recent_source_is_the_default() {
     let (_, mut report) = survivor_report(3, 1);
-    assert_eq!(best_source(&report).expect("a way"), RecoverySource::Survivor { host: host(1).id });
+    assert_eq!(best_source(&report).expect("a recovery source"), RecoverySource::Survivor { host: host(1).id });
     report.snapshots[0].revision = Some(JsonU64(9000));
     assert_eq!(
-        best_source(&report).expect("a way"),
+        best_source(&report).expect("a recovery source"),
         RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() }
     );
 }
@@ -113,13 +113,13 @@ fn most_recent_source_is_the_default() {
 #[test]
 fn warns_about_data_that_an_earlier_operation_moved_aside() {
     let (record, mut report) = survivor_report(3, 2);
-    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("there");
+    let second = report.survivors.iter_mut().find(|survivor| survivor.member == "lab2").expect("lab2");
     (second.data, second.state, second.moved_data_path) =
         (None, SurvivorState::Stopped, "/var/lib/etcd/aside-t/member".into());
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), ..Request::default() });
-    let check = plan.checks.iter().find(|check| check.name == "survivor" && check.subject == "lab2").expect("there");
+    let check = plan.checks.iter().find(|check| check.name == "survivor" && check.subject == "lab2").expect("a check");
     assert!(check.verdict == Verdict::Warn && check.message.contains("moved to /var/lib/etcd/aside-t"), "{check:?}");
-    let source_check = plan.checks.iter().find(|check| check.name == "way").expect("there");
+    let source_check = plan.checks.iter().find(|check| check.name == "way").expect("a check");
     assert!(
         source_check.message.contains("The data of lab2 was moved aside by an earlier operation"),
         "{}",

@@ -49,7 +49,7 @@ fn labels(options: &[RecoveryOption]) -> Vec<String> {
 fn data_loss(members: &[Survivor], index: usize) -> [String; 2] {
     let options = options_for(members, &[]);
     let loss_of = |name: &str| {
-        let index = labels(&options).iter().position(|label| label == name).expect("a way");
+        let index = labels(&options).iter().position(|label| label == name).expect("a recovery option");
         options[index].data_loss.clone()
     };
     let name = &members[index].member;
@@ -115,7 +115,7 @@ fn revisions_of_a_different_history_are_not_compared() {
     let all_with_data = [members[0].clone(), members[1].clone(), member(3, SurvivorState::Held, position)];
     let options = options_for(&all_with_data, &[snapshot_at(1, "beef", 2_000_000), snapshot(2)]);
     assert_eq!(labels(&options)[..2], ["log m2", "log m3"]);
-    assert_eq!(labels(&options)[6..], ["1.db", "2.db"], "where nothing can be compared, all stay as they are");
+    assert_eq!(labels(&options)[6..], ["1.db", "2.db"], "incomparable options keep their order");
     let [log, _] = data_loss(&all_with_data, 0);
     assert!(log.starts_with(DIFFERENT_HISTORY), "{log}");
     assert!(
