@@ -6,7 +6,6 @@ use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
 use quorate_domain::etcd::version::Version;
 use sha2::{Digest, Sha256};
 
-/// The length of the SHA-256 that etcd appends to a snapshot.
 const CHECKSUM_BYTES: usize = 32;
 /// bbolt's page size is a multiple of this. etcd uses the same test to detect a trailing checksum.
 const BLOCK_BYTES: u64 = 512;
@@ -18,11 +17,9 @@ pub enum ContentKind {
     Snapshot,
     /// An uploaded, complete database. etcd's checksum is verified if present; a copy of `member/snap/db` has none.
     Database,
-    /// Any content.
     Other,
 }
 
-/// The size, checksums and metadata of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamSummary {
     /// The size, including etcd's checksum.
@@ -40,7 +37,6 @@ pub struct StreamSummary {
 }
 
 impl StreamSummary {
-    /// Fails if the content of the file `name` does not have this SHA-256.
     pub(crate) fn verify_sha256(&self, name: &str, sha256: &str) -> Result<(), VaultError> {
         if self.sha256.eq_ignore_ascii_case(sha256) {
             return Ok(());
@@ -51,7 +47,6 @@ impl StreamSummary {
     }
 }
 
-/// Why a stream is not a valid database.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidDatabase {
     #[error("the file is empty; take or upload the snapshot again")]
@@ -81,13 +76,11 @@ pub enum InvalidDatabase {
          the snapshot again"
     )]
     ChecksumMismatch,
-    /// etcd's trailing checksum is missing.
     #[error("the snapshot is incomplete: etcd's trailing SHA-256 checksum is missing; take the snapshot again")]
     MissingChecksum,
 }
 
 impl InvalidDatabase {
-    /// Converts this to the error for the file `name`.
     pub(crate) fn for_file(&self, name: &str) -> VaultError {
         VaultError::Corrupt { name: name.to_owned(), reason: self.to_string() }
     }
@@ -138,7 +131,6 @@ impl StreamVerifier {
         self.hash.update(self.tail.drain(..excess).as_slice());
     }
 
-    /// The number of bytes so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -15,7 +15,6 @@ use std::io::{self, ErrorKind, Write};
 use tokio_util::compat::FuturesAsyncReadCompatExt;
 use tokio_util::io::ReaderStream;
 
-/// The first bytes of every age file.
 const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 /// age encrypts in chunks of 64 KiB.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -38,19 +37,16 @@ pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError
     })
 }
 
-/// The recipient (public key) of an identity.
 pub fn recipient_of(text: &SecretString) -> Result<String, VaultError> {
     Ok(parse_identity(text)?.to_public().to_string())
 }
 
-/// Writes to a sink, with or without encryption.
 pub(crate) enum EncryptingWriter {
     Plain(Box<dyn Sink>),
     Age(StreamWriter<Box<dyn Sink>>),
 }
 
 impl EncryptingWriter {
-    /// Wraps `sink`. Encrypts only if there is a recipient.
     pub(crate) fn new(sink: Box<dyn Sink>, recipient: Option<&Recipient>) -> io::Result<Self> {
         let Some(recipient) = recipient else { return Ok(Self::Plain(sink)) };
         let encryptor =
@@ -65,7 +61,6 @@ impl EncryptingWriter {
         }
     }
 
-    /// Writes the final encrypted chunk and returns the sink.
     pub(crate) fn finish(self) -> io::Result<Box<dyn Sink>> {
         match self {
             Self::Plain(sink) => Ok(sink),

@@ -8,29 +8,16 @@ use std::io::{self, ErrorKind};
 pub enum VaultError {
     /// There is not enough space. Nothing was stored.
     #[error("{location} is full ({detail}); free some space or reduce retention")]
-    Full {
-        location: String,
-        /// The system's error text.
-        detail: String,
-    },
+    Full { location: String, detail: String },
     /// The storage is reachable, but denies the action.
     #[error("{location}: cannot {action}")]
-    Denied {
-        location: String,
-        /// The attempted action, and advice.
-        action: String,
-    },
+    Denied { location: String, action: String },
     /// The access key ID is unknown, or its secret is wrong.
     #[error("{location} rejected the access key: the key ID is unknown or the secret is wrong; enter both again")]
     Credentials { location: String },
     /// The AWS credential chain gave no usable credentials.
     #[error("Cannot use the AWS credential chain: {detail}")]
-    Chain {
-        /// The cause, and what to do.
-        detail: String,
-        /// Whether a retry can succeed.
-        transient: bool,
-    },
+    Chain { detail: String, transient: bool },
     #[error("Bucket {bucket} not found at {location}; create the bucket or correct its name")]
     NoBucket {
         /// The endpoint.
@@ -42,12 +29,7 @@ pub enum VaultError {
         "{location} is unreachable ({detail}); check the endpoint, the network and that the object store is \
          running, then retry"
     )]
-    Unreachable {
-        location: String,
-        /// The error text of the network or the object store.
-        detail: String,
-    },
-    /// The file does not exist in the vault.
+    Unreachable { location: String, detail: String },
     #[error("{name} not found in backup storage; the file was deleted or never completed")]
     NotFound { name: String },
     /// A file with this name exists or is being written.
@@ -56,39 +38,26 @@ pub enum VaultError {
     /// The file is corrupt and cannot be restored.
     #[error("{name} cannot be used: {reason}")]
     Corrupt { name: String, reason: String },
-    /// The file is encrypted, and the vault has no age identity.
     #[error(
         "{name} is encrypted, and the backup storage has no age identity; add the recipient's identity, or \
          decrypt the file elsewhere"
     )]
     NoIdentity { name: String },
-    /// The file is encrypted for another recipient.
     #[error(
         "{name} cannot be decrypted with the age identity of this backup storage; add the identity that it was \
          encrypted for"
     )]
     WrongIdentity { name: String },
-    /// A setting of the vault is invalid.
     #[error("{message}")]
     Setting {
         /// The form field that shows the error.
         field: &'static str,
         message: String,
     },
-    /// A file system error on the console's machine.
     #[error("{path}: {message}")]
-    Local {
-        /// The file or directory.
-        path: String,
-        message: String,
-    },
-    /// Any other error from the object store.
+    Local { path: String, message: String },
     #[error("{location} returned an error ({detail}); check the object store's log, then retry")]
-    Remote {
-        location: String,
-        /// The object store's error text.
-        detail: String,
-    },
+    Remote { location: String, detail: String },
     /// The data source failed before the file was complete.
     #[error("{message}")]
     Source { message: String },
@@ -107,7 +76,6 @@ impl VaultError {
         }
     }
 
-    /// Whether a retry may succeed without user action.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Remote { .. } | Self::Chain { transient: true, .. })
     }

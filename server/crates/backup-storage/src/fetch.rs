@@ -33,7 +33,6 @@ impl Vault {
         }
     }
 
-    /// Reads a whole file and verifies that its content has this SHA-256.
     pub async fn verify(&self, name: &str, sha256: &str) -> Result<FileSummary, VaultError> {
         let stored_bytes = self.size(name).await?;
         let mut source = self.read_plain(name).await?;

@@ -25,7 +25,6 @@ const READ_CHUNK_BYTES: u64 = 512 * 1024;
 /// The space that must stay free for manifests, and for a console database on the same disk.
 const RESERVED_BYTES: u64 = 32 * 1024 * 1024;
 
-/// The capacity of a local vault's file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     /// The space that is available to the console's user.
@@ -79,7 +78,6 @@ impl LocalDir {
         Ok(DiskSpace { free: to_bytes(stat.blocks_available()), total: to_bytes(stat.blocks()) })
     }
 
-    /// Creates a sink for a new file.
     pub(crate) fn create(&self, name: &str, expected: Option<u64>) -> Result<Box<dyn Sink>, VaultError> {
         self.check_private()?;
         if let Some(expected) = expected {
@@ -94,7 +92,6 @@ impl LocalDir {
         if sink.path.exists() { Err(VaultError::AlreadyExists { name: name.to_owned() }) } else { Ok(sink) }
     }
 
-    /// Creates a sink that replaces the file at any local path.
     pub(crate) fn sink_at(path: &Path) -> Result<Box<dyn Sink>, VaultError> {
         let (Some(dir), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(VaultError::Local { path: path.display().to_string(), message: "not a file path".into() });
@@ -167,7 +164,6 @@ impl LocalDir {
     }
 }
 
-/// Removes a file if it exists.
 pub(crate) fn remove_if_exists(path: &Path) -> Result<(), VaultError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(VaultError::from_io(path, "delete", &error)),

@@ -13,7 +13,6 @@ fn marker_name(vault: &VaultId) -> String {
 }
 
 impl Vault {
-    /// Writes the marker for this vault ID.
     pub async fn write_marker(&self, vault: &VaultId) -> Result<(), VaultError> {
         let name = marker_name(vault);
         let text = format!("This file identifies Quorate backup storage {vault}. Do not delete it.\n");

@@ -3,11 +3,9 @@
 
 use quorate_domain::Timestamp;
 
-/// The suffix of files that are still being written.
 pub(crate) const PART_SUFFIX: &str = ".part";
 /// The prefix of the test files that `probe` writes. Only these and the marker start with a dot.
 pub(crate) const PROBE_PREFIX: &str = ".quorate-probe-";
-/// The prefix of the marker file, followed by the vault ID.
 pub(crate) const MARKER_PREFIX: &str = ".quorate-vault-";
 pub(crate) const AGE_SUFFIX: &str = ".age";
 
@@ -50,7 +48,6 @@ pub fn is_encrypted(name: &str) -> bool {
     name.ends_with(AGE_SUFFIX)
 }
 
-/// Whether `name` is a valid file name in a vault.
 pub fn is_safe(name: &str) -> bool {
     (1..=200).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))

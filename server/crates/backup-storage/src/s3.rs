@@ -26,7 +26,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The connection settings of a bucket.
 pub(crate) struct Settings<'a> {
     pub(crate) endpoint: &'a str,
     pub(crate) region: &'a str,
@@ -83,13 +82,11 @@ impl Bucket {
         self.prefix.clone().join(name)
     }
 
-    /// Classifies a failed request for `name`.
     fn to_error(&self, name: &str, action: &str, error: &Error) -> VaultError {
         let Self { endpoint, location, bucket, credentials, .. } = self;
         classify(error, RequestContext { endpoint, location, bucket, name, action, credentials: *credentials })
     }
 
-    /// Creates a sink for a new object.
     pub(crate) async fn create(&self, name: &str) -> Result<Box<dyn Sink>, VaultError> {
         match self.size(name).await {
             Ok(_) => Err(VaultError::AlreadyExists { name: name.to_owned() }),
@@ -153,7 +150,6 @@ impl Bucket {
         Ok(entries.collect())
     }
 
-    /// Deletes an object if it exists.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), VaultError> {
         match self.store.delete(&self.path_of(name)).await {
             Ok(()) => Ok(()),
@@ -172,7 +168,6 @@ pub(crate) struct ObjectStream {
     pub(crate) stream: ByteStream,
 }
 
-/// The stored access key.
 pub(crate) fn access_key(id: &str, secrets: &VaultSecrets) -> Result<AwsCredentialProvider, VaultError> {
     let missing = || VaultError::Setting { field: "secret_access_key", message: "Enter the secret access key".into() };
     let secret_key = secrets.secret_access_key.as_ref().ok_or_else(missing)?.expose_secret().to_owned();

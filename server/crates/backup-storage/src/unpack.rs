@@ -16,7 +16,6 @@ use tokio_util::io::StreamReader;
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
-/// The database in an upload.
 pub struct Unpacked {
     /// Its content. The stream ends without an error only if the whole archive is valid.
     pub chunks: Chunks,

@@ -24,15 +24,12 @@ use tokio::task::spawn_blocking;
 /// A stream of bytes that ends after the first error.
 pub type ByteStream = BoxStream<'static, Result<Bytes, VaultError>>;
 
-/// The size limit for manifests and configurations.
 const MAX_JSON_BYTES: u64 = 64 * 1024 * 1024;
 
-/// The credentials and keys that a vault is opened with.
 #[derive(Clone, Default)]
 pub struct VaultSecrets {
     /// Required for a bucket with an access key.
     pub secret_access_key: Option<SecretString>,
-    /// The session token of a temporary access key.
     pub session_token: Option<SecretString>,
     /// The process's own credentials, for a bucket without an access key. The default permits no bucket.
     pub aws_chain: AwsChain,
@@ -40,15 +37,12 @@ pub struct VaultSecrets {
     pub identity: Option<SecretString>,
 }
 
-/// A file in a vault.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VaultEntry {
     pub name: String,
-    /// The stored size.
     pub bytes: u64,
 }
 
-/// A file, or a range of it, that is open for reading.
 pub struct FileStream {
     /// The length of `stream`.
     pub bytes: u64,
@@ -57,7 +51,6 @@ pub struct FileStream {
     pub stream: ByteStream,
 }
 
-/// A vault. Cheap to clone.
 #[derive(Clone)]
 pub struct Vault {
     pub(crate) backend: Backend,
@@ -115,7 +108,6 @@ impl Vault {
         self.recipient.is_some()
     }
 
-    /// Whether the vault has an identity for reading encrypted files.
     pub fn can_decrypt(&self) -> bool {
         self.identity.is_some()
     }
@@ -212,7 +204,6 @@ impl Vault {
         value.map(Some).map_err(|error| corrupt(format!("the file has an unexpected format ({error})")))
     }
 
-    /// The stored size of a file.
     pub async fn size(&self, name: &str) -> Result<u64, VaultError> {
         check_name(name)?;
         let owned_name = name.to_owned();

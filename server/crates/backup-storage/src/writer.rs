@@ -15,7 +15,6 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 /// The threads wake once per batch. etcd's chunks are only 32 KiB.
 const BATCH_BYTES: usize = 1024 * 1024;
-/// The number of batches that can queue for each thread.
 const QUEUE_DEPTH: usize = 4;
 
 type Batch = Arc<Vec<Bytes>>;
@@ -26,7 +25,6 @@ enum WriteCommand {
     Commit,
 }
 
-/// A completely written and verified file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSummary {
     /// The size of the content, including any etcd checksum.
@@ -105,7 +103,6 @@ impl Writer {
         Self { expected_sha256: Some(sha256.to_owned()), ..self }
     }
 
-    /// The number of content bytes received so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -132,7 +129,6 @@ impl Writer {
         Ok(())
     }
 
-    /// The error that made the writing thread exit early.
     async fn thread_error(&mut self) -> VaultError {
         if let Some(writing) = self.writing.take() {
             self.failure = writing.await.ok().and_then(Result::err);
@@ -176,7 +172,6 @@ impl Writer {
     }
 }
 
-/// The writing thread.
 fn write(
     name: &str,
     sink: Box<dyn Sink>,

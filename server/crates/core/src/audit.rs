@@ -21,10 +21,8 @@ use std::sync::Arc;
 
 /// The maximum number of records per page. A full page is a few megabytes of JSON.
 pub const MAX_PAGE_SIZE: u32 = 10_000;
-/// Client-supplied text is truncated to this many characters.
 const MAX_TEXT_CHARS: usize = 400;
 
-/// The actor name for actions that the console starts itself.
 pub(crate) const CONSOLE_ACTOR: &str = "console";
 
 /// An audit record that has not been written yet.
@@ -44,7 +42,6 @@ impl AuditDraft {
         Self::by_name(&actor.label(), &actor.source, action, object)
     }
 
-    /// Creates a record for an action that the console started itself.
     pub fn by_console(action: &str, object: &str) -> Self {
         Self::by_name(CONSOLE_ACTOR, "", action, object)
     }
@@ -61,7 +58,6 @@ impl AuditDraft {
         }
     }
 
-    /// Creates another record with the same actor and source.
     pub(crate) fn same_actor(&self, action: &str, object: &str) -> Self {
         Self::by_name(&self.actor, &self.source, action, object)
     }

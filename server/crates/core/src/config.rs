@@ -6,12 +6,10 @@ use audit_sinks::AuditSink;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The default download location for etcd releases.
 pub use quorate_remote::releases::OFFICIAL_BASE as UPSTREAM_RELEASES;
 
 pub use quorate_backup_storage::AwsChain;
 
-/// The default of the setting `reboot_wait_seconds`.
 pub const REBOOT_WAIT_SECONDS: u32 = 60;
 
 #[derive(Clone, Debug)]
@@ -20,9 +18,7 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The URL at which users reach the console, for links in notifications.
     pub public_url: String,
-    /// The default base URL for etcd downloads.
     pub etcd_download_url: String,
-    /// How long a step waits for an unavailable host or member.
     pub reboot_wait: Duration,
     /// Patroni namespaces to search in addition to the default one.
     pub patroni_namespaces: Vec<String>,
@@ -31,9 +27,7 @@ pub struct Config {
     /// Aborts the process after this many operation log entries, so that crash tests can stop at an exact point. Only
     /// debug builds can set it.
     pub abort_after_log_entries: Option<u32>,
-    /// The memory limit for one cluster's key index.
     pub key_index_bytes: usize,
-    /// The memory limit for all key indexes together.
     pub key_indexes_bytes: usize,
     /// The limit for stored key files per cluster. An operation's own file may exceed it, and then no other file is
     /// accepted.
@@ -41,7 +35,6 @@ pub struct Config {
     /// How long etcd may search for a key's history from before it was last created, unless the user asks to wait
     /// longer.
     pub key_history_wait: Duration,
-    /// The destinations to which audit records are forwarded.
     pub audit_sinks: Vec<AuditSink>,
     /// The process's AWS credentials, and the buckets that may use them.
     pub aws_chain: AwsChain,
@@ -66,7 +59,6 @@ impl Config {
         }
     }
 
-    /// The cache directory for release archives that are uploaded to hosts.
     pub fn release_cache(&self) -> PathBuf {
         self.data_dir.join("releases")
     }

@@ -50,7 +50,6 @@ impl History {
         });
     }
 
-    /// Saves the remaining samples when the console stops.
     pub(crate) async fn close(&self) {
         if let Err(error) = self.save_all().await {
             tracing::warn!(error = chain(&error), "cannot save metric history");

@@ -47,10 +47,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long an index is cached after its last use.
 const INDEX_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Runs work that would block the async runtime for too long.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CoreError> {
     tokio::task::spawn_blocking(work).await.map_err(|e| CoreError::caused("the key processing task failed", e))
 }
@@ -61,7 +59,6 @@ area! {
     state { caches: KeyCaches }
 }
 
-/// The connections and indexes of each cluster.
 #[derive(Default)]
 struct KeyCaches {
     clients: KeyClientCache,
@@ -77,7 +74,6 @@ impl Keys {
         self.caches.clients.evict_cluster(cluster);
     }
 
-    /// Drops all indexes and closes all opened snapshots.
     pub(crate) async fn shutdown(&self) {
         self.caches.indexes.close();
         for etcd in self.opened.close() {
@@ -120,7 +116,6 @@ impl<T> IdleCache<T> {
         self.inner().entries.get(cluster).map(|(value, _)| value.clone())
     }
 
-    /// Evicts the values that have been idle for [`INDEX_IDLE_TIMEOUT`].
     fn evict_idle(&self, now: Instant) {
         self.inner().entries.retain(|_, (_, last_used)| now.duration_since(*last_used) < INDEX_IDLE_TIMEOUT);
     }

@@ -132,7 +132,6 @@ impl Pki {
         self.commit(tx, draft(permit.actor(), "member_certificate.delete", &record).detail(member), &record).await
     }
 
-    /// Switches the automatic renewal of the permit's cluster on or off.
     pub async fn set_auto_renew(
         &self,
         permit: &Permit<act::RunDangerous>,

@@ -29,7 +29,6 @@ pub struct RawCredentials {
     pub password: SecretString,
 }
 
-/// A validation error in one field of [`RawCredentials`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct InvalidCredentials {
@@ -66,7 +65,6 @@ impl RawCredentials {
         serde_json::from_str(text.expose_secret()).map_err(|_| "the stored cluster credentials are invalid".to_owned())
     }
 
-    /// Validates the credentials and builds the TLS configuration.
     pub fn access(&self) -> Result<Access, InvalidCredentials> {
         let user = self.user.trim();
         let login = match (user.is_empty(), self.password.expose_secret().is_empty()) {
@@ -174,7 +172,6 @@ pub(crate) struct Login {
     pub password: SecretString,
 }
 
-/// Explains a failed TLS handshake.
 pub(crate) fn tls_error_message(error: &rustls::Error) -> Option<String> {
     use rustls::{AlertDescription as Alert, CertificateError, Error};
     let message = match error {

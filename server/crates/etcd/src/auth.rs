@@ -13,7 +13,6 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 impl Access {
-    /// The etcd user and its password.
     pub fn login(&self) -> Option<(&str, &SecretString)> {
         self.login.as_ref().map(|login| (login.user.as_str(), &login.password))
     }
@@ -31,7 +30,6 @@ impl MemberClient {
         self.call_raw(DEADLINE, wire::auth_enabled).await
     }
 
-    /// All users and roles.
     pub async fn auth_state(&self) -> Result<EtcdAuth, EtcdError> {
         let enabled = self.auth_enabled().await?;
         let (users, roles) = self
@@ -55,7 +53,6 @@ impl MemberClient {
         Ok(EtcdAuth { enabled, console_user: self.endpoint().user().map(str::to_owned), users, roles })
     }
 
-    /// Enables or disables authentication.
     pub async fn set_auth_enabled(&self, enabled: bool) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| {
             if enabled {
@@ -90,12 +87,10 @@ impl MemberClient {
         ignore_noop(deleted, "user name not found").map(drop)
     }
 
-    /// Grants a role to a user.
     pub async fn grant_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_grant_role(user, role).await?)).await.map(drop)
     }
 
-    /// Revokes a role from a user that has it.
     pub async fn revoke_role(&self, user: &str, role: &str) -> Result<(), EtcdError> {
         let revoked =
             self.call(DEADLINE, async |etcd| Ok(etcd.auth_client().user_revoke_role(user, role).await?)).await;

@@ -17,7 +17,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-/// How often to retry while a learner has not yet applied a login.
 const LEARNER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The deadline of a request on a new connection, including the TLS handshake.
@@ -157,7 +156,6 @@ impl MemberClient {
         listing.is_some_and(|listing| listing["node"]["nodes"][0].is_object() || listing["errorCode"] == 110)
     }
 
-    /// The text of `/metrics`.
     pub async fn metrics(&self, deadline: Duration) -> Result<String, EtcdError> {
         with_deadline(deadline, http::get(&self.shared.endpoint, "/metrics")).await
     }

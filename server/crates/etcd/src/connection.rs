@@ -20,7 +20,6 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Converts the connection to etcd-client's channel type.
     pub fn into_client_channel(self) -> AnyChannel {
         match self.token {
             None => AnyChannel::Tonic(self.channel),

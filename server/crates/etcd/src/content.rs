@@ -19,7 +19,6 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pages are large enough to make the overhead per request negligible.
 const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
-/// The key count and digest of a cluster at a revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContentAt {
     pub revision: JsonU64,
@@ -33,7 +32,6 @@ pub async fn content(client: &MemberClient, revision: Option<JsonU64>) -> Result
     content_with_page_size(client, revision, PAGE_SIZE).await
 }
 
-/// Like [`content`], with a custom page size.
 pub async fn content_with_page_size(
     client: &MemberClient,
     revision: Option<JsonU64>,
@@ -72,7 +70,6 @@ async fn read_page(client: &MemberClient, mut range: Range, limit: &mut usize) -
     }
 }
 
-/// The running key count and digest.
 #[derive(Default)]
 struct ContentHasher {
     keys: u64,

@@ -20,17 +20,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How to connect to a member's client port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Via {
-    /// Directly to the host and port of the URL.
     Direct,
     /// Through a Unix socket that is forwarded to the member, for example over SSH. The URL then only identifies the
     /// member.
     Unix(PathBuf),
 }
 
-/// One member's client port.
 #[derive(Clone, Debug)]
 pub struct MemberEndpoint {
     /// The client URL, such as `http://10.0.0.1:2379`.
@@ -40,12 +37,10 @@ pub struct MemberEndpoint {
 }
 
 impl MemberEndpoint {
-    /// The member at `url`, reached directly.
     pub fn direct(url: impl Into<String>) -> Self {
         Self { url: url.into(), via: Via::Direct, access: Access::default() }
     }
 
-    /// The member at `url`, reached through the socket at `path`.
     pub fn unix(url: impl Into<String>, path: impl Into<PathBuf>) -> Self {
         Self { url: url.into(), via: Via::Unix(path.into()), access: Access::default() }
     }
@@ -62,7 +57,6 @@ impl MemberEndpoint {
         self.access.login.as_ref().map(|login| login.user.as_str()).or(certificate_user)
     }
 
-    /// Parses and validates the URL.
     fn uri(&self) -> Result<Uri, EtcdError> {
         let invalid = |reason: &str| EtcdError::BadUrl { url: self.url.clone(), reason: reason.to_owned() };
         let uri: Uri = self.url.parse().map_err(|_| invalid("the syntax is invalid"))?;

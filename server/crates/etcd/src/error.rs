@@ -7,7 +7,6 @@ use std::io;
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// An error of a request to one member.
 #[derive(Debug, thiserror::Error)]
 pub enum EtcdError {
     /// The URL is invalid, so no connection was attempted.
@@ -30,7 +29,6 @@ pub enum EtcdError {
     /// The member timed out waiting for a quorum. A write may still be applied.
     #[error("the member could not reach a quorum: {message}")]
     NoMajority { message: String },
-    /// etcd rejected the request.
     #[error("etcd rejected the request: {message}")]
     Refused { code: Code, message: String },
     /// The response is invalid. The server is not etcd, or is an unsupported newer version.
@@ -53,7 +51,6 @@ impl EtcdError {
         }
     }
 
-    /// Whether the requested revision has been compacted.
     pub fn is_compacted(&self) -> bool {
         self.is_refused_with("required revision has been compacted")
     }
@@ -64,7 +61,6 @@ impl EtcdError {
         self.is_refused_with("required revision is a future revision")
     }
 
-    /// Whether the database is full (NOSPACE).
     pub fn is_out_of_space(&self) -> bool {
         self.is_refused_with("database space exceeded")
     }
@@ -73,7 +69,6 @@ impl EtcdError {
         self.is_refused_with("permission denied")
     }
 
-    /// Whether the login is missing, invalid or lacks permission.
     pub fn is_auth_error(&self) -> bool {
         let patterns = [
             "user name is empty",
@@ -85,7 +80,6 @@ impl EtcdError {
         self.is_denied() || patterns.iter().any(|patterns| self.is_refused_with(patterns))
     }
 
-    /// Whether etcd rejected the user name or password.
     pub fn is_wrong_password(&self) -> bool {
         self.is_refused_with("authentication failed")
     }
@@ -100,7 +94,6 @@ impl EtcdError {
         self.is_refused_with("user name not found")
     }
 
-    /// Whether the member's version does not implement the request.
     pub(crate) fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Refused { code: Code::Unimplemented, .. })
     }
@@ -121,7 +114,6 @@ impl EtcdError {
         matches!(self, Self::Refused { message, .. } if message.contains(text))
     }
 
-    /// The error for a watch that etcd canceled.
     pub(crate) fn watch_canceled(message: String) -> Self {
         Self::Refused { code: Code::Cancelled, message }
     }
@@ -181,7 +173,6 @@ impl From<etcd_client::Error> for EtcdError {
     }
 }
 
-/// Describes the innermost meaningful cause of an error.
 fn root_cause_message(error: &(dyn Error + 'static)) -> String {
     let mut last = error.to_string();
     let mut cause = Some(error);

@@ -14,7 +14,6 @@ use serde::Deserialize;
 /// A member's metrics are about 150 KiB, so a body of this size does not come from etcd.
 const MAX_BODY_BYTES: usize = 4 << 20;
 
-/// The response of `/health`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct HealthResponse {
     /// etcd sends the string `"true"` or `"false"`.

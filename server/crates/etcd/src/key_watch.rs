@@ -7,18 +7,15 @@ use crate::kv::{MAX_RESPONSE_BYTES, Pair, RangeEnd, header_revision};
 use etcd_client::{EventType, WatchOptions, WatchStream};
 use std::time::Duration;
 
-/// The keys and options of a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct WatchRange {
     pub from: Vec<u8>,
     pub end: RangeEnd,
     /// The start revision, or 0 for future changes only.
     pub start: i64,
-    /// Whether events include the previous key-value pair.
     pub with_previous: bool,
 }
 
-/// A put or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchedEvent {
     /// For a delete, only the key and `mod_revision` are set.
@@ -28,7 +25,6 @@ pub struct WatchedEvent {
     pub previous: Option<Pair>,
 }
 
-/// The events of one watch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchBatch {
     /// The revision of the last event or, without events, of the progress notification. Large responses are fragmented,
@@ -37,7 +33,6 @@ pub struct WatchBatch {
     pub events: Vec<WatchedEvent>,
 }
 
-/// Why a watch ended.
 #[derive(Debug)]
 pub enum WatchEnd {
     /// The start revision has been compacted. Contains the oldest available revision.

@@ -13,7 +13,6 @@ use std::time::Duration;
 /// The maximum response size. tonic's default of 4 MiB is less than etcd may send.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// A key-value pair with its metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Pair {
     pub key: Vec<u8>,
@@ -52,7 +51,6 @@ pub struct Range {
     pub serializable: bool,
 }
 
-/// Where a range ends.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub enum RangeEnd {
     /// The range contains only the key `from`.
@@ -60,7 +58,6 @@ pub enum RangeEnd {
     Single,
     /// Before this key (exclusive).
     Before(Vec<u8>),
-    /// At the end of the keyspace.
     Last,
 }
 
@@ -111,7 +108,6 @@ impl RangeEnd {
     }
 }
 
-/// The response to a range request.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct RangeReply {
     pub cluster_id: u64,
@@ -121,18 +117,15 @@ pub struct RangeReply {
     pub pairs: Vec<Pair>,
     /// The number of keys in the range, regardless of the limit.
     pub count: u64,
-    /// Whether the limit cut off further keys.
     pub more: bool,
 }
 
-/// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     Put { key: Vec<u8>, value: Vec<u8>, lease: PutLease },
     Delete { key: Vec<u8> },
 }
 
-/// The lease of a key that is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum PutLease {
     #[default]
@@ -150,7 +143,6 @@ pub struct GuardedTxn {
     pub writes: Vec<Write>,
 }
 
-/// The result of a [`GuardedTxn`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOutcome {
     pub succeeded: bool,

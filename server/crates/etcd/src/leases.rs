@@ -18,7 +18,6 @@ pub struct LeaseReply {
 }
 
 impl MemberClient {
-    /// The IDs of all leases.
     pub async fn leases(&self, deadline: Duration) -> Result<Vec<i64>, EtcdError> {
         self.call(deadline, async |etcd| {
             let response = etcd.lease_client().leases().await?;

@@ -98,7 +98,6 @@ fn parse_capnslog(raw: &str) -> Option<(LineLevel, &str)> {
     Some((level, text))
 }
 
-/// A phrase in a message from etcd or the kernel, with its explanation.
 struct KnownMessage {
     phrase: &'static str,
     cause: &'static str,

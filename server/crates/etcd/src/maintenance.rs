@@ -8,10 +8,8 @@ use quorate_domain::clusters::{Alarm, CORRUPT};
 use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 
-/// A member's response to `HashKV`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvHash {
-    /// The hash of the key-value history.
     pub hash: u32,
     /// The revision at which that history begins; 0 if it was never compacted.
     pub compact_revision: JsonU64,
@@ -66,7 +64,6 @@ impl MemberClient {
         self.call(deadline, async |etcd| Ok(etcd.maintenance_client().defragment().await.map(drop)?)).await
     }
 
-    /// Disarms one alarm in the whole cluster.
     pub async fn disarm(&self, alarm: &Alarm, deadline: Duration) -> Result<(), EtcdError> {
         let kind = if alarm.name == CORRUPT { AlarmType::Corrupt } else { AlarmType::Nospace };
         let member = alarm.member.0;

@@ -5,7 +5,6 @@ use crate::wire;
 use quorate_domain::MemberId;
 use sha1::{Digest, Sha1};
 
-/// The consistency level of a member list request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
     /// The member's local view. Always available, but stale on a partitioned member.
@@ -15,7 +14,6 @@ pub enum Consistency {
     Linearizable,
 }
 
-/// An entry of the member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedMember {
     pub id: MemberId,
@@ -28,7 +26,6 @@ pub struct ListedMember {
     pub is_learner: bool,
 }
 
-/// The members of a cluster, as one member reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberList {
     pub cluster_id: u64,
@@ -46,7 +43,6 @@ impl MemberList {
         self.cluster_id == other.cluster_id && self.members.iter().map(key).eq(other.members.iter().map(key))
     }
 
-    /// The IDs of the voting members.
     pub fn voters(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.members.iter().filter(|m| !m.is_learner).map(|m| m.id)
     }

@@ -19,7 +19,6 @@ const PAIR_OVERHEAD_BYTES: usize = 24;
 /// The limit is divided by this after a response that was too large.
 const SHRINK_FACTOR: usize = 8;
 
-/// The target size of a page.
 #[derive(Clone, Copy, Debug)]
 pub struct PageSize {
     pub bytes: usize,
@@ -40,12 +39,10 @@ impl PageSize {
     }
 }
 
-/// A cursor over a list of key ranges.
 #[derive(Clone, Debug)]
 pub struct RangePager {
     /// The parts of the ranges that are still unread.
     pub ranges: VecDeque<KeyRange>,
-    /// The limit for the next request.
     pub limit: usize,
     size: PageSize,
     window: Window,
@@ -71,7 +68,6 @@ impl RangePager {
         self.ranges.is_empty()
     }
 
-    /// Advances past the keys of a response.
     pub fn advance(&mut self, reply: &RangeReply) {
         let Some((_, requested_end)) = self.next() else { return };
         let end = self.ranges.pop_front().and_then(|(_, end)| end);
@@ -100,7 +96,6 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// Simulates etcd's response to a range request.
     fn fake_range(keys: &BTreeSet<Vec<u8>>, (from, end): &KeyRange, limit: usize) -> RangeReply {
         let in_range = || keys.range(from.clone()..).take_while(|key| end.as_ref().is_none_or(|end| *key < end));
         let pairs = in_range().take(limit).map(|key| Pair { key: key.clone(), ..Pair::default() }).collect();

@@ -84,7 +84,6 @@ impl MemberClient {
         Ok(clusters)
     }
 
-    /// The running nodes of a scope.
     pub async fn patroni_nodes(&self, scope: &PatroniScope, deadline: Duration) -> Result<Vec<PatroniNode>, EtcdError> {
         let prefix = format!("{}members/", scope.prefix());
         let end = RangeEnd::of_prefix(prefix.as_bytes());

@@ -8,7 +8,6 @@ use crate::wire;
 use etcd_client::{Permission, PermissionType};
 use std::time::Duration;
 
-/// A key range with its read and write permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrantedRange {
     pub from: Vec<u8>,

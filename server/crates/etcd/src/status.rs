@@ -7,11 +7,9 @@ use quorate_domain::clusters::{Alarm, MemberStatus, alarms};
 use quorate_domain::json_u64::JsonU64;
 use std::time::Duration;
 
-/// One member's response to `Status`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusReply {
     pub member_id: MemberId,
-    /// The cluster ID that the member reports.
     pub cluster_id: u64,
     pub is_learner: bool,
     pub status: MemberStatus,
@@ -20,7 +18,6 @@ pub struct StatusReply {
 }
 
 impl StatusReply {
-    /// The alarms in the status's error list.
     pub fn alarms(&self) -> Vec<Alarm> {
         alarms(&self.status.errors)
     }

@@ -6,7 +6,6 @@ use serde::Deserialize;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The contents of a v2 store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct V2Store {
     /// The keys, without directories.

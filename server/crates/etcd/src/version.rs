@@ -11,10 +11,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The response of `/version`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The release that the member runs.
     pub server: Version,
     /// The protocol version of the cluster; `None` until the first leader has set it.
     pub cluster: Option<Version>,

@@ -18,12 +18,10 @@ const LONG_GAP: u32 = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     bits: usize,
-    /// The number of consecutive empty windows.
     empty_streak: u32,
 }
 
 impl Window {
-    /// A window that covers all keys.
     pub const ALL: Self = Self { bits: 0, empty_streak: 0 };
 
     /// The narrowest window that contains the keys from `first` to `last`.

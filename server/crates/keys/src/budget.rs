@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The memory limits and current usage, shared by all indexes.
 #[derive(Debug)]
 pub struct IndexMemoryBudget {
     per_index_limit: usize,
@@ -28,7 +27,6 @@ impl IndexMemoryBudget {
 #[error("{0}")]
 pub(crate) struct OverBudget(pub String);
 
-/// The memory that one index has reserved.
 #[derive(Debug)]
 pub(crate) struct MemoryReservation {
     budget: Arc<IndexMemoryBudget>,
@@ -65,7 +63,6 @@ impl MemoryReservation {
 }
 
 impl MemoryReservation {
-    /// Whether the reservation could be resized to `bytes`.
     pub fn would_fit(&self, bytes: usize) -> bool {
         bytes <= self.budget.per_index_limit
             && self.budget.used_bytes().saturating_sub(self.bytes).saturating_add(bytes) <= self.budget.total_limit

@@ -17,7 +17,6 @@ pub const BATCH_KEYS: usize = 100;
 pub const BATCH_BYTES: usize = 1 << 20;
 /// A part of a stored file ends with the line that reaches this size.
 const PART_BYTES: usize = 1 << 20;
-/// The advice that goes with [`oversized`].
 pub const OVERSIZED_ADVICE: &str =
     "etcd will reject the value unless the members run with a higher --max-request-bytes";
 
@@ -39,7 +38,6 @@ pub fn batches(records: Vec<KeyRecord>) -> Vec<Vec<KeyRecord>> {
     batches
 }
 
-/// Parses a part that [`PartWriter`] wrote.
 pub fn parse_part(part: &str) -> Result<Vec<KeyRecord>, ImportError> {
     part.lines().zip(1..).map(|(line, number)| stored_record(line, number)).collect()
 }
@@ -74,7 +72,6 @@ impl PartWriter {
         Ok((self.writer.output_mut().len() >= PART_BYTES).then(|| self.take_part()))
     }
 
-    /// Returns the last part, unless it is empty.
     pub fn take_last_part(&mut self) -> Option<String> {
         (!self.writer.output_mut().is_empty()).then(|| self.take_part())
     }
@@ -89,7 +86,6 @@ impl PartWriter {
         self.prefix.clone().unwrap_or_default()
     }
 
-    /// The number of records written.
     pub fn keys(&self) -> u64 {
         self.writer.records_written()
     }
@@ -165,7 +161,6 @@ pub fn record_with_prefix(pair: Pair, prefix: &Key, to: Option<&Key>) -> KeyReco
     }
 }
 
-/// Returns the reason if no cluster could store the record.
 pub fn invalid_reason(record: &KeyRecord) -> Option<String> {
     if record.key.is_empty() {
         return Some("the key is empty, which etcd does not allow".into());

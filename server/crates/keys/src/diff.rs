@@ -96,10 +96,8 @@ fn json_equivalent(old: &str, new: &str) -> bool {
 
 type Fingerprint = [u8; 32];
 
-/// An object or array whose end has not been reached.
 struct OpenCollection {
     is_object: bool,
-    /// The name of the field whose value comes next.
     name: Option<Fingerprint>,
     children: Vec<(Fingerprint, Fingerprint)>,
 }

@@ -27,7 +27,6 @@ use std::{fmt, io};
 
 const BACKSLASH_ADVICE: &str = "To keep backslashes, select Literal backslashes (API: literal_backslashes=true).";
 
-/// The format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFormat {
     /// One JSON object per line: `{"key": …, "value": …}`, with `value_base64` if the value is not UTF-8.
@@ -44,7 +43,6 @@ impl FileFormat {
     /// All formats, in display order.
     pub const ALL: [FileFormat; 4] = [FileFormat::Ndjson, FileFormat::Json, FileFormat::Yaml, FileFormat::Etcdctl];
 
-    /// The name used in API requests.
     pub fn as_str(self) -> &'static str {
         match self {
             FileFormat::Ndjson => "ndjson",
@@ -113,7 +111,6 @@ impl From<Pair> for KeyRecord {
     }
 }
 
-/// An error in an import file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ImportError {
     /// The line, from 1, unless the error concerns the whole file.

@@ -26,7 +26,6 @@ use quorate_domain::keys::{Key, KeyMeta};
 use quorate_etcd::Pair;
 use times::RevisionTimes;
 
-/// The number of keys in a new block.
 const BLOCK_KEYS: usize = 256;
 /// A block with more keys is split.
 const MAX_BLOCK_KEYS: usize = 512;
@@ -34,10 +33,8 @@ const MAX_BLOCK_KEYS: usize = 512;
 const MAX_BLOCK_BYTES: usize = 1 << 20;
 /// A block with fewer keys is merged with the next block.
 const MIN_BLOCK_KEYS: usize = 64;
-/// The allocator's overhead per allocation, in bytes.
 const ALLOCATION_OVERHEAD: usize = 16;
 
-/// The keys of one cluster.
 #[derive(Default)]
 pub struct KeyIndex {
     blocks: Vec<Block>,
@@ -57,7 +54,6 @@ impl KeyIndex {
         self.len == 0
     }
 
-    /// The memory use in bytes.
     pub fn bytes(&self) -> usize {
         let headers = self.blocks.capacity() * size_of::<Block>();
         size_of::<Self>() + headers + self.block_bytes + self.blocks.len() * ALLOCATION_OVERHEAD + self.times.bytes()
@@ -80,12 +76,10 @@ impl KeyIndex {
         self.times = RevisionTimes::new(history, revision, at);
     }
 
-    /// Returns the filter for keys that changed at or after `moment`.
     pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
         self.times.changed_since(moment)
     }
 
-    /// Counts the keys in all `ranges`.
     pub fn count_in(&self, ranges: &[KeyRange]) -> u64 {
         ranges.iter().map(|(from, end)| self.count(from, end.as_deref())).sum()
     }

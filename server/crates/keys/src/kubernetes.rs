@@ -11,7 +11,6 @@ use prost::Message;
 use quorate_domain::keys::{Key, KubernetesObject};
 use serde::Deserialize;
 
-/// kube-apiserver's prefix for protobuf values.
 const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
 /// kube-apiserver's prefix for encrypted values: `k8s:enc:<provider>:v1:<key>:`.
 const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";

@@ -34,7 +34,6 @@ pub trait IndexSource: Send + Sync + 'static {
 
     fn now(&self) -> Timestamp;
 
-    /// Returns the cluster's recorded revisions over time, oldest first.
     async fn revision_history(&self) -> Vec<(Timestamp, JsonU64)> {
         Vec::new()
     }
@@ -132,17 +131,14 @@ impl Drop for IndexMaintainer {
     }
 }
 
-/// The state that the maintainer shares with its task.
 struct SharedIndex {
     slot: RwLock<IndexSlot>,
-    /// The revision that the index has reached.
     revision: watch::Sender<u64>,
 }
 
 /// The index with its status and memory reservation.
 struct IndexSlot {
     index: Option<KeyIndex>,
-    /// etcd's ID of the indexed cluster.
     cluster_id: u64,
     state: IndexState,
     /// `None` after the maintainer is dropped.
@@ -164,7 +160,6 @@ impl SharedIndex {
         self.slot.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Publishes the revision that the index has reached.
     fn publish_revision(&self, revision: u64) {
         self.revision.send_if_modified(|current| std::mem::replace(current, revision) != revision);
     }
@@ -183,7 +178,6 @@ impl IndexSlot {
         }
     }
 
-    /// Reserves memory for the index plus `extra_bytes`.
     fn reserve_memory(&mut self, extra_bytes: usize) -> Result<(), OverBudget> {
         let bytes = self.index.as_ref().map_or(0, KeyIndex::bytes) + extra_bytes;
         match &mut self.reservation {

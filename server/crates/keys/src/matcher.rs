@@ -14,7 +14,6 @@ const MAX_PATTERN_BYTES: usize = 1000;
 const MAX_COMPILED_BYTES: usize = 256 << 10;
 const MAX_DFA_BYTES: usize = 1 << 20;
 
-/// A compiled pattern.
 pub struct Matcher {
     strategy: MatchStrategy,
     literal_prefix: Vec<u8>,

@@ -54,7 +54,6 @@ fn shorten_markers(text: &str, length: usize) -> (String, usize) {
     (merged, conflicts)
 }
 
-/// Returns the length of the longest run of a marker character.
 fn longest_run(text: &str) -> usize {
     let (mut longest, mut run, mut last) = (0, 0, 0);
     for byte in text.bytes() {

@@ -17,7 +17,6 @@ use quorate_etcd::{EtcdError, MemberClient};
 use range_client::RangeClient;
 use std::time::Duration;
 
-/// A page of keys read directly from etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdKeyPage {
     pub entries: Vec<KeyEntry>,
@@ -68,7 +67,6 @@ pub async fn page(
     Ok(EtcdKeyPage { entries, next, revision: range_client.revision(), keys, note: range_client.note() })
 }
 
-/// Fills the page without grouping keys into folders.
 async fn fill_flat(
     range_client: &mut RangeClient<'_>,
     ranges: &[KeyRange],

@@ -8,10 +8,8 @@ use quorate_etcd::pager::{KeyRange, PageSize, RangePager, reduced_limit};
 use quorate_etcd::{EtcdError, MemberClient, Range, RangeEnd, RangeReply};
 use std::time::Duration;
 
-/// The size of pages with values.
 const PAGE_SIZE: PageSize = PageSize { bytes: 4 << 20, max_growth: 8, max_keys: 10_000 };
 
-/// The position of a paged read.
 #[derive(Clone, Debug)]
 pub struct RangeReader {
     pager: RangePager,
@@ -62,7 +60,6 @@ impl RangeReader {
         }
     }
 
-    /// Advances past a page.
     pub fn advance(&mut self, reply: &RangeReply) {
         self.pager.advance(reply);
         if self.revision == 0 {

@@ -51,7 +51,6 @@ impl VisibleKeys {
         Self { ranges: joined }
     }
 
-    /// The keys that are in both sets.
     #[must_use]
     pub fn intersect(&self, second: &Self) -> Self {
         let both = self.ranges.iter().flat_map(|(from, end)| second.ranges_within(from, end.as_deref()));
@@ -73,12 +72,10 @@ impl VisibleKeys {
         self.ranges_within(prefix, end.as_ref().map(Key::as_bytes)).collect()
     }
 
-    /// Returns the visible ranges under `prefix`, starting at `from`.
     pub fn ranges_under_from(&self, prefix: &[u8], from: &[u8]) -> Vec<KeyRange> {
         self.ranges_under(prefix).iter().filter_map(|range| clip(range, from, None)).collect()
     }
 
-    /// Returns the visible ranges within `from..end`.
     pub(crate) fn ranges_within<'a>(
         &'a self,
         from: &'a [u8],

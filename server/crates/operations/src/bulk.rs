@@ -35,9 +35,7 @@ pub(crate) struct PrefixScan {
     pub keys: u64,
     /// The number of keys read before the scan reached a limit.
     pub scanned: u64,
-    /// Total size of the scanned keys and values.
     pub bytes: u64,
-    /// The number of distinct leases attached to the scanned keys.
     pub leases: usize,
     /// The first keys in the range.
     pub sample: Vec<Key>,
@@ -268,7 +266,6 @@ fn format_size(bytes: u64) -> String {
     }
 }
 
-/// Reads the records for a forecast in batches.
 struct RecordBatches<'a> {
     planner: &'a Planner,
     source: BatchSource<'a>,
@@ -334,7 +331,6 @@ pub(crate) fn plan(kind: OperationKind, record: &ClusterRecord, title: String, p
     Plan { expected_seconds: 2, ..Plan::new(kind, title, params).for_cluster(record) }
 }
 
-/// A step that runs one bulk key call.
 pub(crate) fn step(key: &str, title: &str, cluster: &ClusterTarget, call: KeysCall, undo: Option<KeysCall>) -> Step {
     let effect = |call| Effect::Keys { cluster: cluster.clone(), call }.into();
     let actions = ReversibleActions { actions: vec![effect(call)], undo: undo.into_iter().map(effect).collect() };
@@ -349,7 +345,6 @@ pub(crate) fn kubernetes_warning() -> String {
     )
 }
 
-/// The failed check for keys that could not be read.
 pub(crate) fn scan_failed_check(reason: &CallError) -> Check {
     Check::new(
         "keys",

@@ -20,7 +20,6 @@ impl Planner {
         Ok(Some(capability(&record, &pki, kind)).filter(|capability| !capability.possible))
     }
 
-    /// Adds a failed check to a plan whose kind cannot run on its cluster.
     pub(crate) async fn check_capability(&self, kind: OperationKind, plan: &mut Plan) -> Result<(), PlanError> {
         let Some(id) = &plan.cluster else { return Ok(()) };
         if let Some(Capability { reason, remedy, .. }) = self.refusal(id, kind).await? {

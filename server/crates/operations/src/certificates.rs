@@ -17,13 +17,9 @@ use quorate_domain::{ClusterId, SecretId};
 use quorate_pki::KeyPair;
 use sha2::{Digest, Sha256};
 
-/// The directory of the console's own TLS layout.
 pub const MANAGED_DIR: &str = "/etc/etcd/tls";
-/// The trusted CAs in that layout.
 pub const MANAGED_CA: &str = "/etc/etcd/tls/ca.crt";
-/// The member's certificate in that layout.
 pub const MANAGED_CERTIFICATE: &str = "/etc/etcd/tls/member.crt";
-/// The member's key in that layout.
 pub const MANAGED_KEY: &str = "/etc/etcd/tls/member.key";
 
 /// The executor's access to the keys that the console stores. Errors are messages for the user.
@@ -41,7 +37,6 @@ pub trait CertificateStore: Send + Sync {
     /// The CAs in `cas` and `extra_pem` as one PEM file.
     async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, CallError>;
 
-    /// Applies a PKI change that affects only the console.
     async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError>;
 }
 

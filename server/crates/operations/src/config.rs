@@ -36,9 +36,7 @@ const DISCOVERY_SETTINGS: [&str; 4] = ["discovery", "discovery-srv", "discovery-
 /// The format of a file, in the order in which the files are loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileRole {
-    /// The systemd unit.
     Unit,
-    /// A drop-in of the unit.
     DropIn,
     /// A file named by `EnvironmentFile=`.
     Environment,
@@ -46,7 +44,6 @@ pub enum FileRole {
     Yaml,
 }
 
-/// One file of a member's configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigFile {
     /// The path with symbolic links resolved. This file is written, so that links stay links.
@@ -55,7 +52,6 @@ pub struct ConfigFile {
     pub loaded_as: String,
     /// The content. It can contain secrets; see [`MemberConfig::public_text`].
     pub text: String,
-    /// Owner, group and mode.
     pub ownership: Ownership,
     pub role: FileRole,
     /// A unit or drop-in that an upgrade or a reboot would replace. It is overridden, never edited.
@@ -77,18 +73,12 @@ impl ConfigFile {
     }
 }
 
-/// The configuration that a member starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberConfig {
-    /// The systemd unit.
     pub unit: String,
-    /// The user that etcd runs as.
     pub user: String,
-    /// The group that etcd runs as.
     pub group: String,
-    /// The absolute path of etcd.
     pub binary: String,
-    /// The directory that relative paths refer to.
     pub working_directory: String,
     /// The first entry is the unit file.
     files: Vec<ConfigFile>,
@@ -141,12 +131,10 @@ impl MemberConfig {
         self.get(name).map(|path| text::absolute(&self.working_directory, path))
     }
 
-    /// All effective settings.
     pub fn settings(&self) -> &BTreeMap<String, String> {
         &self.resolved.settings
     }
 
-    /// The discovery settings in use.
     pub fn discovery(&self) -> Vec<&'static str> {
         DISCOVERY_SETTINGS.into_iter().filter(|name| self.get(name).is_some()).collect()
     }
@@ -166,7 +154,6 @@ impl MemberConfig {
         &self.files
     }
 
-    /// The file that holds most of the settings.
     pub fn main_file(&self) -> &ConfigFile {
         let rank = |file: &&ConfigFile| {
             let settings = self.resolved.sources.values().filter(|source| source.file == file.path).count();

@@ -23,7 +23,6 @@ use secrecy::SecretString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The registered hosts and the SSH keys that log in to them.
 #[async_trait]
 pub trait HostStore: Send + Sync {
     /// Returns the SSH target of a host, with its sudo password decrypted. Fails if the host is unknown or untrusted,
@@ -34,7 +33,6 @@ pub trait HostStore: Send + Sync {
 
     async fn all_hosts(&self) -> Result<Vec<HostSummary>, StoreError>;
 
-    /// Whether this console has ever changed anything on a host.
     async fn has_modified_host(&self, host: &HostId) -> Result<bool, StoreError>;
 
     /// Reports that a host presented a key other than the pinned one. A user must review the key before the host is
@@ -54,7 +52,6 @@ pub trait HostStore: Send + Sync {
     ) -> Result<Vec<String>, CallError>;
 }
 
-/// The clusters under management.
 #[async_trait]
 pub trait ClusterStore: Send + Sync {
     async fn cluster(&self, id: &ClusterId) -> Result<Option<ClusterRecord>, StoreError>;
@@ -80,10 +77,8 @@ pub trait ClusterStore: Send + Sync {
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }
 
-/// The console's credentials for etcd.
 #[async_trait]
 pub trait CredentialStore: Send + Sync {
-    /// Returns decrypted etcd client credentials.
     async fn credentials(&self, id: &SecretId) -> Result<Access, CallError>;
 
     /// Adds a login to the credentials `id`, which are created if necessary. A stored login of the same user keeps its
@@ -101,13 +96,11 @@ pub trait CredentialStore: Send + Sync {
         Ok(ClusterPki::default())
     }
 
-    /// The keys that certificate effects need.
     fn certificate_store(&self) -> Option<&dyn CertificateStore> {
         None
     }
 }
 
-/// Snapshots and their storage.
 #[async_trait]
 pub trait SnapshotStore: Send + Sync {
     async fn snapshot(&self, id: &SnapshotId) -> Result<Option<Snapshot>, StoreError>;
@@ -145,7 +138,6 @@ pub trait SnapshotStore: Send + Sync {
     fn vault_scratch_dir(&self) -> PathBuf;
 }
 
-/// Cleanups that wait for an unreachable host.
 #[async_trait]
 pub trait HostTaskStore: Send + Sync {
     async fn host_task(&self, id: &HostTaskId) -> Result<Option<HostTask>, StoreError>;
@@ -165,7 +157,6 @@ pub trait HostTaskStore: Send + Sync {
     async fn close_host_task(&self, cleanup: &HostCleanup) -> Result<(), CallError>;
 }
 
-/// Encrypted files of keys, for imports and rollbacks.
 #[async_trait]
 pub trait KeyFileStore: Send + Sync {
     /// Returns a stored key file if it is complete.
@@ -183,7 +174,6 @@ pub trait KeyFileStore: Send + Sync {
         purpose: &str,
     ) -> Result<(), CallError>;
 
-    /// Encrypts and stores one part.
     async fn add_key_file_part(&self, id: &KeyFileId, number: u32, text: SecretString) -> Result<(), CallError>;
 
     /// Marks a key file as complete, which makes it available until it expires. `size` is (bytes, keys), and all keys
@@ -197,20 +187,16 @@ pub trait KeyFileStore: Send + Sync {
     ) -> Result<(), CallError>;
 }
 
-/// The clock, randomness and the console's settings.
 pub trait Environment: Send + Sync {
     fn now(&self) -> Timestamp;
 
     /// 80 random bits for an id or a token.
     fn random(&self) -> [u8; 10];
 
-    /// The default base URL for release downloads.
     fn download_url(&self) -> String;
 
-    /// The directory that caches release archives for upload to hosts.
     fn release_cache(&self) -> PathBuf;
 
-    /// How long a step waits for an unavailable host or member.
     fn reboot_wait(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
@@ -228,7 +214,6 @@ pub trait EngineEvents: Send + Sync {
     fn output(&self, operation: &OperationId, lines: &[OutputLine]);
 }
 
-/// The dependencies that planners use.
 #[derive(Clone)]
 pub struct Planner {
     pub hosts: Arc<dyn HostStore>,
@@ -242,7 +227,6 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Creates a planner whose stores are all provided by `inventory`.
     pub fn new<I>(inventory: Arc<I>, pool: HostPool) -> Self
     where
         I: HostStore

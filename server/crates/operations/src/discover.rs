@@ -46,9 +46,6 @@ const LIST_UNITS_SCRIPT: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/sys
   /lib/systemd/system/*.service | sed 's|.*/||' | sort -u"#;
 
 /// Every etcd server that runs on a host.
-///
-/// # Errors
-/// A command could not be run.
 pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
     let mut servers = Vec::new();
     for running in ProcessInfo::parse(&command_output(host, Command::script(LIST_PROCESSES_SCRIPT, &[])).await?) {

@@ -18,17 +18,13 @@ use quorate_domain::etcd::version::Version;
 use quorate_remote::{Command, Host, facts};
 use std::time::Duration;
 
-/// The state of the etcd service on a member's host.
 pub(crate) struct ServiceState {
-    /// Whether the unit starts at boot.
     pub enabled: bool,
-    /// The version of the binary.
     pub version: Option<Version>,
     /// The files that the console installed. Empty in an adopted cluster, whose unit can have any content.
     pub installed: Vec<InstalledFile>,
 }
 
-/// A systemd file that the console installed.
 pub(crate) struct InstalledFile {
     /// `unit` or `drop-in`.
     pub label: &'static str,
@@ -65,7 +61,6 @@ impl Planner {
 }
 
 impl DriftInspection {
-    /// Inspects the cluster and reads its hosts in parallel.
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, cluster).await?;
         let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
@@ -103,7 +98,6 @@ impl DriftInspection {
         if installed { accounts::etcd_ownership(0o644) } else { main.ownership.clone() }
     }
 
-    /// A member's configuration after a repair.
     pub fn repaired(&self, member: &ClusterMember, config: &MemberConfig) -> Result<MemberConfig, String> {
         let drift = self.differences(member, config);
         let repairable = drift.iter().filter(|item| item.repairable);
@@ -112,7 +106,6 @@ impl DriftInspection {
         Ok(config.with(&changes)?.with_main_ownership(&self.ownership(config)))
     }
 
-    /// The report for the member at index `i`.
     pub fn member(&self, i: usize) -> MemberReport {
         let (member, service) = (&self.context.members[i], &self.services[i]);
         let config = member.config.as_ref().ok();

@@ -36,7 +36,6 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{HostId, SecretId};
 use serde::{Deserialize, Serialize};
 
-/// Where a lane of a step runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LaneLocation {
@@ -47,8 +46,9 @@ pub enum LaneLocation {
         name: String,
     },
     /// From the console, against the cluster's members.
-    Cluster { name: String },
-    /// In the console itself.
+    Cluster {
+        name: String,
+    },
     Console,
 }
 
@@ -75,13 +75,11 @@ pub struct Run {
     /// Runs as a transient unit that outlives the connection and is never started twice.
     #[serde(default)]
     pub job: bool,
-    /// Exit statuses other than 0 that count as success.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also_ok: Vec<i32>,
 }
 
 impl Run {
-    /// A command with a timeout of 30 seconds.
     pub fn new<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Self {
         Self {
             argv: argv.into_iter().map(Into::into).collect(),
@@ -110,7 +108,6 @@ impl Run {
         self
     }
 
-    /// Also accepts `status` as success.
     #[must_use]
     pub fn allow_status(mut self, status: i32) -> Self {
         self.also_ok.push(status);
@@ -118,7 +115,6 @@ impl Run {
     }
 }
 
-/// The addresses of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberTarget {
     pub name: String,
@@ -149,10 +145,8 @@ impl MemberTarget {
     }
 }
 
-/// Everything needed to connect to a cluster's members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterTarget {
-    /// The cluster's name in the console.
     pub name: String,
     pub reach: ConnectionMode,
     /// The ID of the encrypted client credentials.
@@ -183,11 +177,9 @@ impl ClusterTarget {
     }
 }
 
-/// A single unit of work in a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// Runs a command as root.
     Run(Run),
     /// Writes a file atomically, through a temporary file and a rename.
     PutFile {
@@ -205,7 +197,6 @@ pub enum Effect {
         arch: Arch,
         /// SHA-256 of the archive in hex.
         sha256: String,
-        /// Base of the download URL.
         base_url: String,
         path: String,
     },
@@ -215,10 +206,15 @@ pub enum Effect {
         /// The error message: what is wrong and how to fix it.
         otherwise: String,
     },
-    /// Waits until a condition holds.
-    Wait { condition: Condition, deadline_seconds: u32 },
+    Wait {
+        condition: Condition,
+        deadline_seconds: u32,
+    },
     /// Writes a key, reads it linearizably through every member, and deletes it.
-    Canary { cluster: ClusterTarget, key: String },
+    Canary {
+        cluster: ClusterTarget,
+        key: String,
+    },
     /// Disarms the alarms contained in restored data. A database near its quota is compacted and defragmented first.
     ClearAlarms {
         /// The cluster, which serves no clients yet.
@@ -237,24 +233,29 @@ pub enum Effect {
         deadline_seconds: u32,
     },
     /// A bulk key operation. Writes are conditional on the values read before, and completed writes are skipped.
-    Keys { cluster: ClusterTarget, call: KeysCall },
-    /// Compaction, defragmentation, hashes and alarms.
-    Space { cluster: ClusterTarget, call: SpaceCall },
-    /// A change to etcd's authentication.
-    Auth { cluster: ClusterTarget, call: AuthCall },
+    Keys {
+        cluster: ClusterTarget,
+        call: KeysCall,
+    },
+    Space {
+        cluster: ClusterTarget,
+        call: SpaceCall,
+    },
+    Auth {
+        cluster: ClusterTarget,
+        call: AuthCall,
+    },
     /// Updates each voting member with its current peer URLs, so that all members write it to their v3 store.
-    SaveMembers { cluster: ClusterTarget },
-    /// A request to etcd's downgrade API.
+    SaveMembers {
+        cluster: ClusterTarget,
+    },
     Downgrade {
         cluster: ClusterTarget,
         /// Enables a downgrade to this release's minor version. `None` cancels or completes a downgrade.
         to: Option<Version>,
     },
-    /// Takes a snapshot or transfers one to a host.
     Snapshot(SnapshotWork),
-    /// Rotates the console's SSH key.
     SshKey(SshKeyWork),
-    /// Work with CAs and certificates.
     Pki(PkiWork),
     /// Updates the cluster in the console's inventory. Plans stored by release 0.1.0 have one effect for each property.
     #[serde(alias = "record_members", alias = "record_quota", alias = "record_token")]
@@ -264,13 +265,13 @@ pub enum Effect {
     CreateHostTask(HostCleanup),
     /// Closes that task, after the cleanup or on rollback.
     CloseHostTask(HostCleanup),
-    /// Adds the cluster to the inventory.
     RegisterCluster(NewCluster),
     /// Removes the cluster from the inventory without changing any host.
-    ForgetCluster { name: String },
+    ForgetCluster {
+        name: String,
+    },
 }
 
-/// An installed or adopted cluster to add to the inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewCluster {
     pub name: String,
@@ -292,14 +293,16 @@ pub struct NewCluster {
     pub daily_backup: bool,
 }
 
-/// A predicate that can be evaluated without side effects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {
-    /// A command exits 0.
-    Succeeds { argv: Vec<String> },
-    /// A command exits 0 and its standard output contains `text`.
-    Prints { argv: Vec<String>, text: String },
+    Succeeds {
+        argv: Vec<String>,
+    },
+    Prints {
+        argv: Vec<String>,
+        text: String,
+    },
     /// Exactly these members are in the cluster, have started, respond, and follow the same leader.
     MembersAgree {
         cluster: ClusterTarget,
@@ -334,7 +337,10 @@ pub enum Condition {
         off: Vec<String>,
     },
     /// The member reports itself as the leader. False if it does not respond.
-    Leads { cluster: ClusterTarget, member: MemberTarget },
+    Leads {
+        cluster: ClusterTarget,
+        member: MemberTarget,
+    },
     /// A member serves the certificate that is stored in a file on the lane's host.
     Serves {
         cluster: ClusterTarget,
@@ -345,12 +351,17 @@ pub enum Condition {
         path: String,
     },
     /// Members report a version or feature gates.
-    Version { cluster: ClusterTarget, state: VersionState },
+    Version {
+        cluster: ClusterTarget,
+        state: VersionState,
+    },
     /// The other members keep quorum while this member is down.
-    CanStop { cluster: ClusterTarget, member: MemberRef },
+    CanStop {
+        cluster: ClusterTarget,
+        member: MemberRef,
+    },
 }
 
-/// An effect with an optional skip condition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Action {
     pub effect: Effect,
@@ -372,7 +383,6 @@ impl From<Run> for Action {
 }
 
 impl Action {
-    /// Skips the action if `condition` holds.
     #[must_use]
     pub fn unless(mut self, condition: Condition) -> Self {
         self.unless = Some(condition);

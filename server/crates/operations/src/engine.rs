@@ -32,7 +32,6 @@ mod soak;
 mod suite;
 mod user_actions;
 
-/// The delay before retrying after a store error.
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 const CANCELLED_DURING_STEP: &str = "cancelled during a step";
 
@@ -47,7 +46,6 @@ struct Inner {
     events: Arc<dyn EngineEvents>,
     running: Mutex<HashSet<OperationId>>,
     tasks: TaskTracker,
-    /// Cancelled when the console stops.
     stop: CancellationToken,
     /// Log entries remaining until `abort` is called; 0 means never. Only crash tests set it.
     abort_after: AtomicU32,
@@ -97,7 +95,6 @@ impl Engine {
         }))
     }
 
-    /// Inspects the cluster and its hosts and creates a plan. Changes nothing.
     pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
@@ -106,7 +103,6 @@ impl Engine {
         Ok(plan)
     }
 
-    /// The Patroni scopes that keep their state in a cluster.
     pub async fn patroni(&self, cluster: &ClusterId) -> Result<Vec<PatroniScope>, PlanError> {
         self.0.planner.patroni_scopes(cluster).await
     }

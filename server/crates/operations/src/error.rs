@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// Validation failed, with a message for each invalid field.
     #[error("invalid parameters")]
     Invalid(Vec<FieldError>),
     /// The parameters do not match the schema of the operation kind.
@@ -116,7 +115,6 @@ pub enum OperationError {
     /// Never retried, because only the caller knows whether the call is safe to repeat.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// A command ended with an unexpected status.
     #[error("{stderr} (`{command}` exited with status {status})")]
     Command {
         /// The command line, as shown in the plan.
@@ -125,13 +123,11 @@ pub enum OperationError {
         /// An explanation, if one is known, and the last lines of output.
         stderr: String,
     },
-    /// An SSH connection or remote command failed.
     #[error("{source}")]
     Host { host: String, source: RemoteError },
     /// The host is no longer in the inventory, or the console may not use it.
     #[error("{host}: {source}")]
     Inventory { host: String, source: CallError },
-    /// A condition was not met before the deadline.
     #[error("timed out after {seconds} s: {last_reason}")]
     Timeout {
         seconds: u32,
@@ -144,7 +140,6 @@ pub enum OperationError {
     /// The action is not possible while a member is down, and is safe to repeat.
     #[error("{0}")]
     MemberDown(CallError),
-    /// A user cancelled the operation, and the step stopped midway.
     #[error("cancelled by a user")]
     Cancelled,
     /// A job vanished without a result (its host restarted).

@@ -36,7 +36,6 @@ pub type OutputSink = Arc<dyn Fn(&str, String, Option<StepProgress>) + Send + Sy
 /// Returns whether the operation was cancelled. Long-running actions call it wherever they can stop safely.
 pub type CancelCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// The step that the executor is running.
 #[derive(Clone)]
 pub struct StepContext {
     pub operation: OperationId,
@@ -48,7 +47,6 @@ pub struct StepContext {
     pub cancelled: CancelCheck,
 }
 
-/// The actions of a lane, either forward or for rollback.
 #[derive(Clone, Copy)]
 pub struct LaneWork<'a> {
     /// Skips all actions if this condition holds.
@@ -79,7 +77,6 @@ pub trait Executor: Send + Sync {
     async fn diagnose(&self, task: &StepContext, location: &LaneLocation, commands: &[Run]);
 }
 
-/// Runs lanes over SSH and etcd.
 #[async_trait::async_trait]
 impl Executor for Planner {
     async fn run(&self, task: &StepContext, location: &LaneLocation, work: LaneWork<'_>) -> Result<(), OperationError> {
@@ -91,26 +88,22 @@ impl Executor for Planner {
     }
 }
 
-/// Runs the actions of one step of one operation.
 #[derive(Clone)]
 pub struct StepExecutor {
     pub planner: Planner,
     pub task: StepContext,
 }
 
-/// The minimum number of attempts when the connection to a host breaks.
 pub const MIN_ATTEMPTS: u32 = 3;
 /// The pause between two polls of a wait: a twentieth of the time waited so far, within these limits.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Only waits with a longer deadline than this check for cancellation.
 const SHORT_WAIT_SECONDS: u32 = 300;
-/// The minimum interval between progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Long enough to upload a 25 MB archive over a slow link.
 const PUSH_DEADLINE: Duration = Duration::from_secs(900);
 
-/// The exponential backoff after a failed attempt.
 pub fn retry_delay(attempt: u32) -> Duration {
     Duration::from_millis(500 << attempt)
 }

@@ -36,7 +36,6 @@ const CATCH_UP_SECONDS: u32 = 3600;
 const CALL_SECONDS: u32 = 30;
 const AGREE_SECONDS: u32 = 60;
 
-/// A step with one membership request and its optional rollback.
 pub(crate) fn call_step(
     key: &str,
     title: &str,
@@ -55,7 +54,6 @@ pub(crate) fn call_action(target: &ClusterTarget, call: MemberCall) -> Action {
     Effect::Member { cluster: target.clone(), call, deadline_seconds: CALL_SECONDS }.into()
 }
 
-/// A step that waits until a learner has nearly caught up with the leader.
 pub(crate) fn catch_up_step(target: &ClusterTarget, member: &crate::effect::MemberRef) -> Step {
     let condition = Condition::CaughtUp { cluster: target.clone(), member: member.clone(), entries: MAX_PROMOTION_LAG };
     let wait = Effect::Wait { condition, deadline_seconds: CATCH_UP_SECONDS };
@@ -104,7 +102,6 @@ pub(crate) fn restart_step(
     )
 }
 
-/// A restart step with the given actions.
 pub(crate) fn restart_step_with(member: &ClusterMember, host: LaneLocation, actions: Vec<Action>) -> Step {
     let lane = Lane {
         diagnose: vec![member.service().log_tail()],

@@ -23,7 +23,6 @@ use std::slice::from_ref;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The timeout for one request to a member.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// An unreachable host must not delay the results of the other members.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,15 +30,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The listen address of a member that is closed to clients.
 pub(crate) const LOOPBACK: &str = "127.0.0.1";
 
-/// A cluster's state as its members report it at one moment.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    /// The confirmed member list.
     pub list: MemberList,
-    /// The status of each member that responded.
     pub statuses: BTreeMap<MemberId, StatusReply>,
     pub roster: Roster,
-    /// The error of each member that did not respond.
     pub errors: BTreeMap<MemberId, String>,
     /// The address at which each responding member was reached.
     pub targets: BTreeMap<MemberId, MemberTarget>,
@@ -80,7 +75,6 @@ struct MemberResponse {
 }
 
 impl Planner {
-    /// Creates a client for one member, using the cluster's connection mode.
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
         // Release 0.1.0 recorded wildcard addresses.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
@@ -130,7 +124,6 @@ impl Planner {
         Ok(self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)?)
     }
 
-    /// Like [`Self::observe`], with a typed error.
     pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observation, UnconfirmedMembership> {
         let responses = join_all(cluster.members.iter().map(|member| self.query(cluster, member))).await;
         let list = agreed_member_list(cluster, &responses)?;
@@ -219,7 +212,6 @@ impl Planner {
     }
 }
 
-/// Why there is no confirmed member list.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct UnconfirmedMembership {
     pub message: String,

@@ -43,7 +43,6 @@ impl Planner {
         timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
     }
 
-    /// Adds warnings about the plan's impact on Patroni.
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni_scopes(cluster).await {

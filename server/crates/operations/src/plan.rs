@@ -11,7 +11,6 @@ use quorate_domain::{ClusterId, HostId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The ordered actions of one step at one location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
     #[serde(rename = "place")]
@@ -20,7 +19,6 @@ pub struct Lane {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unless: Option<Condition>,
     pub actions: Vec<Action>,
-    /// The rollback actions, in order.
     #[serde(default)]
     pub undo: Vec<Action>,
     /// The rollback is skipped if this condition holds, which means that the lane changed nothing.
@@ -42,12 +40,10 @@ impl Lane {
 }
 
 impl Step {
-    /// A step that cannot be skipped.
     pub fn new(key: impl Into<String>, title: impl Into<String>, lanes: Vec<Lane>) -> Self {
         Self { key: key.into(), title: title.into(), lanes, skippable: false, confirmation: None }
     }
 
-    /// Makes the step wait for the user's confirmation.
     #[must_use]
     pub fn with_confirmation(mut self, confirmation: Confirmation) -> Self {
         self.confirmation = Some(confirmation);
@@ -83,9 +79,7 @@ pub struct Plan {
     /// `None` if the plan creates a cluster, which gets its ID when the operation starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
-    /// The cluster that the operation claims while it runs.
     pub cluster_name: String,
-    /// The hosts that the operation claims.
     pub hosts: Vec<HostId>,
     pub steps: Vec<Step>,
     pub checks: Vec<Check>,
@@ -103,13 +97,10 @@ pub struct Plan {
     pub logins: Vec<(HostId, Login)>,
 }
 
-/// The SSH login that a runbook uses for a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// `user@address`.
     pub destination: String,
     pub port: u16,
-    /// Whether commands need sudo.
     pub sudo: bool,
 }
 
@@ -136,7 +127,6 @@ impl Plan {
         }
     }
 
-    /// Makes the plan claim an existing cluster.
     pub fn for_cluster(self, record: &ClusterRecord) -> Self {
         Self { cluster: Some(record.id.clone()), cluster_name: record.name.clone(), ..self }
     }
@@ -151,12 +141,10 @@ impl Plan {
         self.kind()?.params(&self.params).ok()
     }
 
-    /// Whether no check has failed.
     pub fn can_start(&self) -> bool {
         self.checks.iter().all(|c| c.verdict != Verdict::Fail)
     }
 
-    /// Every effect, in order.
     pub fn effects(&self) -> impl Iterator<Item = &Effect> {
         self.steps.iter().flat_map(|s| &s.lanes).flat_map(|l| &l.actions).map(|a| &a.effect)
     }

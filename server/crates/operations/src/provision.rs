@@ -34,7 +34,6 @@ pub(crate) async fn load_hosts(planner: &Planner, members: &[InstallMember]) -> 
     Ok(hosts)
 }
 
-/// Defaults each member's name and address to those of its host.
 pub(crate) fn fill_member_defaults(members: &mut [InstallMember], hosts: &[HostSummary], survey: &Survey) {
     for ((member, host), surveyed) in members.iter_mut().zip(hosts).zip(&survey.hosts) {
         if member.name.is_empty() {
@@ -65,7 +64,6 @@ pub(crate) fn same_machine_checks(hosts: &[HostSummary]) -> Vec<Check> {
     checks
 }
 
-/// The runbook's SSH login for a host.
 pub(crate) fn login(host: &HostSummary) -> (HostId, Login) {
     let login = Login {
         destination: format!("{}@{}", host.user, host.address),

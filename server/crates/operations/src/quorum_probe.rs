@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 /// The timeout for a member or host that the user declared off. It is still probed, because the user can be wrong.
 pub(crate) const DECLARED_OFF_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for connecting to and querying any other member.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(7);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -8,7 +8,6 @@ pub struct UnfinishedOperation {
     pub id: OperationId,
     pub state: OperationState,
     pub kind: String,
-    /// Version of the kind that made the plan.
     pub kind_version: u32,
 }
 

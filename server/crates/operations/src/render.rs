@@ -155,7 +155,6 @@ fn snapshot_view(work: &SnapshotWork, host: String) -> EffectView {
     }
 }
 
-/// Describes a condition.
 pub fn describe_condition(condition: &Condition) -> String {
     match condition {
         Condition::Succeeds { argv } => format!("{} succeeds", shell::command_line(argv)),
@@ -192,7 +191,6 @@ pub fn describe_condition(condition: &Condition) -> String {
     }
 }
 
-/// Returns a line diff.
 pub fn diff(before: &str, after: &str) -> Vec<DiffLine> {
     TextDiff::from_lines(before, after)
         .iter_all_changes()

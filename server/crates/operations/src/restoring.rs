@@ -102,7 +102,6 @@ pub(crate) fn snapshot_checks(snapshot: &Snapshot) -> Vec<Check> {
     [usable, checksum, content].into_iter().chain(v2).collect()
 }
 
-/// Warns that keys in the v2 store are not preserved.
 pub(crate) fn v2_check(subject: &str, finding: &str) -> Check {
     Check::new("v2_data", subject, Verdict::Warn, finding, V2_OMITTED)
 }
@@ -120,7 +119,6 @@ fn version_message(snapshot: &Snapshot, etcd: Version) -> String {
     format!("snapshot is from etcd {}; target version is {etcd}", snapshot.version_label().unwrap_or_default())
 }
 
-/// Checks that this etcd version can restore the snapshot.
 pub(crate) fn version_check(subject: &str, snapshot: &Snapshot, etcd: Version, bump: RevisionBump) -> Check {
     let newer = snapshot.version.filter(|snapshot_version| *snapshot_version > etcd);
     let (verdict, message, advice) = match (snapshot.version, newer) {
@@ -155,7 +153,6 @@ pub(crate) fn disk_check(subject: &str, snapshot: &Snapshot, free: Option<u64>) 
     data_disk_check(subject, needed, free)
 }
 
-/// Whether the data directory has `needed` bytes free.
 pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(needed, free, "the data directory");
     Check::new(
@@ -167,7 +164,6 @@ pub(crate) fn data_disk_check(subject: &str, needed: u64, free: Option<u64>) -> 
     )
 }
 
-/// Checks that the upload staging directory has `bytes` free.
 pub(crate) fn staging_check(subject: &str, bytes: u64, free: Option<u64>) -> Check {
     let (verdict, message) = evaluate_space(bytes, free, STAGING_DIR);
     Check::new("staging_disk", subject, verdict, message, "Free disk space: files are uploaded to this directory first")
@@ -183,7 +179,6 @@ fn evaluate_space(needed: u64, free: Option<u64>, location: &str) -> (Verdict, S
     (verdict, format!("{} MiB free in {location}, {needed_mib} MiB needed", free >> 20))
 }
 
-/// Describes the revision bump, if there is one.
 pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
     bump.number().map(|number| {
         format!(
@@ -195,7 +190,6 @@ pub(crate) fn bump_note(bump: RevisionBump) -> Option<String> {
     })
 }
 
-/// Warns if there is no revision bump.
 pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
     bump.number().is_none().then(|| {
         "No revision bump: the cluster continues from the snapshot's revision. Restart all clients that watch \
@@ -204,7 +198,6 @@ pub(crate) fn bump_warning(bump: RevisionBump) -> Option<String> {
     })
 }
 
-/// Describes the data that the restore loses.
 pub(crate) fn data_loss_warning(snapshot: &Snapshot, live_revision: Option<JsonU64>) -> String {
     let after = snapshot.lost_after();
     match (snapshot.revision, live_revision) {

@@ -42,12 +42,10 @@ pub async fn transport(
     host.tunnel(&destination, port).await.map(Via::Unix).map_err(CallError::from)
 }
 
-/// Whether the console can resolve `address`.
 pub(crate) async fn resolves(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok() || !lookup(address).await.is_empty()
 }
 
-/// The addresses that `name` has on the console.
 pub(crate) async fn lookup(name: &str) -> Vec<String> {
     let addresses = timeout(LOOKUP_TIMEOUT, lookup_host((name.to_owned(), 0))).await.ok().and_then(Result::ok);
     addresses.into_iter().flatten().map(|address| address.ip().to_string()).collect()

@@ -23,7 +23,6 @@ mod version;
 
 pub use remaining::remaining_runbook;
 
-/// Renders the script for a complete plan.
 pub fn render(plan: &Plan) -> String {
     render_remaining(plan, &Progress::new(plan.steps.len()))
 }
@@ -234,7 +233,6 @@ fn manual_keys_notice(cluster: &ClusterTarget, call: &KeysCall) -> String {
     format!("echo {} >&2", quote(&text))
 }
 
-/// Prints a notice for an action that needs the console's private SSH key.
 fn console_only_notice(work: SshKeyWork, host: &str) -> String {
     format!("echo {} >&2", quote(&format!("Only Quorate can do this: {}", work.summary(host))))
 }

@@ -20,7 +20,6 @@ pub const STOP_WITHOUT_QUORUM_SECONDS: u32 = 2;
 
 pub type Service = Box<dyn ServiceManager>;
 
-/// The manager of the member with this layout.
 pub fn of(layout: &Layout) -> Service {
     Systemd::service(&layout.unit)
 }
@@ -39,7 +38,6 @@ pub trait ServiceManager: Send + Sync {
 
     fn restart_without_waiting(&self) -> Vec<Action>;
 
-    /// Stops etcd, and kills it after `seconds`.
     fn stop(&self, seconds: u32) -> Action;
 
     /// Makes etcd start at boot. The rollback disables it.
@@ -60,7 +58,6 @@ pub trait ServiceManager: Send + Sync {
     /// Lifts the hold without starting etcd.
     fn lift_hold(&self) -> Vec<Action>;
 
-    /// The file that exists while etcd is held.
     fn hold_path(&self) -> String;
 
     /// The manager has begun to start etcd, so a new hold no longer prevents that.
@@ -73,13 +70,10 @@ pub trait ServiceManager: Send + Sync {
     /// The service is inactive, no process has the data open, and nothing listens on the client and peer port.
     fn is_stopped(&self, data_dir: &str, ports: [u16; 2]) -> Condition;
 
-    /// The manager does not know the service.
     fn is_absent(&self) -> Condition;
 
-    /// A command that fails unless etcd starts at boot.
     fn check_enabled(&self) -> Run;
 
-    /// A command that prints the last log lines, to diagnose a failed step.
     fn log_tail(&self) -> Run;
 
     async fn status(&self, host: &Host) -> Result<ServiceStatus, RemoteError>;
@@ -121,13 +115,11 @@ pub struct ServiceStatus {
     pub disabled: bool,
 }
 
-/// The state of a service before it is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PriorState {
     /// Running or starting.
     Running,
     Stopped,
-    /// Already held by an unfinished operation.
     Held,
     /// Already held by an unfinished operation that had not stopped it yet.
     HeldAndRunning,

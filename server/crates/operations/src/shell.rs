@@ -3,7 +3,6 @@
 
 pub use quorate_domain::shell::quote;
 
-/// Quotes and joins `argv` into a command line.
 pub fn command_line(argv: &[String]) -> String {
     argv.iter().map(|a| quote(a)).collect::<Vec<_>>().join(" ")
 }

@@ -18,7 +18,6 @@ use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The timeout for etcd reads during planning.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Long enough for a reboot, or for a defragmentation that an earlier attempt started.
 const HEALTHY_SECONDS: u32 = 900;
@@ -26,7 +25,6 @@ const HEALTHY_SECONDS: u32 = 900;
 /// The free bytes in each member's data directory, or why they are unknown.
 pub(crate) type FreeDiskSpace = BTreeMap<MemberId, Result<u64, CallError>>;
 
-/// The free bytes on the file system of `directory`.
 pub(crate) async fn free_bytes(host: &Host, directory: &str) -> Result<u64, CallError> {
     let df = Command::new(["df", "--output=avail", "--block-size=1", "--", directory]).root();
     let output = host.run_ok(df).await.map_err(|error| CallError::context("cannot read the free disk space", error))?;
@@ -39,7 +37,6 @@ pub(crate) fn space_for_copy(size: u64) -> u64 {
     size + size / 10
 }
 
-/// Reads the free disk space of all members.
 pub(crate) async fn free_disk_space(context: &PlanningContext) -> FreeDiskSpace {
     join_all(context.members.iter().map(member_free_space)).await.into_iter().collect()
 }
@@ -66,18 +63,15 @@ pub(crate) fn disk_check(member: &ClusterMember, disks: &FreeDiskSpace, needed: 
     Check::new("disk_space", member.name(), verdict, message, advice)
 }
 
-/// A member's status, if it responded.
 pub(crate) fn status<'s>(context: &'s PlanningContext, member: &ClusterMember) -> Option<&'s MemberStatus> {
     Some(&context.observation.as_ref().ok()?.statuses.get(&member.listed.id)?.status)
 }
 
-/// A client of the leader.
 pub(crate) async fn leader_client(planner: &Planner, context: &PlanningContext) -> Option<MemberClient> {
     let member = context.observation.as_ref().ok()?.targets.get(&context.roster.leader?)?;
     planner.client(&context.target(), member).await.ok()
 }
 
-/// A warning if the cluster stores Kubernetes objects.
 pub(crate) async fn kubernetes_check(leader: Option<&MemberClient>) -> Option<Check> {
     let end = RangeEnd::Before(b"/registry0".to_vec());
     let objects = Range { end, count_only: true, ..Range::single("/registry/") };
@@ -87,7 +81,6 @@ pub(crate) async fn kubernetes_check(leader: Option<&MemberClient>) -> Option<Ch
     (count > 0).then(|| Check::new("kubernetes", "", Verdict::Warn, "Kubernetes manages compaction", advice))
 }
 
-/// Whether an alarm of this type is raised.
 pub(crate) fn has_alarm(context: &PlanningContext, name: &str) -> bool {
     alarms::active(context).iter().any(|alarm| alarm.name == name)
 }
@@ -201,7 +194,6 @@ fn defragment_step(
     Step { skippable: true, ..step }
 }
 
-/// Clusters for the tests of the planners.
 #[cfg(test)]
 pub(crate) mod sample {
     use super::*;

@@ -12,11 +12,9 @@ pub mod staging;
 
 use crate::effect::{Action, Condition, Run};
 
-/// Actions together with their rollback.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReversibleActions {
     pub actions: Vec<Action>,
-    /// The rollback actions, in execution order.
     pub undo: Vec<Action>,
 }
 
@@ -31,12 +29,10 @@ impl ReversibleActions {
         self
     }
 
-    /// One command without a rollback, skipped if `condition` holds.
     pub fn run_unless(run: Run, condition: Condition) -> ReversibleActions {
         ReversibleActions { actions: vec![Action::from(run).unless(condition)], undo: Vec::new() }
     }
 
-    /// One command without a rollback.
     pub fn run(run: Run) -> ReversibleActions {
         ReversibleActions { actions: vec![run.into()], undo: Vec::new() }
     }
@@ -72,7 +68,6 @@ pub fn undo_dir(token: &str) -> String {
     format!("{HOST_DIR}/undo/{token}")
 }
 
-/// The file in which a restore records its initial revision.
 pub fn restored_revision_path(token: &str) -> String {
     format!("{}/restored-at", undo_dir(token))
 }

@@ -18,12 +18,10 @@ use std::{fs, io};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
-/// The keys of an agent; clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Keyring(Arc<RwLock<Vec<ConsoleKey>>>);
 
 impl Keyring {
-    /// Adds a key unless it is already present.
     pub fn add(&self, key: &ConsoleKey) {
         let mut keys = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if !keys.iter().any(|known| known.same_as(key)) {
@@ -35,7 +33,6 @@ impl Keyring {
         self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|key| key.fingerprint() != fingerprint);
     }
 
-    /// Replaces all keys.
     pub fn set(&self, keys: Vec<ConsoleKey>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
     }
@@ -95,7 +92,6 @@ impl ListeningSocket for RetryingListener {
     }
 }
 
-/// Gives each connection its own session.
 struct SessionPerConnection<S>(S);
 
 impl<S: Session + Clone> agent::Agent<RetryingListener> for SessionPerConnection<S> {
@@ -104,16 +100,13 @@ impl<S: Session + Clone> agent::Agent<RetryingListener> for SessionPerConnection
     }
 }
 
-/// A running agent. Dropping it stops the agent.
 pub struct Agent(JoinHandle<()>);
 
 impl Agent {
-    /// Listens on `socket` with the keys of `keyring`.
     pub(crate) fn start(socket: &Path, keyring: Keyring) -> Result<Self, RemoteError> {
         Self::serve(socket, KeyAgent(keyring))
     }
 
-    /// Serves each connection to `socket` with a clone of `session`.
     pub(crate) fn serve(socket: &Path, session: impl Session + Clone) -> Result<Self, RemoteError> {
         let socket_error = || RemoteError::local(format!("cannot open the agent's socket {}", socket.display()));
         match fs::remove_file(socket) {

@@ -16,13 +16,11 @@ use tokio::process;
 /// This much fits in a pipe without a reader, and is longer than any password.
 const MAX_SECRET_BYTES: usize = 1024;
 
-/// Provides a secret to one prompt for as long as this value exists.
 pub(crate) struct Askpass {
     directory: PathBuf,
     _pipe: pipe::Sender,
 }
 
-/// Whether `secret` can be sent as a single line.
 pub(crate) fn is_single_line(secret: &SecretString) -> bool {
     let text = secret.expose_secret();
     text.len() <= MAX_SECRET_BYTES && !text.contains(['\n', '\r', '\0'])
@@ -61,7 +59,6 @@ impl Askpass {
         command
     }
 
-    /// Whether the program prompted for the secret.
     pub fn was_prompted(&self) -> bool {
         self.directory.join("asked").exists()
     }

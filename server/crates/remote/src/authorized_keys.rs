@@ -190,14 +190,12 @@ mod tests {
     use std::path::Path;
     use std::process::{self, Child, Stdio};
 
-    /// Starts a script in the local shell.
     fn start(home: &Path, script: &str, args: &[&str]) -> Child {
         let mut shell = process::Command::new("/bin/sh");
         shell.args(["-c", script, "quorate"]).args(args).env("HOME", home);
         shell.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("sh")
     }
 
-    /// Waits for a script, asserts success and returns its output.
     fn finish(child: Child) -> String {
         let output = child.wait_with_output().expect("it ends");
         assert!(output.status.success(), "{output:?}");

@@ -10,7 +10,6 @@ use quorate_domain::hosts::Elevation;
 use quorate_domain::names::url_host;
 use std::time::Duration;
 
-/// Determines from ssh's log why the login failed.
 pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Duration) -> RemoteError {
     let host = target.name.clone();
     let address = target.endpoint();
@@ -45,7 +44,6 @@ pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Durat
     RemoteError::NotSsh { host, address, detail: last_line(log) }
 }
 
-/// Explains why ssh rejected a host certificate.
 fn certificate_error_message(target: &Target, message: &str) -> String {
     match message {
         message if message.ends_with("expired") => {
@@ -100,7 +98,6 @@ pub(crate) fn password_failure(log: &str, error: RemoteError) -> RemoteError {
     RemoteError::PasswordAuthDisabled { host, user, methods: methods.to_owned() }
 }
 
-/// Why a session with this `elevation` ended before its command started.
 pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Output) -> RemoteError {
     let (host, user, stderr) = (target.name.clone(), target.user.clone(), output.error_text());
     if elevation != Elevation::Root {
@@ -117,7 +114,6 @@ pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Outp
     shell_failure(target, output.status, &output.text(), &stderr)
 }
 
-/// Returns the error for a known sudo message.
 fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteError> {
     let host = target.name.clone();
     let user = target.user.clone();

@@ -10,7 +10,6 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-/// How many bytes of stderr are kept.
 pub(crate) const STDERR_CAP: usize = 64 << 10;
 
 /// A command to run on a host. `Debug` omits the input, which may be a secret.
@@ -58,7 +57,6 @@ impl Command {
         self
     }
 
-    /// Runs the command as root, using the host's elevation method.
     #[must_use]
     pub fn root(mut self) -> Self {
         self.root = true;
@@ -103,7 +101,6 @@ impl fmt::Debug for Command {
     }
 }
 
-/// The result of a command that ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
     /// The exit status. After a signal, it is -1 or 128 plus the signal number.
@@ -112,7 +109,6 @@ pub struct Output {
     pub stdout: Vec<u8>,
     /// Truncated to 64 KiB.
     pub stderr: Vec<u8>,
-    /// Whether stdout or stderr was truncated.
     pub truncated: bool,
 }
 
@@ -121,18 +117,15 @@ impl Output {
         self.status == 0
     }
 
-    /// Returns stdout as text, replacing invalid UTF-8.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.stdout)
     }
 
-    /// Returns stderr as text, replacing invalid UTF-8.
     pub fn error_text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.stderr)
     }
 }
 
-/// How the wrapped command reads its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
     /// The command reads the SSH channel's stdin, if there is any.

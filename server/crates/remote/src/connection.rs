@@ -144,7 +144,6 @@ impl Connection {
         JumpProxy { config: self.directory.join("config"), master: self.directory.join("master"), log }
     }
 
-    /// The size of ssh's log in bytes.
     pub fn log_length(&self) -> u64 {
         fs::metadata(self.directory.join("log")).map_or(0, |log| log.len())
     }
@@ -164,7 +163,6 @@ impl Connection {
         reasons
     }
 
-    /// Returns the last log line that contains `needle`.
     pub fn last_log_line_with(&self, needle: &str) -> Option<String> {
         let log = fs::read_to_string(self.directory.join("log")).ok()?;
         log.lines().rev().find(|line| line.contains(needle)).map(|line| line.trim().to_owned())
@@ -178,7 +176,6 @@ pub(crate) fn ssh_command(config: &Path, log: &Path) -> process::Command {
     configure_ssh(ssh, config, log)
 }
 
-/// As [`ssh_command`], for an `ssh` that may ask for a password.
 pub(crate) fn configure_ssh(mut ssh: process::Command, config: &Path, log: &Path) -> process::Command {
     ssh.arg("-F").arg(config).arg("-E").arg(log);
     ssh.env("LC_ALL", "C").env_remove("SSH_AUTH_SOCK");
@@ -217,7 +214,6 @@ pub(crate) fn connect_error(
     }
 }
 
-/// Writes a file that only the console's user can read.
 pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), RemoteError> {
     let write = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;

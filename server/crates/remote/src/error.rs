@@ -34,12 +34,7 @@ pub enum RemoteError {
         cause: Box<RemoteError>,
     },
     #[error("{host}: permission denied for {user} with {credential}; add the key to that user's authorized_keys")]
-    AuthRefused {
-        host: String,
-        user: String,
-        /// A description of the key that was offered.
-        credential: String,
-    },
+    AuthRefused { host: String, user: String, credential: String },
     #[error("{host}: {reason}; start the agent on the console's machine, or choose another SSH key for this host")]
     NoAgent { host: String, reason: String },
     #[error("{host}: {user} cannot log in with this password")]
@@ -48,7 +43,6 @@ pub enum RemoteError {
         "{host}: sshd does not allow password authentication for {user} (only {methods}); install the key manually"
     )]
     PasswordAuthDisabled { host: String, user: String, methods: String },
-    /// The host's key differs from the pinned key.
     #[error(
         "{host}: the host key does not match the trusted key. Nothing was sent. The host was reinstalled, or \
          the connection is intercepted: verify the fingerprint on the host, then trust the new key"
@@ -58,7 +52,6 @@ pub enum RemoteError {
         /// The keys that the host offers now, or empty if they could not be fetched.
         offered: Vec<HostKey>,
     },
-    /// The host certificate is invalid.
     #[error("{host}: {reason}")]
     Certificate { host: String, reason: String },
     #[error("{host}: the host key is not trusted yet; verify the fingerprint on the host, then trust the key")]
@@ -102,16 +95,10 @@ pub enum RemoteError {
         argv0: String,
         /// After a signal, it is -1 or 128 plus the signal number.
         status: i32,
-        /// The end of stderr.
         stderr: String,
     },
     #[error("{host}: cannot open a tunnel to {to}: {detail}; check AllowTcpForwarding in the host's sshd_config")]
-    Forward {
-        host: String,
-        /// The tunnel's destination.
-        to: String,
-        detail: String,
-    },
+    Forward { host: String, to: String, detail: String },
     /// A job's unit is gone and left no result. The caller must check whether the job finished.
     #[error(
         "{host}: the job {unit} ended without a result (the host rebooted or the job was killed); check its \
@@ -120,7 +107,6 @@ pub enum RemoteError {
     JobLost { host: String, unit: String },
     #[error("{host}: the job {unit} is still running")]
     JobStillRunning { host: String, unit: String },
-    /// The host's output could not be parsed.
     #[error("{host}: cannot parse the output of {command}: {detail}")]
     UnexpectedOutput { host: String, command: String, detail: String },
     /// The request is invalid, such as a NUL byte in an argument or a bad unit name.
@@ -157,7 +143,6 @@ impl RemoteError {
         )
     }
 
-    /// Whether a retry can succeed without any manual change.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Jump { cause, .. } => cause.is_transient(),
@@ -189,7 +174,6 @@ impl RemoteError {
         strip_host_prefix(host, self.to_string())
     }
 
-    /// Wraps an error of the jump host `jump` as an error of `host`.
     pub(crate) fn via_jump_host(self, host: &str, jump: &str) -> Self {
         Self::Jump { host: host.to_owned(), jump: jump.to_owned(), cause: Box::new(self) }
     }
@@ -200,7 +184,6 @@ impl RemoteError {
     }
 }
 
-/// Removes the `host: ` prefix from an error message.
 pub fn strip_host_prefix(host: &str, text: String) -> String {
     text.strip_prefix(&format!("{host}: ")).map(str::to_owned).unwrap_or(text)
 }

@@ -40,9 +40,7 @@ pub struct FileDestination<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileContent {
-    /// The content, up to the size limit.
     pub bytes: Vec<u8>,
-    /// Whether the file is longer than the limit.
     pub truncated: bool,
 }
 
@@ -76,7 +74,6 @@ pub(crate) struct StagingDir {
 }
 
 impl StagingDir {
-    /// Chooses a random name.
     fn new() -> Self {
         let mut random = [0u8; 8];
         rand::rng().fill_bytes(&mut random);
@@ -183,7 +180,6 @@ impl Host {
     }
 }
 
-/// Builds the root command that installs `from`.
 fn install(from: &str, to: &FileDestination<'_>, bytes: u64) -> Command {
     let (mode, bytes) = (format!("{:04o}", to.mode), bytes.to_string());
     Command::script(INSTALL_SCRIPT, &[from, to.owner, to.group, &mode, to.path, &bytes]).root()

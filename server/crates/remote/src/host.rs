@@ -26,13 +26,10 @@ use zeroize::Zeroizing;
 
 const MAX_SESSIONS: usize = 8;
 
-/// Receives stdout as it arrives.
 pub(crate) type OutputSink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
-/// A registered host, connected when needed.
 pub struct Host {
     target: Target,
-    /// The host of `target.via`.
     via: Option<Arc<Host>>,
     runtime: SshRuntime,
     connection: Mutex<ConnectionSlot>,
@@ -83,12 +80,10 @@ impl Host {
         &self.target.id
     }
 
-    /// Name of the host in the console.
     pub fn name(&self) -> &str {
         &self.target.name
     }
 
-    /// The login user, before any elevation to root.
     pub fn login(&self) -> &str {
         &self.target.user
     }
@@ -110,7 +105,6 @@ impl Host {
         self.target.id == *id || self.via.as_ref().is_some_and(|via| via.depends_on(id))
     }
 
-    /// Returns the open connection to the jump host, if there is a jump host.
     pub(crate) async fn jump_connection(&self) -> Result<Option<SharedConnection>, RemoteError> {
         let Some(via) = &self.via else { return Ok(None) };
         let opened = Box::pin(via.connection()).await;
@@ -130,12 +124,10 @@ impl Host {
         verify_host_key(&self.runtime, &self.target, self.jump_connection().await?.as_ref(), deadline).await
     }
 
-    /// Opens the connection unless it is already open.
     pub(crate) async fn connect(&self) -> Result<(), RemoteError> {
         self.connection().await.map(|_| ())
     }
 
-    /// Returns the connection, opening it if necessary.
     pub(crate) async fn connection(&self) -> Result<SharedConnection, RemoteError> {
         let requested_at = Instant::now();
         let mut slot = self.connection.lock().await;
@@ -289,7 +281,6 @@ impl Host {
         self.check_timeout(output, &command, started)
     }
 
-    /// Converts the exit status of timeout(1) to a `Deadline` error.
     fn check_timeout(&self, output: Output, command: &Command, started: Instant) -> Result<Output, RemoteError> {
         if matches!(output.status, 124 | 137) && started.elapsed() + Duration::from_millis(50) >= command.deadline {
             let (host, action) = (self.name().to_owned(), command.name());
@@ -333,7 +324,6 @@ struct PreparedInput {
     channel: Option<Zeroizing<Vec<u8>>>,
 }
 
-/// Returns the password as a line for sudo.
 pub(crate) fn password_line(password: &SecretString) -> Zeroizing<Vec<u8>> {
     let mut line = Zeroizing::new(Vec::with_capacity(password.expose_secret().len() + 1));
     line.extend_from_slice(password.expose_secret().as_bytes());

@@ -38,7 +38,6 @@ pub enum KeyImportError {
     PassphraseMissing,
     #[error("Incorrect passphrase for this key")]
     PassphraseWrong,
-    /// The text is not a private key that ssh can read.
     #[error("{detail}")]
     Unreadable { detail: String },
     /// An error on the console's own machine.
@@ -46,7 +45,6 @@ pub enum KeyImportError {
     Local(#[from] RemoteError),
 }
 
-/// An agent session that captures one added key.
 #[derive(Clone, Default)]
 struct KeyReceiver(Arc<Mutex<Option<KeypairData>>>);
 
@@ -150,7 +148,6 @@ pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String>
 }
 
 impl ConsoleKey {
-    /// Wraps decrypted key data, if its algorithm is supported.
     fn from_data(data: KeypairData, comment: &str) -> Result<Self, RemoteError> {
         let refused = |detail: &str| RemoteError::Key { detail: detail.into() };
         match data {

@@ -11,12 +11,10 @@ use crate::proxy;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A job to run as root.
 #[derive(Clone, Debug)]
 pub struct JobSpec {
     /// `quorate-<operation>-<step>`: letters, digits, `-`.
     pub unit: String,
-    /// Program and arguments.
     pub argv: Vec<String>,
     /// After this time, the job is killed with status 124.
     pub deadline: Duration,
@@ -24,7 +22,6 @@ pub struct JobSpec {
     pub use_proxy: bool,
 }
 
-/// The result of `start_job`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartedJob {
     Started,
@@ -166,9 +163,7 @@ rm -rf -- "$base/$1"
 );
 const STILL_RUNNING_STATUS: i32 = 45;
 
-/// How long a host may be unreachable before waiting for its job fails.
 const MAX_UNREACHABLE_TIME: Duration = Duration::from_secs(60);
-/// How long one `FOLLOW_SCRIPT` runs before it is restarted.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Host {

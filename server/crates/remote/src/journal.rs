@@ -9,15 +9,11 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(20);
 /// The limit per read. The next read gets the rest.
 const MAX_BYTES: usize = 1 << 20;
-/// The journal fields that are requested.
 const FIELDS: &str = "MESSAGE,PRIORITY,__CURSOR,__REALTIME_TIMESTAMP";
 
-/// Where a read starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JournalStart {
-    /// At the last n entries.
     Last(u32),
-    /// After the entry with this cursor.
     After(String),
 }
 

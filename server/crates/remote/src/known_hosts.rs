@@ -17,7 +17,6 @@ use tokio::time::timeout;
 /// ssh-keygen reads a file of several MiB almost instantly.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The marker of a `known_hosts` line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
     /// No marker: the host's own key.
@@ -39,7 +38,6 @@ pub struct KnownHostsLine {
     pub comment: String,
 }
 
-/// A `known_hosts` file in which all lines are valid.
 pub struct KnownHosts {
     /// The text for ssh-keygen, with fields separated by single spaces.
     text: String,
@@ -94,7 +92,6 @@ fn parse_line(number: usize, line: &str) -> Result<Option<KnownHostsLine>, &'sta
     Ok(Some(KnownHostsLine { number, marker, names, key, comment: public.comment().to_owned() }))
 }
 
-/// Returns the numbers of the lines that match `name`.
 async fn matching_line_numbers(name: &str, text: &str) -> io::Result<Vec<usize>> {
     let mut program = process::Command::new("ssh-keygen");
     program.args(["-F", name, "-f", "/dev/stdin"]).env("LC_ALL", "C").kill_on_drop(true);

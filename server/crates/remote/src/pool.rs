@@ -158,7 +158,6 @@ impl HostPool {
         close_all(removed).await;
     }
 
-    /// Closes all connections.
     pub async fn close(&self) {
         let hosts = std::mem::take(&mut *self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner));
         close_all(hosts.into_values().collect()).await;

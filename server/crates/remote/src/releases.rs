@@ -10,7 +10,6 @@ pub use fetch::{Release, fetch_digest, fetch_release, is_available, newest_avail
 
 use quorate_domain::etcd::version::{Arch, Version};
 
-/// The base URL of the official releases.
 pub const OFFICIAL_BASE: &str = "https://github.com/etcd-io/etcd/releases/download";
 
 /// Where a digest comes from, which determines how far it can be trusted.
@@ -22,21 +21,16 @@ pub enum DigestTrust {
     Mirror,
 }
 
-/// The progress of a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DownloadProgress {
-    /// The bytes written so far.
     pub done: u64,
-    /// The total size, if the server reported it.
     pub total: Option<u64>,
 }
 
-/// Returns the archive's URL under `base`, in the official layout.
 pub fn archive_url(base: &str, version: Version, arch: Arch) -> String {
     format!("{}/v{version}/{}.tar.gz", base.trim_end_matches('/'), version.archive_stem(arch))
 }
 
-/// Returns the URL of the version's SHA256SUMS under `base`.
 pub fn sums_url(base: &str, version: Version) -> String {
     format!("{}/v{version}/SHA256SUMS", base.trim_end_matches('/'))
 }

@@ -51,10 +51,8 @@ const PING_AFTER: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle shell is closed, because it would keep the connection open forever.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long to wait before another start after a shell failed to start.
 const START_BACKOFF: Duration = Duration::from_secs(60);
 
-/// A host's root shell, and the earliest time at which it may be started.
 #[derive(Default)]
 pub(crate) struct RootShells {
     slot: Arc<ShellSlot>,
@@ -73,7 +71,6 @@ struct RootShell {
     last_used: Instant,
 }
 
-/// The standard streams of the shell.
 struct ShellPipes<I, O, E> {
     stdin: I,
     stdout: O,
@@ -171,7 +168,6 @@ impl Host {
 }
 
 impl RootShell {
-    /// Whether the shell can still accept a command.
     async fn is_responsive(&mut self) -> bool {
         if !self.connection.0.is_usable() {
             return false;
@@ -221,7 +217,6 @@ impl<I: AsyncWrite + Unpin, O: AsyncRead + Unpin, E: AsyncRead + Unpin> ShellPip
     }
 }
 
-/// Closes the shell once it is idle, and then exits.
 async fn close_when_idle(slot: Weak<ShellSlot>) {
     loop {
         sleep(IDLE_TIMEOUT).await;
@@ -307,7 +302,6 @@ mod tests {
 
     type LocalPipes = ShellPipes<process::ChildStdin, process::ChildStdout, process::ChildStderr>;
 
-    /// Starts the root shell's script in the local shell.
     async fn local_shell(password: &[u8]) -> (process::Child, LocalPipes) {
         let mut child = process::Command::new("/bin/sh")
             .args(["-c", "echo banner; echo banner >&2; exec \"$@\"", "login"])

@@ -122,7 +122,6 @@ pub(crate) async fn verify_host_key(
     }
 }
 
-/// The keys that one ssh run recorded, and its log.
 struct ScanResult {
     keys: String,
     log: String,

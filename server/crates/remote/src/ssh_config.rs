@@ -21,7 +21,6 @@ pub(crate) const IDLE_SECONDS: u64 = 60;
 const CIPHERS: &str =
     "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
 
-/// Files that a configuration refers to.
 pub(crate) struct ConfigFiles<'a> {
     pub agent: &'a Path,
     /// The only agent key that is offered to the host, or `None` for all.
@@ -31,11 +30,9 @@ pub(crate) struct ConfigFiles<'a> {
     pub jump_proxy: Option<JumpProxy>,
 }
 
-/// The files of the open connection to a jump host.
 pub(crate) struct JumpProxy {
     pub config: PathBuf,
     pub master: PathBuf,
-    /// The log file of the proxying ssh process.
     pub log: PathBuf,
 }
 
@@ -186,7 +183,6 @@ fn split_pin(pin: &str) -> Option<[&str; 3]> {
     }
 }
 
-/// Renders the `known_hosts` file: the pinned keys under the host's alias.
 pub(crate) fn known_hosts(target: &Target) -> String {
     let (mut text, alias) = (String::new(), alias(target));
     for [marker, algorithm, base64] in target.pinned.iter().filter_map(|pin| split_pin(pin)) {

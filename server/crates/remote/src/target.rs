@@ -9,7 +9,6 @@ use secrecy::{ExposeSecret, SecretString};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The credentials for a login.
 #[derive(Clone)]
 pub enum Login {
     /// The console's own key, or its previous key if the host does not accept the current one yet.
@@ -30,7 +29,6 @@ impl Login {
         }
     }
 
-    /// Describes the credentials for error messages.
     pub(crate) fn describe(&self) -> String {
         match self {
             Self::Console => "the console's key".into(),
@@ -40,7 +38,6 @@ impl Login {
     }
 }
 
-/// The `known_hosts` marker for a CA key.
 const AUTHORITY: &str = "@cert-authority";
 /// The `known_hosts` marker for a key that is never accepted.
 const REVOKED: &str = "@revoked";
@@ -56,19 +53,14 @@ pub fn revoked(public_key: &str) -> String {
     format!("{REVOKED} {public_key}")
 }
 
-/// A host to connect to.
 #[derive(Clone)]
 pub struct Target {
     /// The pool keeps one connection per ID.
     pub id: HostId,
-    /// The host's name in the console, for messages.
     pub name: String,
-    /// Host name or IP address.
     pub address: String,
     pub port: u16,
-    /// The login user.
     pub user: String,
-    /// How the login user becomes root.
     pub elevation: Elevation,
     /// The pinned public keys, each as `algorithm base64`, possibly including [`authority`] and [`revoked`] entries.
     /// Empty if the host is not trusted yet.
@@ -100,7 +92,6 @@ impl Target {
             }
     }
 
-    /// Whether the host is trusted through a CA instead of its own key.
     pub(crate) fn uses_certificate(&self) -> bool {
         self.pinned.iter().any(|pin| pin.starts_with(AUTHORITY))
     }

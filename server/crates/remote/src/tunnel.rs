@@ -22,7 +22,6 @@ use tokio::time::timeout;
 
 const FORWARD_DEADLINE: Duration = Duration::from_secs(20);
 
-/// The remote end of a tunnel, as the host addresses it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum TunnelTarget {
     Port(String, u16),
@@ -47,7 +46,6 @@ impl fmt::Display for TunnelTarget {
     }
 }
 
-/// The tunnels of one host.
 pub(crate) struct Tunnels {
     directory: PathBuf,
     open: Mutex<HashMap<TunnelTarget, Tunnel>>,
@@ -62,14 +60,12 @@ struct Tunnel {
 }
 
 impl Tunnel {
-    /// Stops accepting connections.
     fn close(&self) {
         self.task.abort();
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// The state that the connections of one tunnel share.
 #[derive(Default)]
 struct TunnelState {
     /// The socket that ssh forwards, and the connection that it belongs to.
@@ -118,7 +114,6 @@ impl Host {
         self.tunnel_to(TunnelTarget::Socket(remote_path.to_owned())).await
     }
 
-    /// Closes the tunnel to a Unix socket, if there is one.
     pub async fn close_tunnel_to_socket(&self, remote_path: &str) {
         let target = TunnelTarget::Socket(remote_path.to_owned());
         let closed = self.tunnels.lock().remove(&target);
@@ -166,7 +161,6 @@ impl Host {
         self.problem_to(&TunnelTarget::Port(remote_host.to_owned(), remote_port))
     }
 
-    /// Like [`Self::tunnel_problem`], for a tunnel to a Unix socket.
     pub fn tunnel_to_socket_problem(&self, remote_path: &str) -> Option<String> {
         self.problem_to(&TunnelTarget::Socket(remote_path.to_owned()))
     }

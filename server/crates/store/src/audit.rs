@@ -17,12 +17,10 @@ use quorate_domain::Timestamp;
 use quorate_domain::audit::{AuditEvent, AuditFilter, AuditOutcome, AuditVerdict};
 use sqlx::sqlite::SqliteRow;
 
-/// The number of rows that one query reads when scanning the log.
 const BATCH_ROWS: i64 = 2000;
 const READING: &str = "reading the audit log";
 const WRITING: &str = "writing the audit log";
 
-/// An [`AuditEvent`] that has no sequence number yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAudit {
     pub at: Timestamp,
@@ -50,7 +48,6 @@ fn event_from_row(row: &SqliteRow) -> Result<AuditEvent> {
     })
 }
 
-/// Selects the next batch of entries after `after`, oldest first.
 fn batch_after(after: i64) -> Query {
     sqlx::query(
         "SELECT seq, at, actor, source, action, object, outcome, detail, form, hash FROM audit
@@ -69,7 +66,6 @@ async fn highest_seq(db: &mut impl Db) -> Result<i64> {
     db.optional(query, READING).await?.map_or(Ok(0), |row| row.cell("seq"))
 }
 
-/// The sequence number and hash of the newest entry.
 async fn newest_entry(db: &mut impl Db) -> Result<Option<(i64, Option<String>)>> {
     let query = sqlx::query("SELECT seq, hash FROM audit ORDER BY seq DESC LIMIT 1");
     db.optional(query, READING).await?.map(|row| Ok((row.cell("seq")?, row.cell("hash")?))).transpose()
@@ -123,7 +119,6 @@ impl Tx {
         Ok(self.append_audit(new, &previous_hash).await?.seq)
     }
 
-    /// Returns the newest entry's hash, after backfilling any missing hashes.
     async fn head_of_chain(&mut self, now: Timestamp) -> Result<String> {
         match newest_entry(self).await? {
             None => Ok(String::new()),
@@ -146,7 +141,6 @@ impl Tx {
         }
     }
 
-    /// Computes the missing hashes and returns the last hash.
     async fn backfill_hashes(&mut self) -> Result<String> {
         let (mut previous_hash, mut last) = (String::new(), 0);
         loop {

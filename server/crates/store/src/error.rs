@@ -11,7 +11,6 @@ pub enum StoreError {
     /// Another writer held the database for too long. A retry can succeed.
     #[error("the database is busy; try again")]
     Busy,
-    /// The database file or its file system is not writable.
     #[error("the database is read-only; check the data directory's owner, permissions and mount")]
     ReadOnly,
     /// The disk is full, and the change was rolled back.
@@ -31,7 +30,6 @@ pub enum StoreError {
         /// For example `host lab1` or `cluster demo`.
         object: String,
     },
-    /// The row, or a row that it references, does not exist.
     #[error("{object} not found")]
     NotFound { object: String },
     /// The entry is not valid after the current end of the operation's log. Nothing was written.
@@ -50,10 +48,8 @@ pub enum StoreError {
         database.display(), path.display()
     )]
     KeyMissing { path: PathBuf, database: PathBuf },
-    /// The key file does not contain a valid key.
     #[error("{} is not a valid master key: it must contain exactly 64 hex digits", path.display())]
     KeyInvalid { path: PathBuf },
-    /// Users other than the owner can read the key file.
     #[error("{} can be read by others (mode {mode:o}); run: chmod 600 {}", path.display(), path.display())]
     KeyExposed { path: PathBuf, mode: u32 },
     /// The database was encrypted with a different key. Nothing was written.
@@ -69,7 +65,6 @@ pub enum StoreError {
     /// An encrypted value was modified or moved from another row.
     #[error("cannot decrypt {object}: the value was modified or moved from another row")]
     Decrypt { object: String },
-    /// Another console is using this data directory.
     #[error("another console ({holder}) uses {}; stop it first or use another data directory", path.display())]
     Locked {
         path: PathBuf,
@@ -82,7 +77,6 @@ pub enum StoreError {
     /// The file to restore is not an intact console backup, or does not suit this console. Nothing was written.
     #[error("{message}")]
     InvalidBackup { message: String },
-    /// A file system error.
     #[error("{action} {} failed", path.display())]
     Io {
         action: &'static str,
@@ -90,7 +84,6 @@ pub enum StoreError {
         #[source]
         source: io::Error,
     },
-    /// Any other database error.
     #[error("{action} failed")]
     Driver {
         action: &'static str,
@@ -131,7 +124,6 @@ impl StoreError {
         Self::NotFound { object: format!("{noun} {id}") }
     }
 
-    /// Classifies a driver error.
     pub(crate) fn driver(action: &'static str, source: sqlx::Error) -> Self {
         let sqlx::Error::Database(error) = &source else {
             return match source {

@@ -14,21 +14,14 @@ use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// The editable connection settings of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostAddress {
-    /// The display name.
     pub name: String,
-    /// Host name or IP address.
     pub address: String,
     pub port: u16,
-    /// The SSH user.
     pub user: String,
-    /// The jump host.
     pub jump: Option<HostId>,
-    /// The SSH key to log in with.
     pub key: Option<SshKeyId>,
-    /// How to become root.
     pub elevation: Elevation,
 }
 
@@ -91,7 +84,6 @@ impl Store {
         fetch_by_id(&mut self.reader(), id).await
     }
 
-    /// The host's decrypted sudo password, if one is stored.
     pub async fn host_password(&self, id: &HostId) -> Result<Option<SecretString>> {
         let query = sqlx::query("SELECT sudo_secret FROM hosts WHERE id = ? AND sudo_secret IS NOT NULL");
         match self.reader().optional(query.bind(id.as_str()), READING).await? {
@@ -156,7 +148,6 @@ impl Tx {
         self.update_host(id, query).await
     }
 
-    /// Sets the trusted and offered keys.
     pub async fn set_host_trust(&mut self, id: &HostId, trust: &Trust) -> Result<()> {
         let query = sqlx::query("UPDATE hosts SET trust = ? WHERE id = ?").bind(cells::json("trust", trust)?);
         self.update_host(id, query).await
@@ -168,7 +159,6 @@ impl Tx {
         self.update_host(id, query).await
     }
 
-    /// Sets the facts of the last check.
     pub async fn set_host_facts(&mut self, id: &HostId, facts: Option<&HostFacts>) -> Result<()> {
         let facts = facts.map(|facts| cells::json("facts", facts)).transpose()?;
         self.update_host(id, sqlx::query("UPDATE hosts SET facts = ? WHERE id = ?").bind(facts)).await
@@ -238,7 +228,6 @@ impl Tx {
         Ok(())
     }
 
-    /// Runs `query` with the host ID bound as its last parameter.
     async fn update_host(&mut self, id: &HostId, query: Query) -> Result<()> {
         self.execute_one(query.bind(id.as_str()), "changing a host", || StoreError::not_found("host", id)).await
     }

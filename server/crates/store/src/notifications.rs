@@ -42,12 +42,10 @@ fn channel_not_found(id: &ChannelId) -> StoreError {
 }
 
 impl Store {
-    /// All channels, sorted by name.
     pub async fn channels(&self) -> Result<Vec<Channel>> {
         self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel_from_row).collect()
     }
 
-    /// A channel with its decrypted secrets.
     pub async fn channel(&self, id: &ChannelId) -> Result<(Channel, SecretString)> {
         let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?;
         let row = row.ok_or_else(|| channel_not_found(id))?;

@@ -16,25 +16,20 @@ use quorate_domain::operations::{OperationState, Progress};
 use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-/// An operation to insert.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewOperation {
     pub id: OperationId,
     pub kind: String,
-    /// The version of the planner for this kind.
     pub kind_version: u32,
     pub class: OperationClass,
     pub title: String,
-    /// The cluster that the operation changes or creates.
     pub cluster: Option<ClusterId>,
     /// Empty if the operation has no cluster.
     pub cluster_name: String,
     pub actor: String,
     /// Empty if no approval was required.
     pub approved_by: String,
-    /// The plan that the engine executes.
     pub plan_json: String,
-    /// The reviewed `PlanView`.
     pub view_json: String,
     pub step_count: u32,
     /// The hosts to claim. Each must be registered.
@@ -42,14 +37,12 @@ pub struct NewOperation {
     pub started_at: Timestamp,
 }
 
-/// A stored operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationRow {
     /// An increasing number, used as the paging cursor.
     pub seq: i64,
     pub id: OperationId,
     pub kind: String,
-    /// The version of the planner for this kind.
     pub kind_version: u32,
     pub class: OperationClass,
     pub title: String,
@@ -57,9 +50,7 @@ pub struct OperationRow {
     /// Empty if the operation has no cluster.
     pub cluster_name: String,
     pub actor: String,
-    /// The plan that the engine executes.
     pub plan_json: String,
-    /// The reviewed `PlanView`.
     pub view_json: String,
     pub step_count: u32,
     /// A cache of the state that is derived from the log.
@@ -68,7 +59,6 @@ pub struct OperationRow {
     pub reason: String,
     /// Includes skipped steps.
     pub steps_done: u32,
-    /// The index of the current step.
     pub at_step: u32,
     /// Whether the result stayed healthy during the soak period after `done`. `None` until that is known.
     pub soaked: Option<bool>,
@@ -129,7 +119,6 @@ impl Store {
         fetch_by_id(&mut self.reader(), id).await
     }
 
-    /// Reads only the state, without the large plan.
     pub async fn operation_state(&self, id: &OperationId) -> Result<Option<OperationState>> {
         let query = sqlx::query("SELECT state FROM operations WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(state_from_row).transpose()
@@ -263,7 +252,6 @@ impl Tx {
         self.update_operation(id, query).await
     }
 
-    /// Runs `query` with the operation ID bound as its last parameter.
     async fn update_operation(&mut self, id: &OperationId, query: Query) -> Result<()> {
         let query = query.bind(id.as_str());
         self.execute_one(query, "changing an operation", || StoreError::not_found("operation", id)).await

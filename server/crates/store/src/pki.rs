@@ -14,7 +14,6 @@ pub(crate) const PURPOSE: &str = "private key of a certificate";
 const MEMBER_PREFIX: &str = "member:";
 const READING: &str = "reading certificates";
 
-/// Identifies a certificate within its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateName {
     Ca(CaSlot),
@@ -39,7 +38,6 @@ impl CertificateName {
     }
 }
 
-/// The row that an encrypted key is bound to.
 pub(crate) fn row_id(cluster: &str, name: &str) -> String {
     format!("{cluster}/{name}")
 }
@@ -64,7 +62,6 @@ impl Store {
             .collect()
     }
 
-    /// A certificate with its decrypted key.
     pub async fn certificate_with_key(
         &self,
         cluster: &ClusterId,
@@ -94,7 +91,6 @@ impl Tx {
         Ok(Some((row.cell("certificate")?, self.decrypt(encryption_context(&row_id), &encrypted_from_row(&row)?)?)))
     }
 
-    /// Stores or replaces a certificate with its key.
     pub async fn put_certificate(
         &mut self,
         cluster: &ClusterId,
@@ -117,13 +113,11 @@ impl Tx {
         Ok(self.execute(query.bind(cluster.as_str()).bind(name.text()), "deleting a certificate").await? > 0)
     }
 
-    /// Deletes all certificates and keys of a cluster.
     pub async fn delete_certificates(&mut self, cluster: &ClusterId) -> Result<()> {
         let query = sqlx::query("DELETE FROM cluster_certificates WHERE cluster = ?").bind(cluster.as_str());
         self.execute(query, "deleting certificates").await.map(drop)
     }
 
-    /// Switches automatic renewal on or off.
     pub async fn set_auto_renew(&mut self, cluster: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query("UPDATE clusters SET auto_renew = ? WHERE id = ?").bind(enabled).bind(cluster.as_str());
         self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await

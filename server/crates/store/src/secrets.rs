@@ -13,7 +13,6 @@ use quorate_domain::{SecretId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// The purpose of a cluster's encrypted credentials.
 pub const CLUSTER_ACCESS: &str = "access to a cluster";
 
 fn encryption_context<'a>(id: &'a SecretId, purpose: &'a str) -> EncryptionContext<'a> {
@@ -46,7 +45,6 @@ impl Tx {
         }
     }
 
-    /// Encrypts and stores a secret, replacing any with the same ID.
     pub async fn put_secret(
         &mut self,
         id: &SecretId,

@@ -18,9 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a statement waits for another process that is writing.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a caller waits for a connection.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_READERS: u32 = 4;
 /// The WAL file shrinks to this after a burst.
@@ -29,7 +27,6 @@ pub(crate) const KEY_CHECK_CONTEXT: EncryptionContext<'static> =
     EncryptionContext { table: "master_key_check", row: "1", purpose: "check" };
 const KEY_CHECK_PLAINTEXT: &str = "quorate";
 
-/// The open database. Clones share one set of connections.
 #[derive(Clone)]
 pub struct Store(Arc<Inner>);
 
@@ -117,7 +114,6 @@ impl Store {
         self.0.writer.close().await;
     }
 
-    /// The fingerprint of the master key.
     pub(crate) fn key_id(&self) -> &str {
         self.0.cipher.key_id()
     }
@@ -204,14 +200,12 @@ async fn migrate(writer: &SqlitePool, path: &Path) -> Result<()> {
     })
 }
 
-/// The version of the newest applied migration, if any.
 pub(crate) async fn schema_version(pool: &SqlitePool) -> Result<Option<i64>> {
     let to_error = |error| StoreError::driver("reading the database's schema", error);
     let row = sqlx::query("SELECT MAX(version) FROM _sqlx_migrations").fetch_one(pool).await.map_err(to_error)?;
     row.try_get(0).map_err(to_error)
 }
 
-/// Whether the schema comes from a later release.
 pub(crate) fn is_newer_schema(schema: Option<i64>) -> bool {
     schema > MIGRATOR.iter().map(|migration| migration.version).max()
 }

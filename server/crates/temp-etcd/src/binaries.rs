@@ -14,7 +14,6 @@ use tokio::task::spawn_blocking;
 /// The files to extract. etcd 3.4 has no `etcdutl`, and uses `etcdctl` to restore.
 const PROGRAMS: [&str; 3] = ["etcd", "etcdutl", "etcdctl"];
 
-/// The binaries of one etcd version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
     version: Version,
@@ -22,7 +21,6 @@ pub struct Binaries {
 }
 
 impl Binaries {
-    /// Uses binaries that are already in `directory`.
     pub fn in_directory(version: Version, directory: impl Into<PathBuf>) -> Self {
         Self { version, directory: directory.into() }
     }

@@ -8,7 +8,6 @@ use std::path::Path;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TempEtcdError {
-    /// The binaries of this version could not be obtained.
     #[error("cannot download etcd {version} to the console's machine: {reason}")]
     NoBinaries {
         version: Version,
@@ -30,10 +29,8 @@ pub enum TempEtcdError {
         /// In bytes.
         free: u64,
     },
-    /// etcd's restore tool rejected the file.
     #[error("etcd {version} rejected the snapshot: {output}")]
     SnapshotRejected { version: Version, output: String },
-    /// The snapshot was restored, but etcd failed to start with it.
     #[error("the snapshot was restored, but etcd {version} failed to start: {output}")]
     StartFailed { version: Version, output: String },
     /// etcd timed out or was killed. This does not indicate a bad snapshot.
@@ -45,13 +42,10 @@ pub enum TempEtcdError {
          ({source}): provide credentials that were valid when the snapshot was taken"
     )]
     Login { source: EtcdError },
-    /// The host cannot run a temporary etcd.
     #[error("cannot run a restore drill on {host}: {reason}")]
     UnsuitableHost { host: String, reason: String },
-    /// The host is unreachable, or a command on it failed.
     #[error("{source}")]
     Host { source: RemoteError },
-    /// An I/O error on the console's machine.
     #[error("{action}: {source}")]
     Local { action: String, source: io::Error },
 }

@@ -94,7 +94,6 @@ impl HostScratchDir {
         Ok(())
     }
 
-    /// Uploads a local file into the scratch directory.
     pub(crate) async fn upload(&self, local: &Path, file: &str, deadline: Duration) -> Result<(), TempEtcdError> {
         let (upload_path, to) = (format!("{}/{file}", self.upload_dir()), format!("{}/{file}", self.path()));
         let bytes = self.host.send_file(local, &upload_path, deadline).await?.to_string();
@@ -133,7 +132,6 @@ impl HostScratchDir {
         format!("/run/{}", self.unit())
     }
 
-    /// The client socket.
     pub(crate) fn socket(&self) -> String {
         format!("{}/{MEMBER_NAME}:1", self.socket_dir())
     }

@@ -26,7 +26,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The deadline of each readiness probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The maximum length of program output in an error message.
 const MAX_MESSAGE_CHARS: usize = 600;
 
 /// A temporary etcd. Dropping it stops the process and deletes its files.

@@ -82,7 +82,6 @@ done
 echo waits
 "#;
 
-/// The number of polls in one run of `WAIT_SCRIPT`.
 const POLLS_PER_WAIT: &str = "100";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -93,7 +92,6 @@ const FORWARDING_DISABLED: &str =
     "sshd does not allow Unix socket forwarding: check AllowStreamLocalForwarding in sshd_config";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A verified release archive on the console's machine.
 #[derive(Clone, Debug)]
 pub struct ReleaseArchive {
     pub version: Version,

@@ -31,7 +31,6 @@ pub struct ScratchDir {
 }
 
 impl ScratchDir {
-    /// Creates a scratch directory under `parent`, which is created if needed.
     pub fn new(parent: &Path) -> Result<Self, TempEtcdError> {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700);
@@ -48,7 +47,6 @@ impl ScratchDir {
         self.check_space(bytes.saturating_mul(2).saturating_add(WAL_BYTES))
     }
 
-    /// Checks that `needed` bytes are free.
     pub fn check_space(&self, needed: u64) -> Result<(), TempEtcdError> {
         let disk = statvfs(&self.path)
             .map_err(|error| TempEtcdError::local("cannot check the free space in", &self.path)(error.into()))?;
@@ -60,7 +58,6 @@ impl ScratchDir {
         Err(TempEtcdError::NoSpace { machine: "the console's machine".into(), directory, needed, free })
     }
 
-    /// The path for the snapshot to restore.
     pub fn database(&self) -> PathBuf {
         self.path.join("snapshot.db")
     }
@@ -69,7 +66,6 @@ impl ScratchDir {
         &self.path
     }
 
-    /// The directory's unique name.
     pub(crate) fn name(&self) -> String {
         self.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
     }

@@ -32,7 +32,6 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) credentials: S3Credentials,
 }
 
-/// Converts an object store error to a message for the operator.
 pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError {
     let mut sources = std::iter::successors(error.source(), |&inner| inner.source());
     if let Some(from_provider) = sources.find_map(|inner| inner.downcast_ref::<VaultError>()) {
@@ -90,7 +89,6 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
     }
 }
 
-/// The store rejected the credentials with this error code.
 fn rejected(request: RequestContext<'_>, code: &str) -> VaultError {
     let location = request.location.to_owned();
     match request.credentials {
@@ -130,7 +128,6 @@ fn classify_by_kind(error: &Error, request: RequestContext<'_>, summary: &str) -
     }
 }
 
-/// The cause, if this is a network error.
 fn network_error(error: &Error) -> Option<String> {
     let mut next = error.source();
     while let Some(inner) = next {

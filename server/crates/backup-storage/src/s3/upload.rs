@@ -15,7 +15,6 @@ use tokio::time::timeout;
 const PART_BYTES: usize = 8 * 1024 * 1024;
 /// The number of parts that upload while the next is filled. All of them are in memory.
 const MAX_IN_FLIGHT: usize = 2;
-/// How long to wait for an unresponsive store when aborting.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 enum UploadCommand {
@@ -120,7 +119,6 @@ impl Upload {
         self.send_command(UploadCommand::Part(part.into()))
     }
 
-    /// Waits until the upload is completed or aborted.
     fn wait(&mut self) -> Result<u64, VaultError> {
         self.commands = None;
         let result = self.result.take().and_then(|result| result.blocking_recv().ok());

@@ -16,7 +16,6 @@ pub(super) enum Format {
 }
 
 impl Format {
-    /// The number of bytes that `detect` needs.
     pub(super) const HEAD_BYTES: usize = 262;
 
     pub(super) fn detect(head: &[u8]) -> io::Result<Option<Self>> {
@@ -33,7 +32,6 @@ impl Format {
     }
 }
 
-/// Limits on decompressed bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     pub(super) database: u64,

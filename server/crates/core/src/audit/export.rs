@@ -13,7 +13,6 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 const ROWS_PER_CHUNK: u32 = 1000;
-/// The number of chunks that are generated ahead of the reader.
 const BUFFERED_CHUNKS: usize = 2;
 const HEADER: [&str; 9] = ["seq", "at", "actor", "source", "action", "object", "outcome", "detail", "hash"];
 

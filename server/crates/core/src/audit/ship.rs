@@ -22,7 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum and maximum delay after a failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
-/// The client for a sink.
 enum SinkClient {
     Syslog,
     Webhook(reqwest::Client),
@@ -56,7 +55,6 @@ impl Audit {
         }
     }
 
-    /// Sends all pending records to the sink.
     async fn ship(&self, sink: &AuditSink, sender: &Result<SinkClient, Problem>) -> Result<(), Problem> {
         let mut cursor = self.load_cursor(sink).await?;
         loop {
@@ -101,7 +99,6 @@ impl Audit {
         Ok(())
     }
 
-    /// Returns the forwarding status of each sink for the UI.
     pub(super) async fn shipping_status(&self, newest_seq: i64) -> Result<Vec<AuditShipping>, CoreError> {
         let mut statuses = Vec::new();
         for sink in &self.config.audit_sinks {

@@ -20,7 +20,6 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// The timeout for connecting and for sending a batch.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the server to close the connection. If it stays open, the batch still counts as delivered.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -104,7 +103,6 @@ async fn write_and_close(mut stream: impl AsyncRead + AsyncWrite + Unpin, frames
     }
 }
 
-/// Formats a record as an RFC 5424 message.
 fn format_message(host: &str, row: &AuditEvent) -> String {
     let severity = match row.outcome {
         AuditOutcome::Ok => 6,

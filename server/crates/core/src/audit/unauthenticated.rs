@@ -8,7 +8,6 @@ use quorate_domain::Timestamp;
 use std::sync::{Mutex, PoisonError};
 
 const BURST: u32 = 100;
-/// The bucket gains one record per interval.
 const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
 /// A token bucket for audit records caused by unauthenticated clients.

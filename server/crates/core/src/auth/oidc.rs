@@ -39,7 +39,6 @@ const SETTING_KEY: &str = "oidc";
 pub const CALLBACK_PATH: &str = "/login/oidc/callback";
 
 impl Auth {
-    /// Returns the single sign-on settings.
     pub async fn oidc(&self, _permit: &Permit<act::ViewUsers>) -> Result<Oidc, CoreError> {
         let has_secret = self.store.encrypted_setting(SETTING_KEY).await?.is_some();
         Ok(Oidc { settings: self.oidc_settings().await?, has_secret, redirect_uri: self.redirect_uri() })

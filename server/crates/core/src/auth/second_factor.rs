@@ -58,7 +58,6 @@ impl Auth {
         Ok((LoggedIn { user: row.id, auth_epoch: row.auth_epoch }, codes))
     }
 
-    /// Returns the status of the actor's second factor.
     pub async fn own_second_factor(&self, actor: &Actor) -> Result<TwoFactorStatus, CoreError> {
         let row = self.store.second_factor(&actor.user).await?;
         let since = row.as_ref().and_then(|row| row.confirmed_at);
@@ -67,13 +66,11 @@ impl Auth {
         Ok(TwoFactorStatus { since, recovery_codes, required })
     }
 
-    /// Starts the enrollment of a second factor for the actor.
     pub async fn enrol_own_second_factor(&self, actor: &Actor) -> Result<TotpEnrolment, CoreError> {
         self.check_enrollment(actor).await?;
         self.enrol(&actor.user, &actor.name).await
     }
 
-    /// Activates the actor's second factor with its first code.
     pub async fn confirm_own_second_factor(
         &self,
         actor: &Actor,
@@ -84,7 +81,6 @@ impl Auth {
         self.confirm_enrollment((&actor.user, &actor.name), code, draft).await
     }
 
-    /// Replaces the actor's recovery codes.
     pub async fn renew_recovery_codes(&self, actor: &Actor) -> Result<RecoveryCodes, CoreError> {
         self.require_reauthenticated_session(actor, "second_factor.renew_codes").await?;
         if !self.has_second_factor(&actor.user).await? {

@@ -6,7 +6,6 @@ use quorate_domain::auth::serving::ServingInfo;
 use std::sync::PoisonError;
 
 impl Auth {
-    /// Stores the current listener and certificate details.
     pub fn set_serving(&self, serving: ServingInfo) {
         *self.serving.write().unwrap_or_else(PoisonError::into_inner) = serving;
     }

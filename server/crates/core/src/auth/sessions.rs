@@ -21,10 +21,8 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// How long a re-authentication is valid.
 pub const REAUTHENTICATION_MILLIS: i64 = 5 * 60 * 1000;
 
-/// How often expired sessions are deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// A fully authenticated user, for whom the server creates a new session.
@@ -50,15 +48,12 @@ pub struct PendingLogin {
 
 pub const PENDING_LOGIN_TTL_MILLIS: i64 = 10 * 60 * 1000;
 
-/// The state of a login after the first factor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginOutcome {
     Complete(LoggedIn),
-    /// A second factor is still required.
     Pending(PendingLogin),
 }
 
-/// The first factor of a login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LoginMethod {
     /// A password, or a one-time code that replaces it.
@@ -68,7 +63,6 @@ pub(crate) enum LoginMethod {
 }
 
 impl LoginOutcome {
-    /// Returns the next step for the login page.
     pub fn step(&self) -> LoginStep {
         match self {
             LoginOutcome::Complete(_) => LoginStep::Done,

@@ -33,7 +33,6 @@ impl Auth {
         Ok(Some(code))
     }
 
-    /// Redeems the setup code and creates the first admin.
     pub async fn redeem_setup(
         &self,
         code: &SecretString,

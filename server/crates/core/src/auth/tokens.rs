@@ -21,19 +21,15 @@ use secrecy::SecretString;
 
 /// The prefix of every token, so that secret scanners can recognize it.
 pub const PREFIX: &str = "quorate_";
-/// The time of last use is written at most this often.
 const LAST_USED_INTERVAL_MILLIS: u64 = 60_000;
 
-/// The actor that creates a token, and its limits.
 #[derive(Clone, Copy)]
 struct TokenCreator<'a> {
     actor: &'a Actor,
-    /// The highest role that the creator may grant.
     max_role: Role,
     is_cli: bool,
 }
 
-/// The reason why a token no longer works.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InactiveReason {
     Expired(Timestamp),
@@ -51,7 +47,6 @@ impl InactiveReason {
         }
     }
 
-    /// Returns the value that is stored when a use of the token is rejected.
     fn as_str(self) -> &'static str {
         match self {
             Self::Expired(_) => "expired",
@@ -60,7 +55,6 @@ impl InactiveReason {
         }
     }
 
-    /// Returns the error for the client that sent the token.
     fn problem(self, token: &TokenRow) -> Problem {
         let title = match self {
             Self::Expired(end) => {
@@ -73,7 +67,6 @@ impl InactiveReason {
     }
 }
 
-/// A token that a client has presented, with its owner.
 struct PresentedToken {
     token: TokenRow,
     owner: UserRow,
@@ -95,7 +88,6 @@ impl Auth {
         Ok(self.store.token(token).await?.and_then(|token| token.responsible_user))
     }
 
-    /// Lists the actor's tokens, or all tokens for an admin.
     pub async fn tokens(&self, permit: &Permit<act::ManageOwnTokens>) -> Result<Vec<TokenSummary>, CoreError> {
         let actor = permit.actor();
         let sees_all = actor.rights.allows(Action::ManageUsers, &Scope::Global);

@@ -28,7 +28,6 @@ use secrecy::SecretString;
 use throttle::Attempt;
 use tokio::sync::OnceCell;
 
-/// The in-memory state for logins.
 #[derive(Debug, Default)]
 pub(crate) struct LoginState {
     pub(crate) passwords: passwords::Passwords,
@@ -36,7 +35,6 @@ pub(crate) struct LoginState {
     pub(crate) limiter: login_limiter::LoginLimiter,
     /// A separate limiter for single sign-on, so that a slow provider does not delay password logins.
     pub(crate) provider_limiter: login_limiter::LoginLimiter,
-    /// The key that signs cookie values.
     pub(crate) cookie_key: OnceCell<SecretString>,
     pub(crate) used_oidc_attempts: UsedAttempts,
     pub(crate) enrollment_windows: EnrollmentWindows,
@@ -232,7 +230,6 @@ impl Auth {
         Ok(LoginOutcome::Complete(LoggedIn { user: row.id, auth_epoch }))
     }
 
-    /// Creates an active user from the CLI.
     pub async fn add_user(&self, name: &str, role: Role, password: SecretString) -> Result<UserId, CoreError> {
         check_user_name(name).map_err(|reason| Problem::field("name", reason))?;
         passwords::check_new(name, &password)?;
@@ -248,13 +245,11 @@ impl Auth {
         Ok(row.id)
     }
 
-    /// Looks up a user by name, for the CLI.
     pub async fn user_id_by_name(&self, name: &str) -> Result<UserId, CoreError> {
         let row = self.store.user_by_name(name).await?;
         Ok(row.ok_or_else(|| CoreError::not_found("user", name))?.id)
     }
 
-    /// Looks up a cluster by name or ID, for the CLI.
     pub async fn cluster_id_by_name(&self, name: &str) -> Result<ClusterId, CoreError> {
         let records = self.store.clusters().await?.into_iter();
         let mut records = records.filter(|record| record.id.as_str() == name || record.name.eq_ignore_ascii_case(name));
@@ -314,7 +309,6 @@ impl Auth {
         }
     }
 
-    /// Loads a user's current rights.
     pub(crate) async fn rights_of(&self, row: &UserRow) -> Result<Rights, CoreError> {
         let clusters = self.store.cluster_roles(&row.id).await?;
         let key_rules = self.store.key_rules(&row.id).await?;

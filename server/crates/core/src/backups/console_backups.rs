@@ -25,11 +25,9 @@ use tokio_util::io::ReaderStream;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LISTED: u32 = 50;
-/// The object name in all audit records about console backups.
 const AUDIT_OBJECT: &str = "console";
 /// An unfinished CLI backup older than this is considered interrupted.
 const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
-/// The error stored for a backup that was interrupted by a console stop.
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
 #[derive(Clone, Copy)]
@@ -48,7 +46,6 @@ impl Backups {
         );
     }
 
-    /// Returns the schedule, health and recent history of console backups.
     pub async fn console_backups(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<ConsoleBackups, CoreError> {
         let store = &self.store;
         let (schedule, backups) = (store.console_schedule().await?, store.console_backups(MAX_LISTED).await?);
@@ -133,7 +130,6 @@ impl Backups {
         })
     }
 
-    /// Records that the CLI wrote a backup to `target`.
     pub async fn record_cli_backup(&self, copy: &DatabaseBackup, target: &str) -> Result<(), CoreError> {
         let (actor, now) = (Actor::cli(), self.clock.now());
         let backup = ConsoleBackup {
@@ -219,7 +215,6 @@ impl Backups {
         Ok(backup)
     }
 
-    /// Copies the database and uploads it to the vault.
     async fn upload_console_backup(&self, backup: &mut ConsoleBackup, vault: &VaultRow) -> Result<(), CoreError> {
         let storage = self.open_storage(vault).await?;
         // If the storage is not mounted, the backup would land on the console's own disk, and retention would then

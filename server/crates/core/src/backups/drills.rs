@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 const MAX_LISTED: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// The errors stored for a drill that was interrupted by a console stop.
 const RESTARTED_MESSAGE: &str = "The console stopped during the drill; the drill was restarted";
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the drill; run the drill again";
 

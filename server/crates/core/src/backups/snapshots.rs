@@ -40,10 +40,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 const MAX_PAGE_SIZE: u32 = 200;
-/// The status message of a snapshot while it is being deleted.
 const BEING_DELETED: &str = "Deletion in progress; if this status persists, delete the snapshot again";
 
-/// In-memory state for snapshots that are being taken, read or deleted.
 #[derive(Default)]
 pub(crate) struct SnapshotTracker {
     /// The cancellation tokens of snapshots and uploads in progress.
@@ -89,7 +87,6 @@ impl Backups {
         self.snapshot_for(permit, id).await
     }
 
-    /// Returns the backup health of the permit's cluster.
     pub async fn backup_health(&self, permit: &Permit<act::ViewSnapshots>) -> Result<BackupHealth, CoreError> {
         let cluster = permit.cluster()?;
         if self.store.cluster(cluster).await?.is_none() {
@@ -98,7 +95,6 @@ impl Backups {
         self.health_of(cluster).await
     }
 
-    /// Returns the backup health of all visible clusters.
     pub async fn backup_healths(
         &self,
         permit: &Permit<act::ViewSnapshots>,
@@ -275,7 +271,6 @@ impl Backups {
     }
 }
 
-/// Treats an update of a missing row as success.
 fn ignore_not_found(result: Result<(), StoreError>) -> Result<(), CoreError> {
     match result {
         Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),

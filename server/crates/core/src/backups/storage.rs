@@ -17,9 +17,7 @@ use quorate_domain::{Problem, ProblemKind, SecretId, VaultId};
 use quorate_store::{StoreError, Tx, VAULT_IDENTITY, VAULT_SECRET, VaultRow};
 use secrecy::{ExposeSecret, SecretString};
 
-/// The name of the vault that a new console creates.
 const DEFAULT_VAULT_NAME: &str = "local";
-/// The directory of the default vault, relative to the data directory.
 const DEFAULT_DIRECTORY: &str = "vault";
 
 /// The secrets for a vault. `None` keeps the stored value, and an empty string deletes it.
@@ -28,7 +26,6 @@ pub struct NewVaultSecrets {
     pub secret_access_key: Option<SecretString>,
     /// The session token of a temporary access key. A new secret access key without one deletes the stored token.
     pub session_token: Option<SecretString>,
-    /// The age identity that decrypts the vault's snapshots.
     pub identity: Option<SecretString>,
 }
 
@@ -166,7 +163,6 @@ impl Backups {
         tx.commit().await
     }
 
-    /// Creates a local vault if the console has none.
     pub(crate) async fn ensure_default_vault(&self) -> Result<(), CoreError> {
         if !self.store.vaults().await?.is_empty() {
             return Ok(());
@@ -328,7 +324,6 @@ pub(crate) fn describe_location(place: &VaultLocation) -> String {
     }
 }
 
-/// Converts a vault error to an error for the user.
 pub(crate) fn vault_problem(error: VaultError) -> CoreError {
     let message = error.to_string();
     if let Some(field) = error.field() {

@@ -21,22 +21,16 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The maximum number of cleanup passes at shutdown.
 const MAX_CLEANUP_PASSES: usize = 5;
-/// How long shutdown waits for cancelled tasks.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// In-memory state for temporary etcd instances.
 pub(crate) struct TemporaryEtcdState {
     /// Allows one drill or content check at a time.
     pub(crate) slot: Arc<Semaphore>,
-    /// Snapshots whose content check is queued or running.
     pub(crate) queued_checks: Mutex<BTreeSet<SnapshotId>>,
     /// Failed content checks: the number of attempts and the time of the next retry.
     pub(crate) retries: Mutex<BTreeMap<SnapshotId, (u32, Instant)>>,
-    /// Drills that are queued or running.
     pub(crate) drills: Mutex<BTreeMap<DrillId, DrillCancellation>>,
-    /// The tasks that start a temporary etcd.
     pub(crate) tasks: TaskTracker,
 }
 
@@ -55,7 +49,6 @@ impl Default for TemporaryEtcdState {
     }
 }
 
-/// The reason why a snapshot could not be restored into a temporary etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TempEtcdFailure {
     pub(crate) reason: String,
@@ -89,12 +82,10 @@ pub(crate) fn temp_etcd_error(error: TempEtcdError) -> CallError {
     CallError::Message(error.to_string())
 }
 
-/// The progress of starting a temporary etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TempEtcdStage {
     /// The snapshot is being fetched into this file.
     Fetching(PathBuf),
-    /// etcd is restoring the snapshot.
     Restoring,
 }
 

@@ -77,7 +77,6 @@ impl WebhookUrl {
         &self.0
     }
 
-    /// The part of the URL that is safe to display.
     pub fn origin(&self) -> String {
         self.0.origin().ascii_serialization()
     }
@@ -130,7 +129,6 @@ macro_rules! as_text {
 as_text!(SyslogServer, SyslogServer::to_string);
 as_text!(WebhookUrl, |url: &WebhookUrl| url.0.to_string());
 
-/// A destination for audit records, with its credentials.
 #[derive(Clone)]
 pub enum AuditSink {
     Syslog {
@@ -140,7 +138,6 @@ pub enum AuditSink {
     },
     Webhook {
         url: WebhookUrl,
-        /// The key for signing requests.
         secret: SecretString,
         /// CA certificates (PEM) to trust instead of the system's.
         ca_pem: Option<String>,
@@ -154,7 +151,6 @@ impl fmt::Debug for AuditSink {
 }
 
 impl AuditSink {
-    /// Returns the destination in a form that is safe to display.
     pub fn target(&self) -> String {
         match self {
             Self::Syslog { server, .. } => server.to_string(),

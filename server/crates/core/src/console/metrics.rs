@@ -18,7 +18,6 @@ use text::MetricsWriter;
 /// The maximum age of a reported latency: a little more than two polling rounds.
 const MAX_LATENCY_AGE_MILLIS: i64 = 90_000;
 
-/// The data from which one cluster's metrics are rendered.
 struct ClusterMetricsInput<'a> {
     view: &'a ClusterView,
     backups: Option<&'a BackupHealth>,

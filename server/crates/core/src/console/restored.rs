@@ -26,13 +26,11 @@ const VOID_REASON: &str = "the console was restored from a console backup";
 /// Describes a restored console backup and the work that a user must review.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AfterRestore {
-    /// When the backup was taken.
     pub backup_time: Timestamp,
     /// The console release that took the backup. Empty if unknown.
     pub release: String,
     /// The operations that were unfinished in the backup, with their titles. All are now paused.
     pub operations: Vec<(OperationId, String)>,
-    /// The number of pending host tasks.
     pub host_tasks: usize,
 }
 

@@ -19,9 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout of etcd requests for a page or for one search call.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long one call searches the index.
 const SEARCH_TIME_SLICE: Duration = Duration::from_millis(150);
 const MAX_BYTES_PER_CALL: usize = 16 << 20;
 /// How long a descending listing, which requires the index, waits for the index to be built.

@@ -21,7 +21,6 @@ use tokio::time::sleep;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader election before trying another member.
 pub(super) const ELECTION_WAIT: Duration = Duration::from_millis(600);
-/// How many members are tried.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The client of one member for key requests. Clones share their state.
@@ -51,7 +50,6 @@ impl KeyClient {
     }
 }
 
-/// The cached connections and the selected member of each cluster.
 #[derive(Default)]
 pub(super) struct KeyClientCache(Mutex<BTreeMap<ClusterId, ClusterConnections>>);
 
@@ -116,7 +114,6 @@ fn candidates(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
 }
 
 impl Keys {
-    /// Returns the display name of a cluster or opened snapshot.
     pub(super) async fn key_source_name(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         match self.opened.source(cluster) {
             Some((name, _)) => Ok(name),
@@ -160,7 +157,6 @@ impl Keys {
             .into())
     }
 
-    /// Returns the cached client of a member, or connects to the member.
     pub(super) async fn member_key_client(
         &self,
         record: &ClusterRecord,
@@ -222,7 +218,6 @@ impl Keys {
     }
 }
 
-/// Converts the error of a key request to a user-facing problem.
 pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     use ProblemKind::{Conflict, Forbidden, Invalid, Unreachable};
     let message = error.to_string();

@@ -24,7 +24,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout for reading one page from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_DIFFERENCES_PER_CALL: usize = 500;
 /// Counts the bytes of both sides together.
@@ -57,12 +56,10 @@ impl ComparisonSide<'_> {
         Ok(())
     }
 
-    /// Returns the next key without its prefix.
     fn next_suffix(&self) -> Option<&[u8]> {
         self.pairs.front().and_then(|pair| pair.key.get(self.prefix.0.len()..))
     }
 
-    /// Whether the caller may see the key with this suffix on this side.
     fn is_visible(&self, suffix: &[u8]) -> bool {
         self.visible.contains(&[self.prefix.as_bytes(), suffix].concat())
     }

@@ -151,7 +151,6 @@ impl Keys {
         Ok(result)
     }
 
-    /// Checks that moving the value from `key` to `name` does not expose it.
     async fn check_move_keeps_value_protected(
         &self,
         actor: &Actor,
@@ -199,7 +198,6 @@ impl Keys {
         Ok(RevisionCheck::Conflict(Box::new(conflict)))
     }
 
-    /// Builds the edit that replaces `before` with `value`.
     pub(super) fn put_edit(
         actor: &Actor,
         cluster: &ClusterId,
@@ -224,7 +222,6 @@ impl Keys {
     }
 }
 
-/// Whether a key still has the expected mod revision.
 pub(super) enum RevisionCheck {
     /// Holds the current pair, if the key exists.
     Matches(Option<Pair>),
@@ -278,7 +275,6 @@ fn check_key_length(key: &Key, field: &str) -> Result<(), CoreError> {
     Ok(())
 }
 
-/// Decodes and validates the value to write.
 fn decode_value(put: &PutKey) -> Result<Vec<u8>, CoreError> {
     let value = match put.encoding {
         Encoding::Text => put.value.clone().into_bytes(),

@@ -13,7 +13,6 @@ use quorate_domain::{Problem, ProblemKind};
 use quorate_etcd::{EtcdError, MemberClient, RawCredentials};
 use secrecy::{ExposeSecret, SecretString};
 
-/// A change to one user or role.
 pub enum EtcdChange {
     /// Creates or changes a user. A field that is `None` is left unchanged.
     PutUser {
@@ -28,7 +27,6 @@ pub enum EtcdChange {
 }
 
 impl EtcdChange {
-    /// The action and the detail of the audit record.
     fn audit_entry(&self, name: &str) -> (&'static str, String) {
         let list = |items: Vec<String>| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
         match self {

@@ -20,7 +20,6 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// The timeout for reading one page or one count from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many parts are buffered ahead of the consumer. Each part is about one page from etcd.
 const BUFFERED_PARTS: usize = 2;
@@ -37,10 +36,8 @@ pub struct ExportQuery {
     pub reveal: bool,
 }
 
-/// An export that is being streamed.
 pub struct Export {
     pub revision: JsonU64,
-    /// The number of exported keys.
     pub keys: JsonU64,
     /// The number of keys that were omitted because their values are masked.
     pub omitted: JsonU64,
@@ -123,7 +120,6 @@ impl Keys {
         }
     }
 
-    /// Counts the keys in `ranges` at `revision`.
     pub(super) async fn count_keys(
         &self,
         cluster: &ClusterId,

@@ -26,13 +26,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// How long to wait for the next chunk of an upload.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout for reading one batch of keys from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a key file is retained, whether it was uploaded or saved by an operation.
 pub(crate) const KEY_FILE_RETENTION_MILLIS: i64 = 7 * 24 * 60 * 60 * 1000;
-/// How long an unfinished file is retained.
 const UNFINISHED_RETENTION_MILLIS: i64 = 60 * 60 * 1000;
 const CHANNEL_CAPACITY: usize = 4;
 const MAX_NAME_CHARS: usize = 120;
@@ -74,7 +71,6 @@ impl Keys {
         self.finish_key_file(file, parts, summary, draft).await
     }
 
-    /// Creates the metadata of a file that has not been written yet.
     pub(super) fn new_key_file(&self, actor: &Actor, cluster: &ClusterId, name: String, reason: String) -> KeyFile {
         let now = self.clock.now();
         KeyFile {
@@ -180,7 +176,6 @@ impl Keys {
         Ok(KeyFile { parsed, ..file })
     }
 
-    /// Deletes a file that could not be stored, and returns `error`.
     pub(super) async fn discard_key_file(&self, id: &KeyFileId, error: CoreError) -> Result<KeyFile, CoreError> {
         let mut tx = self.store.begin().await?;
         tx.delete_key_file(id).await?;

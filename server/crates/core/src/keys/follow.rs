@@ -22,11 +22,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_CHANGES_PER_MESSAGE: usize = 200;
 const PREVIEW_BYTES: usize = 512;
-/// The delay before a failed watch is resumed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How often the tab's permissions are checked again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How many messages are queued for a slow tab.
 const QUEUED_MESSAGES: usize = 4;
 
 impl Keys {
@@ -70,7 +67,6 @@ struct KeyWatcher {
 enum StopReason {
     /// The tab was closed or has lost read permission.
     Closed,
-    /// The watch failed and will be retried.
     Failed(String),
 }
 
@@ -177,7 +173,6 @@ impl KeyWatcher {
         }
     }
 
-    /// Checks again which keys the tab may read.
     async fn check_access(&self) -> Result<WatchAccess, StopReason> {
         let actor = self.permit.actor();
         if self.service.auth.permit::<act::ReadValues>(actor, self.permit.scope().clone()).await.is_err() {
@@ -198,7 +193,6 @@ impl KeyWatcher {
     }
 }
 
-/// The keys and values that a tab may see.
 struct WatchAccess {
     visible: VisibleKeys,
     settings: KeySettings,
@@ -218,7 +212,6 @@ struct WatchCursor {
 }
 
 impl WatchCursor {
-    /// Records that a new watch has started at the cursor.
     fn mark_resumed(&mut self) {
         self.replayed = 0;
     }
@@ -247,13 +240,11 @@ impl WatchCursor {
         new_events
     }
 
-    /// Returns the last revision that was received.
     fn last_revision(&self) -> i64 {
         if self.received == 0 { self.next_revision - 1 } else { self.next_revision }
     }
 }
 
-/// The content of the next message.
 struct PendingMessage {
     prefix: Key,
     changes: Vec<KeyChange>,
@@ -263,7 +254,6 @@ struct PendingMessage {
     revision: i64,
     /// Whether there is a status update to send, apart from `changes`.
     status_changed: bool,
-    /// The earliest time to send the message.
     due: Instant,
 }
 

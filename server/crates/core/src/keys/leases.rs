@@ -23,9 +23,7 @@ use quorate_keys::VisibleKeys;
 const DEFAULT_PAGE_SIZE: u32 = 100;
 const MAX_PAGE_SIZE: u32 = 500;
 const CONCURRENT_REQUESTS: usize = 16;
-/// How many keys are returned per lease in the list.
 const MAX_KEYS_IN_LIST: usize = 20;
-/// How many keys are returned for a single lease.
 const MAX_KEYS_IN_DETAIL: usize = 1000;
 /// etcd's limit (`lease.MaxLeaseTTL`), in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
@@ -177,7 +175,6 @@ impl Keys {
         Ok((Some(file), detail))
     }
 
-    /// Audits a failed request and returns the user-facing error.
     async fn record_failure(&self, draft: AuditDraft, error: EtcdError) -> Result<CoreError, CoreError> {
         self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
         Ok(key_problem(error))

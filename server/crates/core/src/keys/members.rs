@@ -20,7 +20,6 @@ use tokio::time::{sleep, timeout};
 
 /// The timeout per member, including the time to connect.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many times a lagging member is queried again.
 const MAX_RETRIES: usize = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 

@@ -21,12 +21,10 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// How long a snapshot stays open after its last use.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Each open snapshot runs its own etcd, with all keys in memory.
 const MAX_OPEN_SNAPSHOTS: usize = 2;
 
-/// The snapshots that are open or opening.
 #[derive(Default)]
 pub(crate) struct OpenedSnapshotRegistry(Mutex<RegistryState>);
 
@@ -39,9 +37,7 @@ struct RegistryState {
 struct RegistryEntry {
     status: OpenedSnapshot,
     last_used: Instant,
-    /// The file that the snapshot is being downloaded to.
     download_path: Option<PathBuf>,
-    /// The task that starts the temporary etcd.
     task: Option<AbortHandle>,
     etcd: Option<(TempEtcd, KeyClient)>,
 }
@@ -120,7 +116,6 @@ impl OpenedSnapshotRegistry {
         });
     }
 
-    /// Records whether the temporary etcd has started.
     fn finish_opening(&self, id: &ClusterId, result: Result<TempEtcd, String>) {
         // If the snapshot was closed in the meantime, the temporary etcd is dropped here.
         self.with_entry(id, |entry| {
@@ -328,7 +323,6 @@ impl Keys {
     }
 }
 
-/// Adds the number of bytes downloaded so far.
 async fn with_download_progress(mut status: OpenedSnapshot, download_path: Option<PathBuf>) -> OpenedSnapshot {
     if let Some(path) = download_path
         && let Ok(metadata) = tokio::fs::metadata(&path).await

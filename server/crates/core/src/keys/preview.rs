@@ -20,7 +20,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout for reading one batch of keys from etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of problems, and of keys, that one response lists.
 const MAX_LISTED: usize = 100;

@@ -19,7 +19,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the permissions of the console's etcd user are cached.
 const GRANT_CACHE_TTL: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,7 +62,6 @@ impl Keys {
         }
     }
 
-    /// Returns the keys whose names `actor` may see.
     pub(crate) async fn listable_keys(&self, actor: &Actor, cluster: &ClusterId) -> Result<VisibleKeys, CoreError> {
         self.permitted_keys(actor, cluster, Action::ViewKeys).await
     }

@@ -22,13 +22,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 const MAX_LISTED_FILES: u32 = 200;
-/// How many parts are buffered ahead of the consumer.
 const BUFFERED_PARTS: usize = 2;
 
-/// A stored key file that is being streamed as NDJSON.
 pub struct KeyFileDownload {
     pub file: KeyFile,
-    /// The number of keys in the download.
     pub keys: JsonU64,
     /// The number of keys that were omitted because they are masked or the user may not read them.
     pub omitted: JsonU64,
@@ -36,7 +33,6 @@ pub struct KeyFileDownload {
     pub parts: ReceiverStream<io::Result<Vec<u8>>>,
 }
 
-/// Selects the records that a user may download.
 struct RecordFilter {
     permit: Permit<act::ReadValues>,
     cluster: ClusterId,
@@ -174,13 +170,11 @@ impl Keys {
             .into())
     }
 
-    /// Returns a stored key file, if it belongs to `cluster`.
     pub(crate) async fn key_file_of(&self, cluster: &ClusterId, id: &KeyFileId) -> Result<StoredKeyFile, CoreError> {
         let stored = self.store.key_file(id, self.clock.now()).await?;
         stored.filter(|stored| stored.file.cluster == *cluster).ok_or_else(|| CoreError::not_found("key file", id))
     }
 
-    /// Returns the records in one part of a stored key file.
     pub(crate) async fn key_file_records(&self, id: &KeyFileId, number: u32) -> Result<Vec<KeyRecord>, CoreError> {
         let part = self.store.key_file_part(id, number).await?;
         bulk::parse_part(part.expose_secret())

@@ -132,10 +132,8 @@ impl Keys {
     }
 }
 
-/// The current state of a key relative to the change that is being undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UndoStatus {
-    /// The key is unchanged since the change.
     Undoable,
     /// The key is still in its state from before the change.
     NeverApplied,

@@ -136,7 +136,6 @@ fn unescape(text: &str, line: u64, sink: &mut Sink<'_>) -> Result<String, Import
     String::from_utf16(&units).map_err(|_| invalid())
 }
 
-/// The character that a backslash followed by `c` stands for.
 fn unescape_char(c: char) -> char {
     match c {
         'n' => '\n',

@@ -8,7 +8,6 @@ use quorate_domain::ids::LeaseId;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::keys::{Key, ParseWarningKind};
 
-/// The error for a record of the wrong shape.
 pub(super) const SHAPE_ERROR: &str = "expected a record with the fields \"key\" and \"value\".";
 const NAMES: [&str; 8] =
     ["key", "value", "value_base64", "lease", "create_revision", "mod_revision", "version", "line"];
@@ -40,7 +39,6 @@ impl Fields {
         }
     }
 
-    /// Adds the record to `sink`.
     pub fn emit(self, line: u64, dialect: Dialect, sink: &mut Sink<'_>) -> Result<(), ImportError> {
         let unknown = self.unknown;
         let mut record = self.record(dialect).map_err(|reason| sink.invalid(line, &reason))?;

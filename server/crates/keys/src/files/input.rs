@@ -14,7 +14,6 @@ const MIN_EXPANSION_LIMIT: u64 = 16 << 20;
 /// Key files compress by 10 to 50 times. Deflate's maximum is about 1,000.
 const GZIP_RATIO: u64 = 200;
 
-/// The size to which `bytes` of input may expand.
 pub(super) fn expansion_limit(bytes: u64, ratio: u64) -> u64 {
     bytes.saturating_mul(ratio).saturating_add(MIN_EXPANSION_LIMIT).min(MAX_FILE_BYTES)
 }
@@ -68,7 +67,6 @@ impl<R: Read> Read for Gunzip<R> {
     }
 }
 
-/// Reads a file that is parsed in memory.
 pub(super) fn document(input: impl Read) -> Result<Vec<u8>, ImportError> {
     let mut bytes = Vec::new();
     input.take(MAX_DOCUMENT_BYTES + 1).read_to_end(&mut bytes)?;

@@ -124,7 +124,6 @@ impl<R: BufRead> Stream<R> {
         }
     }
 
-    /// Skips the byte that `peek` returned.
     fn skip(&mut self) {
         self.input.consume(1);
         self.position.column += 1;
@@ -201,7 +200,6 @@ impl<'de> Visitor<'de> for Object {
     }
 }
 
-/// Finds the end of a value that arrives in chunks.
 #[derive(Default)]
 struct ValueEndFinder {
     depth: usize,

@@ -43,19 +43,16 @@ pub fn read(
     Ok(sink.finish())
 }
 
-/// Receives the records and warnings of a parser.
 pub(super) struct Sink<'a> {
     emit: &'a mut dyn FnMut(KeyRecord) -> Result<(), String>,
     pub report: ParseReport,
     records: u64,
-    /// The remaining budget for keys and values.
     pub bytes_left: u64,
     all_empty: bool,
     all_base64: bool,
 }
 
 impl Sink<'_> {
-    /// Adds a record that begins on `line`.
     pub fn push(&mut self, line: u64, mut record: KeyRecord) -> Result<(), ImportError> {
         if let Some(decoding) = self.report.decode {
             let invalid = |part| self.invalid(line, &format!("the {part} cannot be decoded as {}.", decoding.as_str()));
@@ -77,7 +74,6 @@ impl Sink<'_> {
         Ok(())
     }
 
-    /// Adds a record without revisions or a lease.
     pub fn pair(&mut self, line: u64, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Result<(), ImportError> {
         self.push(line, KeyRecord { key: Key(key.into()), value: value.into(), ..KeyRecord::default() })
     }
@@ -88,7 +84,6 @@ impl Sink<'_> {
         ImportError::at(line, if minified { at_record(self.records + 1, line, reason) } else { reason.to_owned() })
     }
 
-    /// Adds a warning, unless there already is one of its kind.
     pub fn warn(&mut self, kind: ParseWarningKind, line: Option<u64>, message: &str) {
         if self.report.warnings.iter().all(|warning| warning.kind != kind) {
             let message = ImportError { line, message: message.to_owned() }.to_string();

@@ -16,7 +16,6 @@ const ROW_MAX: u64 = 16 << 20;
 /// A row that is appended to the file. The parser accepts an unclosed quote, which then swallows this row.
 const END_MARKER: u8 = 0;
 
-/// Where the keys and values of a table are.
 pub(super) struct Layout {
     delimiter: u8,
     /// The index of the header among the rows that are not blank.

@@ -22,13 +22,11 @@ fn parse(file: &[u8], name: &str, options: ImportOptions) -> Result<(Vec<KeyReco
     report.map(|report| (records, report)).map_err(|error| error.to_string())
 }
 
-/// The records of a file in a detected format, without their line numbers.
 fn records_in(file: &[u8]) -> Vec<KeyRecord> {
     let (records, _) = parse(file, "", ImportOptions::default()).expect("a valid file");
     records.into_iter().map(|record| KeyRecord { line: None, ..record }).collect()
 }
 
-/// Asserts the format, the keys and values, and the kinds of warning.
 #[track_caller]
 fn assert_reads(
     file: impl AsRef<[u8]>,

@@ -50,7 +50,6 @@ impl Node<'_> {
     }
 }
 
-/// The size to which a document may expand.
 pub(super) fn size_limit(text: &str) -> u64 {
     expansion_limit(text.len() as u64, RATIO)
 }

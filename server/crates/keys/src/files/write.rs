@@ -5,7 +5,6 @@ use super::{FileFormat, KeyRecord};
 use serde::Serialize;
 use std::io::{self, Write};
 
-/// The response header that etcdctl writes before the keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct EtcdctlHeader {
     pub cluster_id: u64,
@@ -71,7 +70,6 @@ impl<W: Write> KeyFileWriter<W> {
         Ok(())
     }
 
-    /// Finishes the file and returns the output.
     pub fn finish(mut self) -> Result<W, ExportError> {
         match (self.format, self.written) {
             (FileFormat::Json | FileFormat::Yaml, 0) => self.out.write_all(b"[]\n")?,

@@ -14,7 +14,6 @@ use std::rc::Rc;
 /// The size charged for a node besides its text, so that aliases of empty nodes are bounded too.
 const NODE_SIZE: u64 = 8;
 
-/// A complete node with its size and height after alias expansion.
 #[derive(Clone)]
 struct MeasuredNode<'a> {
     node: Rc<Node<'a>>,
@@ -22,7 +21,6 @@ struct MeasuredNode<'a> {
     height: usize,
 }
 
-/// A collection whose end has not been read.
 struct OpenCollection<'a> {
     line: u64,
     anchor: usize,
@@ -32,7 +30,6 @@ struct OpenCollection<'a> {
     height: usize,
 }
 
-/// Reads all documents in `text`.
 pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     sink.bytes_left = tree::size_limit(text);
     let mut alias_budget = sink.bytes_left;

@@ -12,7 +12,6 @@ pub(crate) struct Decompressed<'a> {
     /// The decompressed bytes, or the value itself if it is not gzip.
     pub bytes: Cow<'a, [u8]>,
     pub gzip: bool,
-    /// Whether the decompressed data exceeded the limit.
     pub truncated: bool,
 }
 

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 
 const BYTES_PER_ROW: usize = 16;
-/// The length of a formatted row, including the line break.
 const ROW_WIDTH: usize = 79;
 
 /// Returns the longest run of complete rows whose dump fits in `max_bytes`.

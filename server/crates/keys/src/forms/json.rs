@@ -8,9 +8,7 @@ const MAX_DEPTH: usize = 512;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Token<'a> {
-    /// `{` or `[`.
     Open(char),
-    /// `}` or `]`.
     Close(char),
     Colon,
     Comma,

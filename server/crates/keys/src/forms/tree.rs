@@ -8,19 +8,16 @@ use quorate_domain::keys::TreeLine;
 /// How many bytes of a name or scalar are shown.
 const MAX_TEXT_BYTES: usize = 2000;
 
-/// An object or array whose end has not been reached.
 struct OpenCollection {
     /// The index of its line, unless that line was omitted.
     line: Option<usize>,
     is_object: bool,
-    /// The number of fields or items so far.
     count: u64,
 }
 
 struct TreeBuilder<'a> {
     lines: Vec<TreeLine>,
     open: Vec<OpenCollection>,
-    /// The name of the field whose value comes next.
     name: Option<&'a str>,
     lines_left: usize,
     bytes_left: usize,

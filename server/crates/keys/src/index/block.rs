@@ -35,7 +35,6 @@ impl DecodedKeys {
         self.ends.len()
     }
 
-    /// The total size of all keys.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -95,7 +94,6 @@ impl DecodedKeys {
 }
 
 impl Block {
-    /// Encodes the range `part` of `keys`.
     pub fn encode(keys: &DecodedKeys, part: Range<usize>) -> Self {
         let mut data = Vec::with_capacity(part.len() * 32);
         let mut previous: &[u8] = &[];
@@ -115,7 +113,6 @@ impl Block {
         Self { data: data.into_boxed_slice(), count: part.len() }
     }
 
-    /// Decodes the block and appends it to `keys`.
     pub fn decode(&self, keys: &mut DecodedKeys) {
         let mut data = &*self.data;
         let mut previous_start = keys.bytes.len();

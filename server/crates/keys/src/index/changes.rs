@@ -17,7 +17,6 @@ pub(crate) struct IndexChange {
 }
 
 impl IndexChange {
-    /// The memory use in bytes.
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.key.capacity() + super::ALLOCATION_OVERHEAD
     }
@@ -32,7 +31,6 @@ impl From<&WatchedEvent> for IndexChange {
 }
 
 impl KeyIndex {
-    /// Applies watch events that were received at `at`.
     pub fn apply(&mut self, events: &[WatchedEvent], at: Timestamp) {
         self.apply_changes(events.iter().map(IndexChange::from).collect(), at);
     }
@@ -95,7 +93,6 @@ impl KeyIndex {
         }
     }
 
-    /// Replaces a block with `keys`.
     fn replace(&mut self, block: usize, keys: &mut DecodedKeys) {
         let mut to = (block + 1).min(self.blocks.len());
         // Merge a small block with the next one, so that deletions do not leave many tiny blocks.

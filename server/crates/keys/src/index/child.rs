@@ -4,12 +4,10 @@
 use memchr::memmem;
 use quorate_domain::keys::Key;
 
-/// How a key appears in the listing of a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Child<'a> {
     /// The key is inside this folder. The name includes the separator.
     Folder(&'a [u8]),
-    /// The key is listed directly.
     Key,
 }
 

@@ -95,7 +95,6 @@ impl<'a> IndexCursor<'a> {
         true
     }
 
-    /// Moves to the next key.
     pub fn step(&mut self) {
         self.move_to(IndexPosition { offset: self.position.offset + 1, ..self.position });
     }

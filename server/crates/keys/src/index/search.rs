@@ -12,7 +12,6 @@ use quorate_domain::keys::{Hit, Key, KeySearch, SearchPage};
 const DEFAULT_HIT_LIMIT: u32 = 100;
 const MAX_HIT_LIMIT: u32 = 1000;
 
-/// The conditions of a search on a key's metadata.
 pub(crate) struct MetaFilter {
     lease: Option<u64>,
     min_mod_revision: Option<u64>,
@@ -44,7 +43,6 @@ impl MetaFilter {
             }
     }
 
-    /// Returns a note about keys of unknown size, or an empty string.
     pub fn note(&self) -> String {
         match self.unsized_keys {
             0 => String::new(),
@@ -135,7 +133,6 @@ impl<'a> IncrementalSearch<'a> {
         true
     }
 
-    /// Returns the results so far.
     pub fn into_page(self) -> SearchPage {
         let note = join_notes([self.changed.map(|changed| changed.note).unwrap_or_default(), self.filter.note()]);
         let (scanned, total) = (JsonU64(self.scanned), Some(JsonU64(self.total)));

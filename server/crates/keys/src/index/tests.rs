@@ -33,7 +33,6 @@ fn delete(model: &mut Model, key: &[u8], revision: i64) -> WatchedEvent {
     WatchedEvent { pair, deleted: true, previous: None }
 }
 
-/// Lists every key with its metadata, page by page.
 fn list_all(index: &KeyIndex) -> Vec<KeyEntry> {
     pages(index, &KeyQuery { limit: 7, ..query("", "") }, &VisibleKeys::all())
 }
@@ -71,7 +70,6 @@ fn indexed_entries(index: &KeyIndex) -> Vec<(Vec<u8>, KeyMeta)> {
     list_all(index).into_iter().map(|entry| (entry.name.0, entry.meta.expect("flat"))).collect()
 }
 
-/// Asserts the invariants of the blocks.
 fn assert_invariants(index: &KeyIndex) {
     let mut keys = DecodedKeys::default();
     for block in &index.blocks {
@@ -116,7 +114,6 @@ fn index_with(keys: impl IntoIterator<Item = Vec<u8>>) -> (KeyIndex, Model) {
     (index, model)
 }
 
-/// Generates `count` keys with machine-generated names.
 fn generated_keys(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|i| format!("/registry/things/{:03}/item-{i:016x}", i % 500).into_bytes()).collect()
 }

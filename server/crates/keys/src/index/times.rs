@@ -15,10 +15,8 @@ const MIN_MARK_GAP_MILLIS: u64 = 1000;
 /// A longer gap between marks causes a note. The console normally records one mark per minute.
 const MAX_NORMAL_GAP_MILLIS: u64 = 120_000;
 
-/// The filter for keys that changed since a given time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedSince {
-    /// The first revision that matches.
     pub first_revision: u64,
     /// A caveat for the user, or empty.
     pub note: String,
@@ -90,7 +88,6 @@ impl RevisionTimes {
         self.marks.get(self.marks.partition_point(|(last, _)| *last < revision)).map(|(_, at)| *at)
     }
 
-    /// Returns the filter for keys that changed at or after `moment`.
     pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
         let Some(since) = self.since else {
             return ChangedSince { first_revision: u64::MAX, note: "Modification times are not available.".to_owned() };

@@ -20,7 +20,6 @@ const QUIET_TIMEOUT: Duration = Duration::from_secs(30);
 const BATCH_WINDOW: Duration = Duration::from_millis(10);
 const MAX_BATCH_CHANGES: usize = 4096;
 
-/// Applies watch events until the watch fails.
 pub(super) async fn follow(
     mut watch: KeyWatch,
     source: &dyn IndexSource,
@@ -95,7 +94,6 @@ async fn apply(shared: Arc<SharedIndex>, batch: ChangeBatch, at: Timestamp) -> R
 }
 
 impl SharedIndex {
-    /// Marks the index as live again at its current revision.
     fn mark_resumed(&self) -> Result<(), IndexFailure> {
         let mut guard = self.write();
         let JsonU64(revision) = guard.state.revision;

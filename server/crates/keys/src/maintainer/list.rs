@@ -27,7 +27,6 @@ const MAX_READ_BYTES: u64 = 64 << 20;
 /// The memory limit for changes that are buffered during the listing.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 
-/// Changes that arrived during the listing.
 #[derive(Default)]
 struct BufferedChanges {
     changes: Vec<(Vec<IndexChange>, Timestamp)>,
@@ -145,7 +144,6 @@ pub(super) fn task_failure(error: tokio::task::JoinError) -> IndexFailure {
 }
 
 impl SharedIndex {
-    /// Reserves memory for the partially built index and reports the progress.
     fn report_progress(&self, new: &KeyIndex, expected: u64) -> Result<(), IndexFailure> {
         let mut guard = self.write();
         let mut reserved = guard.reserve_memory(new.bytes());
@@ -169,7 +167,6 @@ impl SharedIndex {
         Ok(())
     }
 
-    /// Replaces the old index.
     fn replace(&self, new: KeyIndex, cluster_id: u64) -> Result<(), IndexFailure> {
         let revision = new.revision();
         let mut guard = self.write();
@@ -184,7 +181,6 @@ impl SharedIndex {
 }
 
 impl IndexSlot {
-    /// Marks the index as up to date at `revision`.
     pub(super) fn mark_live(&mut self, revision: u64) -> Result<(), IndexFailure> {
         self.reserve_memory(0).map_err(|error| {
             let (needed, keys) = self.index.as_ref().map_or((0, 0), |index| (index.bytes(), index.len() as u64));

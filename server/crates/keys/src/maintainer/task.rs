@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The first delay between attempts to reach a member.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The retry interval for conditions that rarely change: missing permissions or insufficient memory.
@@ -19,16 +18,18 @@ const SLOW_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for one page or count. It is generous, so that a busy member is not treated as unreachable.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why the index stopped being updated.
 pub(super) enum IndexFailure {
-    /// The member or the connection failed.
     Disconnected(String),
     /// The index cannot be resumed at its revision.
     NeedsRebuild(String),
     /// The etcd user may not read all keys.
     Denied,
     /// The index exceeds the budget. It would need `needed` bytes for `keys` keys.
-    TooLarge { reason: String, needed: usize, keys: u64 },
+    TooLarge {
+        reason: String,
+        needed: usize,
+        keys: u64,
+    },
 }
 
 impl From<EtcdError> for IndexFailure {
@@ -55,7 +56,6 @@ impl From<WatchEnd> for IndexFailure {
     }
 }
 
-/// Maintains the index until the task is aborted.
 pub(super) async fn maintain(source: Arc<dyn IndexSource>, shared: Arc<SharedIndex>) {
     let mut backoff = MIN_BACKOFF;
     let mut rebuild = true;
@@ -185,13 +185,11 @@ fn scaled_bytes(needed: usize, keys: u64, current_keys: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// A watch of all keys from revision `start`.
 pub(super) fn all_keys_from(start: i64) -> WatchRange {
     WatchRange { end: RangeEnd::Last, start, ..WatchRange::default() }
 }
 
 impl SharedIndex {
-    /// Marks the index, if there is one, as outdated.
     fn mark_behind(&self, reason: String) {
         let mut guard = self.write();
         guard.state.phase = if guard.index.is_some() { IndexPhase::Behind } else { IndexPhase::Building };

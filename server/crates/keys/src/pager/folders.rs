@@ -14,7 +14,6 @@ use quorate_etcd::{EtcdError, Pair};
 const KEYS_PER_REQUEST: usize = 200;
 const MAX_REQUESTS_PER_PAGE: usize = 20;
 
-/// Fills `page` from `ranges`.
 pub async fn fill(
     range_client: &mut RangeClient<'_>,
     ranges: &[KeyRange],

@@ -52,12 +52,10 @@ impl<'a> RangeClient<'a> {
         self.switch_reason.map(describe).unwrap_or_default()
     }
 
-    /// Reads at most `limit` keys of a range, without values.
     pub async fn keys(&mut self, range: &KeyRange, limit: usize) -> Result<RangeReply, EtcdError> {
         self.range(range, limit, true).await
     }
 
-    /// Reads at most `limit` keys of a range.
     pub async fn range(&mut self, range: &KeyRange, limit: usize, keys_only: bool) -> Result<RangeReply, EtcdError> {
         let mut request = Range {
             from: range.0.clone(),

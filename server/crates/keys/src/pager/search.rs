@@ -18,7 +18,6 @@ const KEYS_ONLY_PAGE: PageSize = PageSize { bytes: 8 << 20, max_growth: 4, max_k
 /// Fewer keys per page, because large values may follow many small ones.
 const VALUES_PAGE: PageSize = PageSize { max_keys: 1000, ..KEYS_ONLY_PAGE };
 
-/// Reads ranges in key order.
 struct RangeScan<'a> {
     client: RangeClient<'a>,
     pager: RangePager,
@@ -43,7 +42,6 @@ impl<'a> RangeScan<'a> {
         }
     }
 
-    /// Returns the next pairs, or `None` at the end.
     async fn next(&mut self) -> Result<Option<Vec<Pair>>, EtcdError> {
         while let Some(range) = self.pager.next() {
             match self.client.range(&range, self.pager.limit, self.keys_only).await {
@@ -84,7 +82,6 @@ pub async fn search_values(
     .await
 }
 
-/// Searches key names without an index.
 pub async fn search_keys(
     client: &MemberClient,
     search: &KeySearch,
@@ -144,7 +141,6 @@ async fn run_search(
     Ok(SearchPage { hits, next, scanned: JsonU64(scanned), bytes_read: JsonU64(bytes_read as u64), total: None, note })
 }
 
-/// Collects the hits of a search.
 struct HitCollector {
     filter: MetaFilter,
     limit: usize,

@@ -7,17 +7,14 @@ use quorate_domain::pki::CertificateInfo;
 use quorate_remote::{Command, Host};
 use std::collections::BTreeMap;
 
-/// The connections that a file is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Client,
     Peer,
 }
 
-/// A certificate file and its key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPairFiles {
-    /// The connections that use this pair.
     pub sides: Vec<Side>,
     pub certificate: String,
     pub key: String,
@@ -27,10 +24,8 @@ pub struct KeyPairFiles {
     pub info: CertificateInfo,
 }
 
-/// A file of trusted CAs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrustFile {
-    /// The connections that use this file.
     pub sides: Vec<Side>,
     pub path: String,
     pub ownership: Ownership,

@@ -9,9 +9,6 @@ use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki, Validity};
 
 /// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a
 /// running member. An uploaded certificate takes precedence over the CA until it is about to expire.
-///
-/// # Errors
-/// A failed check that says what to import.
 pub fn issuer(
     pki: &ClusterPki,
     member: &str,

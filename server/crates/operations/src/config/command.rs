@@ -11,7 +11,6 @@ const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
 /// Programs that pass the rest of their arguments to etcd unchanged.
 const WRAPPERS: [&str; 7] = ["exec", "env", "nice", "ionice", "chrt", "taskset", "numactl"];
 
-/// How etcd is started.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Invocation {
     pub program: String,

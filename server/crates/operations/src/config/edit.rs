@@ -9,7 +9,6 @@ use super::{ConfigFile, FileRole, MemberConfig, SettingChange, env_file, inline,
 const OVERRIDE_NAME: &str = "zz-quorate.conf";
 const OVERRIDE_HEADER: &str = "# Written by Quorate to override settings without editing the unit.\n";
 
-/// A complete set of files after an edit.
 type Candidate = Vec<ConfigFile>;
 
 impl MemberConfig {
@@ -148,7 +147,6 @@ impl MemberConfig {
         existing.unwrap_or_else(|| ConfigFile::new(FileRole::DropIn, &path, OVERRIDE_HEADER))
     }
 
-    /// The files with `file` replaced or added.
     fn with_file_text(&self, file: &ConfigFile, text: String) -> Candidate {
         let (mut files, edited) = (self.files.clone(), ConfigFile { text, ..file.clone() });
         match files.iter().position(|old| old.path == file.path) {

@@ -49,13 +49,10 @@ case $mode in
 esac
 "#;
 
-/// Why a configuration could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
-    /// The host did not run the command.
     #[error(transparent)]
     Host(#[from] RemoteError),
-    /// A file is missing or cannot be interpreted.
     #[error("{0}")]
     Files(String),
 }
@@ -71,9 +68,6 @@ impl From<ReadError> for CallError {
 
 impl MemberConfig {
     /// Reads the configuration of the etcd that `unit` starts.
-    ///
-    /// # Errors
-    /// The host is unreachable, or a file is missing or cannot be interpreted.
     pub async fn read(host: &Host, unit: &str) -> Result<Self, CallError> {
         Self::try_read(host, unit).await.map_err(CallError::from)
     }

@@ -3,16 +3,12 @@
 use super::{ConfigFile, FileRole, MemberConfig, command, env_file, inline, secrets, text, unit, yaml};
 use std::collections::BTreeMap;
 
-/// The host properties that resolving the files depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Context {
     pub hostname: String,
     pub machine_id: String,
-    /// The primary group of the unit's user.
     pub group: String,
-    /// The home directory of the unit's user.
     pub home: String,
-    /// The `etcd` in systemd's search path.
     pub etcd: String,
     /// Each path or wildcard pattern that was looked up, with the files that it matched.
     pub matches: BTreeMap<String, Vec<String>>,
@@ -51,17 +47,14 @@ pub(super) enum Unresolved {
     Invalid(String),
 }
 
-/// The variable that corresponds to a flag.
 pub(super) fn variable_of(name: &str) -> String {
     format!("ETCD_{}", name.to_uppercase().replace('-', "_"))
 }
 
-/// The flag that corresponds to a variable.
 pub(super) fn flag_of(variable: &str) -> String {
     variable.trim_start_matches("ETCD_").to_lowercase().replace('_', "-")
 }
 
-/// Whether a variable can be a setting of etcd.
 pub(super) fn is_setting(variable: &str) -> bool {
     variable.starts_with("ETCD_") && !secrets::is_private(variable, "")
 }

@@ -35,7 +35,6 @@ fn try_member(files: &[(&str, &str)]) -> Result<MemberConfig, String> {
     resolve::resolve("etcd.service", files.iter().map(file).collect(), context).map_err(|error| error.to_string())
 }
 
-/// A member on the host `db1` with these files.
 pub(super) fn member(files: &[(&str, &str)]) -> MemberConfig {
     try_member(files).expect("a valid configuration")
 }

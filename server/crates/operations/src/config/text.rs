@@ -2,12 +2,10 @@
 
 use std::ops::Range;
 
-/// `text` with `range` replaced.
 pub(super) fn splice(text: &str, range: Range<usize>, replacement: &str) -> String {
     format!("{}{replacement}{}", &text[..range.start], &text[range.end..])
 }
 
-/// The line ending that `text` uses.
 pub(super) fn newline(text: &str) -> &'static str {
     if text.contains("\r\n") { "\r\n" } else { "\n" }
 }
@@ -31,7 +29,6 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Whether systemd treats the line as a comment.
 pub(super) fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with(['#', ';'])
 }
@@ -56,12 +53,10 @@ pub(super) fn double_quoted(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Whether `name` is a valid name for an environment variable.
 pub(super) fn is_variable(name: &str) -> bool {
     name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// Splits `NAME=value`.
 pub(super) fn assignment(word: &str) -> Option<(&str, &str)> {
     word.split_once('=').filter(|(name, _)| is_variable(name))
 }

@@ -127,7 +127,6 @@ pub(super) fn expand_specifiers(text: &str, unit: &str, context: &Context) -> St
     expanded
 }
 
-/// The `Environment=` directives.
 pub(super) fn environment(text: &str) -> Vec<Directive> {
     service_directives(text).into_iter().filter(|directive| directive.key == "Environment").collect()
 }

@@ -71,7 +71,6 @@ impl MemberConfig {
         ReversibleActions { actions, undo }
     }
 
-    /// The same configuration with another owner and mode for the main file.
     #[must_use]
     pub fn with_main_ownership(mut self, ownership: &files::Ownership) -> Self {
         let main = self.main_file().path.clone();

@@ -28,7 +28,6 @@ const STRING_SETTINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compa
 /// Comma-separated as flags, sequences in YAML.
 const LIST_SETTINGS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
 
-/// The section and key of a nested setting.
 fn nested(name: &str) -> Option<(&'static str, &'static str)> {
     TLS.into_iter().find_map(|(key, client, peer)| {
         (name == client).then_some((CLIENT, key)).or((name == peer).then_some((PEER, key)))
@@ -80,7 +79,6 @@ fn flatten(value: &Value) -> String {
     }
 }
 
-/// A key of a block mapping.
 struct Entry<'t> {
     key: &'t str,
     indent: &'t str,
@@ -91,7 +89,6 @@ struct Entry<'t> {
     start: usize,
 }
 
-/// The entries of the mapping in `range`.
 fn entries(text: &str, range: Range<usize>) -> Vec<Entry<'_>> {
     let mut entries: Vec<Entry> = Vec::new();
     for (at, line) in lines(&text[range.clone()]) {
@@ -118,7 +115,6 @@ fn without_comment(value: &str) -> &str {
     value[..value[from..].find(" #").map_or(value.len(), |at| from + at)].trim_end()
 }
 
-/// Sets or removes a setting.
 pub(super) fn edit(text: &str, name: &str, value: Option<&str>) -> String {
     if name == CATCH_UP_ENTRIES.1 {
         return edit(&edit_in(text, 0..text.len(), "", name, None), CATCH_UP_ENTRIES.0, value);

@@ -22,7 +22,6 @@ const SEARCH_DEADLINE: Duration = Duration::from_secs(8);
 const MATCHED_HOST_DEADLINE: Duration = Duration::from_secs(60);
 const CONCURRENCY: usize = 32;
 
-/// The host of a member.
 pub(crate) struct MemberLocation {
     pub host: HostSummary,
     /// The member's etcd on that host; `None` if it was not found.
@@ -43,7 +42,6 @@ impl<'p> Locator<'p> {
         Self { planner, hosts, chosen, running: BTreeMap::new() }
     }
 
-    /// The etcd servers that run on `host`.
     pub async fn running_on(&mut self, host: &HostSummary) -> Result<Vec<EtcdServer>, CallError> {
         self.inspect(vec![host.clone()], MATCHED_HOST_DEADLINE).await;
         self.running.get(&host.id).cloned().unwrap_or_else(|| Ok(Vec::new()))
@@ -162,9 +160,6 @@ async fn resolve(planner: &Planner, peer: Option<&HostSummary>, urls: &[String])
 
 impl Planner {
     /// The layout and the data directory of the member with these peer and client URLs on `host`.
-    ///
-    /// # Errors
-    /// The host cannot be inspected, or has no such member.
     pub async fn discover_member(&self, host: &HostSummary, urls: &[String]) -> Result<(Layout, String), CallError> {
         let addressed = has_address(host, &addresses_of(urls));
         let matched = Locator::new(self, &[], None).find_on_host(host, urls, addressed).await?;

@@ -22,7 +22,6 @@ for p in /proc/[0-9]*; do
   sed -zn '/^ETCD_/p' "$p/environ"
 done"#;
 
-/// A process named etcd.
 #[derive(Default)]
 pub(super) struct ProcessInfo {
     pub pid: String,
@@ -35,7 +34,6 @@ pub(super) struct ProcessInfo {
 }
 
 impl ProcessInfo {
-    /// Parses the output of [`LIST_PROCESSES_SCRIPT`].
     pub fn parse(text: &str) -> Vec<Self> {
         let mut processes: Vec<Self> = Vec::new();
         for (key, value) in text.split('\0').filter_map(|record| record.split_once('=')) {
@@ -63,7 +61,6 @@ impl ProcessInfo {
         process_settings(&self.arguments, &self.variables, yaml)
     }
 
-    /// Returns the absolute path of the process's YAML file.
     pub fn config_file(&self) -> Option<String> {
         let path = self.settings(None).remove("config-file").filter(|path| !path.is_empty())?;
         Some(absolute(&self.directory, &path))
@@ -100,18 +97,14 @@ pub(super) fn layout_of(config: &MemberConfig) -> Layout {
     Layout { unit: config.unit.clone(), conf, unmanaged_reason: String::new() }
 }
 
-/// An etcd server on a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EtcdServer {
-    /// The TCP ports that the server listens on.
     pub ports: BTreeSet<u16>,
     pub layout: Layout,
     /// The configuration of the server's unit, if it could be interpreted.
     pub config: Option<MemberConfig>,
     pub data_dir: String,
-    /// Advertised client URLs.
     pub client_urls: Vec<String>,
-    /// Advertised peer URLs.
     pub peer_urls: Vec<String>,
     /// `initial-cluster-token`; empty for etcd's default.
     pub token: String,

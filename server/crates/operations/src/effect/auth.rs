@@ -25,12 +25,10 @@ pub enum AuthCall {
     RegisterLogin,
     /// Enables authentication if the console's user has the role `root`.
     Enable,
-    /// Disables authentication.
     Disable,
 }
 
 impl AuthCall {
-    /// One line for the review page.
     pub fn summary(&self) -> String {
         match self {
             Self::StoreLogin { user, .. } => {

@@ -16,13 +16,10 @@ pub struct ClusterUpdate {
     /// The backend quota in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<JsonU64>,
-    /// `initial-cluster-token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The scheme of the client URLs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheme: Option<Scheme>,
-    /// The console's credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<SecretId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,7 +43,6 @@ impl ClusterUpdate {
         Effect::UpdateCluster(Self { version: Some(version), ..Self::default() }).into()
     }
 
-    /// One line for the review page and the runbook.
     pub fn summary(&self) -> String {
         let names =
             |members: &Vec<ClusterMemberRecord>| members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>().join(", ");

@@ -11,7 +11,6 @@ pub struct HostCleanup {
     pub host: HostId,
     /// The host's name at planning time.
     pub host_name: String,
-    /// Name of the cluster that the member leaves.
     pub cluster_name: String,
     pub member: String,
     pub peer_url: String,

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyFileRef {
-    /// A file that already exists.
     #[serde(rename = "kept")]
     Stored(KeyFileId),
     /// The keys that the operation read from the copy source.
@@ -25,7 +24,6 @@ pub enum KeyFileRef {
 }
 
 impl KeyFileRef {
-    /// Resolves the reference within `operation`.
     pub fn id(&self, operation: &OperationId) -> Result<KeyFileId, String> {
         let suffix = operation.as_str().strip_prefix(OperationId::PREFIX).unwrap_or_default();
         let name = match self {
@@ -48,7 +46,6 @@ impl KeyFileRef {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeysCall {
-    /// Exports the keys with `prefix` at `revision` to a file.
     #[serde(rename = "take")]
     Export {
         prefix: Key,
@@ -68,10 +65,8 @@ pub enum KeysCall {
         #[serde(rename = "why")]
         purpose: String,
     },
-    /// Writes the keys in `file`.
     Put {
         file: KeyFileRef,
-        /// How to treat existing keys.
         mode: ImportMode,
         /// Keys that changed after this revision are not overwritten.
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -32,7 +32,6 @@ pub enum MemberCall {
     AddLearner(MemberRef),
     Promote(MemberRef),
     Remove(MemberRef),
-    /// Transfers leadership to this voter.
     MoveLeader(MemberRef),
     /// Transfers leadership to another healthy voter if this member is the leader.
     #[serde(rename = "step_aside")]
@@ -102,7 +101,6 @@ impl MemberCall {
         })
     }
 
-    /// The equivalent etcdctl arguments.
     pub fn etcdctl_args(&self) -> String {
         let id = |m: &MemberRef| m.id.map_or_else(|| format!("<id of {}>", m.name), |id| id.to_string());
         match self {

@@ -5,11 +5,9 @@ use quorate_domain::SecretId;
 use quorate_domain::pki::CaSlot;
 use serde::{Deserialize, Serialize};
 
-/// The source of a member certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Issuer {
-    /// A CA of the cluster issues a new one.
     Ca(CaSlot),
     /// A certificate that a user uploaded.
     Supplied {
@@ -22,10 +20,13 @@ pub enum Issuer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PkiWork {
-    /// Generates a CA unless the slot is filled.
-    CreateCa { slot: CaSlot },
+    CreateCa {
+        slot: CaSlot,
+    },
     /// Empties a slot: the rollback of `CreateCa`.
-    DiscardCa { slot: CaSlot },
+    DiscardCa {
+        slot: CaSlot,
+    },
     /// The next CA, if there is one, replaces the current CA. Uploaded member certificates are discarded.
     ActivateNextCa,
     /// Writes a certificate for server and client authentication, and its key with mode 0600.
@@ -35,17 +36,13 @@ pub enum PkiWork {
         common_name: String,
         /// DNS names and IP addresses.
         names: Vec<String>,
-        /// Path of the certificate.
         certificate: String,
         key: String,
         /// Owner of both files: the user that runs etcd.
         owner: String,
-        /// Group of both files.
         group: String,
     },
-    /// Writes a file of trusted CAs.
     WriteTrust {
-        /// The cluster's CAs to include.
         cas: Vec<CaSlot>,
         /// More CA certificates, in PEM.
         #[serde(rename = "also")]
@@ -77,7 +74,6 @@ impl From<PkiWork> for Action {
 }
 
 impl PkiWork {
-    /// One line for the review page and the step's output.
     pub fn summary(&self) -> String {
         match self {
             Self::CreateCa { slot } => {

@@ -7,7 +7,6 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{HostId, SnapshotId};
 use serde::{Deserialize, Serialize};
 
-/// A plan's reference to a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRef {
     pub id: SnapshotId,
@@ -41,9 +40,7 @@ pub enum SnapshotWork {
         from: HostId,
         /// The source host's name at planning time.
         from_name: String,
-        /// Path on the source host.
         source: String,
-        /// Path on the lane's host.
         path: String,
         deadline_seconds: u32,
     },

@@ -24,7 +24,6 @@ pub enum SpaceCall {
         /// The quota of members that do not report their own.
         quota: JsonU64,
     },
-    /// Fails unless the voting members have the same hash.
     CompareHashes {
         /// Names of the members that may differ. The others must be a majority.
         except: Vec<String>,
@@ -37,7 +36,6 @@ pub enum SpaceCall {
 }
 
 impl SpaceCall {
-    /// One line for the review page.
     pub fn summary(&self) -> String {
         match self {
             Self::Compact { revision: Some(revision) } => format!("compact --physical {revision}"),

@@ -35,7 +35,6 @@ pub enum SshKeyWork {
 }
 
 impl SshKeyWork {
-    /// One line for the review page. `host` is the lane's host.
     pub(crate) fn summary(self, host: &str) -> String {
         match self {
             Self::Renew => {

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VersionState {
-    /// A member runs a release.
-    Runs { member: String, version: Version },
-    /// Every member reports a cluster version.
+    Runs {
+        member: String,
+        version: Version,
+    },
     Cluster {
         /// Any release of the expected minor version.
         version: Version,
@@ -25,16 +26,17 @@ pub enum VersionState {
         to: Version,
     },
     /// A member's feature gates have these values.
-    Gates { member: String, gates: Vec<(String, bool)> },
+    Gates {
+        member: String,
+        gates: Vec<(String, bool)>,
+    },
 }
 
 impl VersionState {
-    /// The condition that `cluster` is in this state.
     pub fn into_condition(self, cluster: &ClusterTarget) -> Condition {
         Condition::Version { cluster: cluster.clone(), state: self }
     }
 
-    /// One line for the review page.
     pub fn summary(&self) -> String {
         match self {
             Self::Runs { member, version } => format!("{member} runs etcd {version}"),

@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 pub(super) enum StepError {
     Failed(String),
-    /// A user cancelled the operation, and the step stopped midway.
     Cancelled,
 }
 

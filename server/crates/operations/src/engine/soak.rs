@@ -83,7 +83,6 @@ impl Engine {
         Ok(())
     }
 
-    /// Records in the audit log that an operation paused or finished.
     pub(super) async fn audit_outcome(
         &self,
         tx: &mut Tx,

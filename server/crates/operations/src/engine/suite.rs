@@ -31,7 +31,6 @@ struct AppliedLanes {
     lanes: Mutex<BTreeSet<(usize, String)>>,
 }
 
-/// A fault that the executor injects at the given step.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     None,
@@ -238,12 +237,10 @@ fn test_host(id: &HostId, n: usize) -> HostSummary {
     }
 }
 
-/// Whether the plan can be rolled back after `step` has started.
 fn can_roll_back(plan: &Plan, step: usize) -> bool {
     plan.point_of_no_return.is_none_or(|p| step < p as usize)
 }
 
-/// A sample plan of every kind.
 fn plans() -> Vec<Plan> {
     use crate::kinds::{
         add_member, adopt_cluster, copy_keys, delete_keys, edit_settings, finish_removal, import_keys, install_cluster,

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// A connection to a member, and the member's name.
 type NamedClient<'a> = (&'a str, MemberClient);
 
 impl StepExecutor {

@@ -24,10 +24,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tally::Tally;
 
-/// The timeout for one page or batch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The state of one bulk key call.
 struct BulkRun<'a> {
     executor: &'a StepExecutor,
     location: &'a LaneLocation,

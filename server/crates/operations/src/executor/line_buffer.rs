@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-/// Emits complete lines as they arrive, and keeps the last few.
 #[derive(Default)]
 pub(super) struct LineBuffer {
     line: Vec<u8>,
@@ -11,7 +10,6 @@ pub(super) struct LineBuffer {
 
 impl LineBuffer {
     const TAIL_LINES: usize = 20;
-    /// Longer lines are split.
     const MAX_LINE_BYTES: usize = 4096;
 
     /// Appends bytes and calls `emit` for each complete line.
@@ -36,7 +34,6 @@ impl LineBuffer {
         emit(line);
     }
 
-    /// Emits any unterminated line and returns the last lines.
     pub(super) fn finish(mut self, emit: impl Fn(String)) -> String {
         if !self.line.is_empty() {
             self.flush_line(&emit);

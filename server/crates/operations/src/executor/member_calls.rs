@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 /// The timeout for one request. Adding and removing a member wait for a majority.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The delay after a transient rejection.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl StepExecutor {
@@ -154,7 +153,6 @@ fn target_of(cluster: &ClusterTarget, listed: &ListedMember) -> MemberTarget {
     planned.cloned().unwrap_or_else(|| advertised_target(listed))
 }
 
-/// Adds advice to the etcd errors that need user action.
 fn explain(call: &MemberCall, error: &EtcdError) -> String {
     let text = error.to_string();
     let name = &call.member().name;

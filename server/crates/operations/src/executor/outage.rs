@@ -5,7 +5,6 @@ use crate::effect::{Condition, Effect, LaneLocation};
 use crate::error::OperationError;
 use tokio::time::{Instant, sleep};
 
-/// The failed attempts of one lane or action.
 #[derive(Default)]
 pub(super) struct Outage {
     since: Option<Instant>,
@@ -59,7 +58,6 @@ impl StepExecutor {
         }
     }
 
-    /// Fails with `otherwise` unless `condition` holds.
     pub(super) async fn guard(
         &self,
         location: &LaneLocation,

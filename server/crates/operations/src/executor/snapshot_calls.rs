@@ -153,7 +153,6 @@ impl StepExecutor {
     }
 }
 
-/// Fails if writing `bytes` would leave too little free space in `dir`.
 fn ensure_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
     let disk = nix::sys::statvfs::statvfs(dir)?;
     let free = disk.fragment_size().saturating_mul(disk.blocks_available());

@@ -9,7 +9,6 @@ use quorate_etcd::{EtcdError, MemberClient, Versions};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The first minor version that has a storage version.
 const WITH_STORAGE_VERSION: (u16, u16) = (3, 6);
 
 impl StepExecutor {
@@ -51,7 +50,6 @@ impl StepExecutor {
         })
     }
 
-    /// Enables or cancels a downgrade through the leader.
     pub(super) async fn set_downgrade(
         &self,
         location: &LaneLocation,
@@ -101,7 +99,6 @@ impl StepExecutor {
     }
 }
 
-/// Converts the error of a request that is safe to repeat.
 fn retryable_error(error: EtcdError) -> OperationError {
     if error.is_transient() {
         OperationError::MemberDown(error.into())

@@ -100,7 +100,6 @@ pub(crate) mod tests {
         build_plan(context, &params, &joining).expect("a plan")
     }
 
-    /// A fourth member joins three.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&sample::context(3, &[]), |_| {})
     }

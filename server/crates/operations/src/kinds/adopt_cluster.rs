@@ -206,7 +206,6 @@ fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     checks
 }
 
-/// Reports which operations will be available after adoption.
 fn available_operation_checks(new: &NewCluster) -> Vec<Check> {
     let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
     let (id, created_at) = (ClusterId::from_random([0; 10]), Timestamp(0));

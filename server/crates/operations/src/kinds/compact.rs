@@ -74,7 +74,6 @@ pub(crate) mod tests {
         )
     }
 
-    /// The default compaction.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(None, None).expect("a plan")
     }

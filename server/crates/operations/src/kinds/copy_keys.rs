@@ -108,7 +108,6 @@ pub(crate) mod tests {
         }
     }
 
-    /// Two keys are copied within a cluster.
     pub(crate) fn sample_plan() -> Plan {
         let record = sample::context(3, &[]).record;
         let forecast = Ok(ImportForecast { records: 2, scanned: 2, adds: 2, ..ImportForecast::default() });

@@ -50,7 +50,6 @@ pub(crate) mod tests {
         build_plan(context, &params, &sample::disks(free)).expect("a plan")
     }
 
-    /// Three healthy members.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&sample::context(3, &[], &[]), 1 << 30)
     }

@@ -89,7 +89,6 @@ pub(crate) mod tests {
         super::build_plan(&record, params, scan).expect("a plan")
     }
 
-    /// Deletes two keys under `/app/`.
     pub(crate) fn sample_plan() -> Plan {
         plan_with("/app/", Ok(PrefixScan { revision: 9, keys: 2, scanned: 2, ..PrefixScan::default() }))
     }

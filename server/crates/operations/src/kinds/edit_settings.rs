@@ -118,9 +118,6 @@ fn build_plan(context: &PlanningContext, params: &SettingsParams) -> Result<Plan
 }
 
 /// The changes in the syntax of the member's configuration.
-///
-/// # Errors
-/// The member would ignore a setting, or would not start with it.
 fn changes_for<'s>(
     member: &str,
     config: &MemberConfig,
@@ -150,7 +147,6 @@ pub(crate) mod tests {
     use crate::effect::Effect;
     use crate::membership::sample;
 
-    /// Three members get another quota.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[]))
     }

@@ -35,7 +35,6 @@ struct LeftoverState {
     has_data: bool,
     /// The unit is active. etcd reports readiness only once it follows a leader, which a removed member never does.
     serving: bool,
-    /// An unfinished operation holds the unit.
     held: bool,
     /// Earlier tokens of the cluster, in addition to the one in the task.
     earlier_tokens: Vec<String>,
@@ -47,7 +46,6 @@ enum MembershipStatus {
     Rejoined,
     /// The member list could not be confirmed.
     Unknown(String),
-    /// The console no longer manages the cluster.
     Unmanaged,
 }
 

@@ -79,7 +79,6 @@ pub(super) fn put_steps(
     ]
 }
 
-/// Adds the forecast's checks, warnings and notes to the plan.
 pub(super) fn add_forecast(plan: &mut Plan, forecast: Result<ImportForecast, CallError>) {
     match forecast {
         Ok(forecast) => {
@@ -113,7 +112,6 @@ pub(crate) mod tests {
         super::build_plan(&record, &params, forecast).expect("a plan")
     }
 
-    /// Imports two keys.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(Ok(ImportForecast { records: 2, scanned: 2, adds: 1, changes: 1, ..ImportForecast::default() }))
     }

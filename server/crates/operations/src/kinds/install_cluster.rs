@@ -44,7 +44,6 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     })
 }
 
-/// The inspected hosts and the completed parameters.
 pub(super) struct InstallInspection {
     pub params: InstallParams,
     pub hosts: Vec<HostSummary>,
@@ -52,7 +51,6 @@ pub(super) struct InstallInspection {
     pub release: ResolvedRelease,
 }
 
-/// Inspects the hosts and completes the parameters.
 pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<InstallInspection, PlanError> {
     let errors = params.validate();
     if !errors.is_empty() {
@@ -70,7 +68,6 @@ pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<
     Ok(InstallInspection { params, hosts, survey, release })
 }
 
-/// A warning if a daily backup is requested and no storage can take it.
 pub(super) async fn backup_check(planner: &Planner, params: &InstallParams) -> Option<Check> {
     if !params.daily_backup {
         return None;
@@ -201,12 +198,10 @@ pub(crate) mod tests {
         }
     }
 
-    /// An install on three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_from(Scheme::Http, BinarySource::Download, None)
     }
 
-    /// The same install from Debian packages.
     pub(crate) fn packaged_plan() -> Plan {
         let package =
             |name: &str| Package { name: name.into(), installed: None, held: false, offered: vec!["3.5.16-4".into()] };

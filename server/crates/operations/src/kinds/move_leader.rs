@@ -58,7 +58,6 @@ pub(crate) mod tests {
     use quorate_domain::MemberId;
     use quorate_domain::operations::plan::Verdict;
 
-    /// A leadership transfer among three members.
     pub(crate) fn sample_plan() -> Plan {
         let context = sample::context(3, &[]);
         let params = MemberParams { cluster: context.record.id.clone(), member: None };

@@ -58,7 +58,6 @@ pub(crate) mod tests {
     use quorate_domain::clusters::MemberRole;
     use quorate_domain::operations::plan::Verdict;
 
-    /// The third of three members is a learner.
     pub(crate) fn sample_plan() -> Plan {
         let mut context = sample::context(3, &[]);
         context.members[2].listed.is_learner = true;

@@ -72,7 +72,6 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     build_plan(&record, &params, &source, &report, &inputs)
 }
 
-/// The snapshot or release that the chosen recovery source needs.
 struct SourceInputs {
     snapshot: Option<Snapshot>,
     /// The release for the temporary etcd; `None` uses the installed etcd.
@@ -115,9 +114,7 @@ impl SurvivorReport {
     }
 }
 
-/// A member's role in the recovery.
 enum MemberDisposition<'a> {
-    /// Part of the recovered cluster.
     Included(&'a MemberHost, &'a HostInspection),
     /// The host is reachable, but the member cannot take part for the given reason.
     Excluded(&'a MemberHost, String),

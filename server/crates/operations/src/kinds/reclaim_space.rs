@@ -68,7 +68,6 @@ pub(crate) mod tests {
         build_plan(&context, &params, &sample::disks(50 << 20)).expect("a plan")
     }
 
-    /// Three members with a NOSPACE alarm.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(3, &[])
     }

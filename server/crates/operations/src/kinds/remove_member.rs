@@ -95,7 +95,6 @@ pub(super) fn quorum_checks(
     (checks, roster)
 }
 
-/// The steps that remove members and retire their hosts.
 pub(super) struct Removal {
     pub steps: Vec<Step>,
     pub hosts: Vec<quorate_domain::HostId>,
@@ -187,7 +186,6 @@ fn host_cleanup(context: &PlanningContext, member: &ClusterMember, token: &str) 
     })
 }
 
-/// Warns if the member's host cannot be cleaned up now.
 fn host_check(member: &ClusterMember) -> Option<Check> {
     let still_removed = "The member is still removed from the cluster";
     let (reason, advice) =
@@ -222,7 +220,6 @@ fn warnings(context: &PlanningContext, leaving: &[&ClusterMember], clients: &[St
     warnings
 }
 
-/// A warning for each leaving member that has connected clients.
 pub(super) async fn client_warnings(context: &PlanningContext, leaving: &[&ClusterMember]) -> Vec<String> {
     let connections = join_all(leaving.iter().map(|member| connected_clients(context, member))).await;
     let warning = |(member, clients): (&&ClusterMember, Vec<String>)| {
@@ -285,7 +282,6 @@ pub(crate) mod tests {
         build_plan(context, &params, &["Connected to it: 10.1.1.9 (2)".into()]).expect("a plan")
     }
 
-    /// Removes the leader of three members.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[]), 1)
     }

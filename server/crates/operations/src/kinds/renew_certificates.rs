@@ -85,7 +85,6 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
     Ok(plan)
 }
 
-/// The name of a check that rejects an uploaded certificate.
 const UPLOAD_CHECK: &str = "uploaded_certificate";
 
 /// The members that new certificates will not bring back.

@@ -153,7 +153,6 @@ fn join_settings(
     changes
 }
 
-/// Adds the steps that rebuild one member.
 fn rebuild(
     plan: &mut Plan,
     context: &PlanningContext,

@@ -97,7 +97,6 @@ pub(crate) mod tests {
     use crate::membership::sample;
     use quorate_domain::clusters::config::ObservedFile;
 
-    /// Three members; `edit` changes the configuration of the third.
     fn inspection(edit: impl Fn(&str) -> String) -> DriftInspection {
         let mut context = sample::context(3, &[]);
         let peers = "lab1=http://10.77.0.11:2380,lab2=http://10.77.0.12:2380,lab3=http://10.77.0.13:2380";
@@ -124,7 +123,6 @@ pub(crate) mod tests {
         build_plan(inspection, &params).expect("a plan")
     }
 
-    /// The third member has another quota.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&inspection(|conf| conf.replace("2147483648", "1")))
     }

@@ -174,7 +174,6 @@ pub(crate) mod tests {
         build_plan(context, &params, member, &leaving, &joining).expect("a plan")
     }
 
-    /// Replaces the dead third member with one on a fourth host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[3]), 2, 4)
     }

@@ -58,7 +58,6 @@ async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &S
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
-/// Prefixes the field names of validation errors.
 fn prefix_fields(prefix: &str, error: PlanError) -> PlanError {
     match error {
         PlanError::Invalid(mut fields) => {
@@ -262,7 +261,6 @@ pub(crate) mod tests {
         build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
     }
 
-    /// Three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&[])
     }

@@ -24,12 +24,9 @@ const KIND: OperationKind = OperationKind::ReturnFromRestore;
 
 const URL_SETTINGS: [&str; 2] = ["initial-advertise-peer-urls", "advertise-client-urls"];
 
-/// The files that the restore saved on a host, apart from the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SavedState {
-    /// The configuration before the restore.
     config: Option<MemberConfig>,
-    /// The restore's initial revision.
     revision: Option<u64>,
 }
 
@@ -72,7 +69,6 @@ async fn read_saved_state(planner: &Planner, member_host: &MemberHost, restore_t
     SavedState { config, revision }
 }
 
-/// The inputs for one member's lanes.
 struct MemberRevert<'a> {
     member_host: &'a MemberHost,
     inspection: &'a HostInspection,
@@ -298,7 +294,6 @@ pub(crate) mod tests {
         build_plan(&record, &params, &live, &member_hosts, &saved, &[]).expect("a plan")
     }
 
-    /// Reverts the restore of three members.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(|_, _| {})
     }

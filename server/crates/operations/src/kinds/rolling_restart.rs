@@ -49,7 +49,6 @@ pub(crate) mod tests {
     use super::*;
     use crate::membership::sample;
 
-    /// Three members restart.
     pub(crate) fn sample_plan() -> Plan {
         let context = sample::context(3, &[]);
         let params = RestartParams { cluster: context.record.id.clone(), members: Vec::new() };

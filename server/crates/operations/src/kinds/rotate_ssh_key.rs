@@ -172,7 +172,6 @@ pub(crate) mod tests {
         super::build_plan(&RotateSshKeyParams { finish }, &previous_keys, probes, &[]).expect("a plan")
     }
 
-    /// Two reachable hosts and one unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(false, 0, vec![probe(1, None), probe(2, None), probe(3, Some("lab3: no answer"))])
     }

@@ -19,7 +19,6 @@ use quorate_etcd::MemberClient;
 
 const KIND: OperationKind = OperationKind::SetAuthentication;
 
-/// The authentication state and the known clients of the cluster.
 #[derive(Default)]
 struct Facts {
     auth: EtcdAuth,
@@ -38,7 +37,6 @@ pub(super) async fn plan(planner: &Planner, mut params: AuthenticationParams) ->
 }
 
 impl Planner {
-    /// A client for the leader in `observation`.
     pub(crate) async fn leader_client(
         &self,
         cluster: &ClusterTarget,
@@ -192,7 +190,6 @@ pub(crate) mod tests {
         build_plan(&context, facts, &params).expect("a plan")
     }
 
-    /// Authentication is enabled on three members that have no users.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(true, Ok(Facts::default()))
     }

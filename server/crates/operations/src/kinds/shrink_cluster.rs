@@ -72,7 +72,6 @@ pub(crate) mod tests {
         build_plan(context, &params, &leaving, &[])
     }
 
-    /// Shrinks five voters to three.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(5, &[]), 3).expect("a plan")
     }

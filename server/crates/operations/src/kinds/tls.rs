@@ -24,7 +24,6 @@ use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki};
 use quorate_domain::{ClusterId, Timestamp};
 use serde::Serialize;
 
-/// A member whose configuration and TLS files were read.
 pub(super) struct Node {
     pub member: MemberTarget,
     pub host: HostSummary,
@@ -60,7 +59,6 @@ fn has_expired(certificate: &CertificateInfo, now: Timestamp) -> bool {
     certificate.not_after < now
 }
 
-/// A cluster with the TLS files of its members.
 pub(super) struct TlsSurvey {
     pub context: PlanningContext,
     /// The leader is last.
@@ -126,7 +124,6 @@ impl TlsSurvey {
         Ok(plan)
     }
 
-    /// A check for each member that could not be read.
     pub fn unreadable_checks(&self, verdict: Verdict, advice: &str) -> Vec<Check> {
         self.unreadable.iter().map(|(name, reason)| Check::new("contact", name, verdict, reason, advice)).collect()
     }

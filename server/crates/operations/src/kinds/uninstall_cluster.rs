@@ -33,7 +33,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const KIND: OperationKind = OperationKind::UninstallCluster;
 
-/// A recorded member and the state of its host.
 struct UninstallHost {
     member: ClusterMemberRecord,
     host: HostSummary,
@@ -202,7 +201,6 @@ fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hos
     Check::new("contact", &member_host.host.name, verdict, message, advice)
 }
 
-/// The cluster to register again on rollback.
 fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
     NewCluster {
         name: record.name.clone(),
@@ -224,7 +222,6 @@ pub(crate) mod tests {
     use crate::kinds::install_cluster::tests::host;
     use crate::membership::sample;
 
-    /// Uninstalls three members, one of them on an unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for([None, None, None])
     }

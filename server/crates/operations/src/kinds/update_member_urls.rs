@@ -108,14 +108,11 @@ fn build_plan(
     Ok(plan)
 }
 
-/// The URL change of one member.
 struct UrlChange<'p> {
     member: &'p ClusterMember,
     params: &'p UpdateUrlsParams,
     member_ref: MemberRef,
-    /// The cluster with the old URLs.
     before: ClusterTarget,
-    /// The cluster with the new URLs.
     after: ClusterTarget,
     /// Lists the member at both addresses, so that requests reach it whether or not it has restarted.
     both: ClusterTarget,

@@ -27,7 +27,6 @@ pub(crate) fn active(context: &PlanningContext) -> Vec<Alarm> {
     context.observation.as_ref().map_or_else(|_| Vec::new(), raised)
 }
 
-/// A check that fails if any alarm is active.
 pub(super) fn check(observation: &Observation) -> Check {
     let alarms = raised(observation);
     if alarms.is_empty() {
@@ -41,7 +40,6 @@ pub(super) fn check(observation: &Observation) -> Check {
     Check::new(CHECK_NAME, "", Verdict::Fail, descriptions.join(", "), advice)
 }
 
-/// Whether there is at least one alarm and all alarms match `predicate`.
 pub(crate) fn all_alarms_match(context: &PlanningContext, predicate: impl Fn(&Alarm) -> bool) -> bool {
     let alarms = active(context);
     !alarms.is_empty() && alarms.iter().all(predicate)

@@ -59,7 +59,6 @@ pub(crate) fn update_others(
     (step, checks, hosts)
 }
 
-/// The settings for a member of an existing cluster.
 pub(crate) fn existing_cluster_settings(initial_cluster: &str) -> [SettingChange<'static>; 2] {
     [("initial-cluster", Some(initial_cluster.into())), ("initial-cluster-state", Some("existing".into()))]
 }
@@ -78,9 +77,6 @@ pub(crate) fn settings_lane(
 }
 
 /// The host of a member and the actions that apply `changes` there; `None` if they are in effect already.
-///
-/// # Errors
-/// The host is unreachable, or the configuration cannot be read or changed.
 pub(crate) fn settings_actions(
     member: &ClusterMember,
     changes: &[SettingChange],

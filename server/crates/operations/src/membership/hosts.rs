@@ -5,7 +5,6 @@ use quorate_domain::clusters::is_local_url;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::{is_loopback, split_url};
 
-/// Whether `url` is reachable only from its own host.
 pub(crate) fn is_loopback_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))
 }

@@ -39,7 +39,6 @@ pub(crate) struct JoinRequest<'a> {
     pub leaving: &'a [&'a ClusterMember],
 }
 
-/// The new members and their hosts.
 pub(crate) struct JoinPlan {
     params: InstallParams,
     hosts: Vec<HostSummary>,
@@ -130,7 +129,6 @@ impl JoinPlan {
         Ok(blueprints)
     }
 
-    /// The hosts of the new members.
     pub fn hosts(&self) -> &[HostSummary] {
         &self.hosts
     }
@@ -146,7 +144,6 @@ impl JoinPlan {
         target
     }
 
-    /// The client URLs of the new members.
     pub fn client_urls(&self) -> Vec<String> {
         self.new_members.iter().map(|new| new.record.client_url.clone()).collect()
     }

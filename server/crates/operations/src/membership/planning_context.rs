@@ -25,9 +25,7 @@ use quorate_store::StoreError;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The state of a cluster at planning time.
 pub(crate) struct PlanningContext {
-    /// The inventory record.
     pub record: ClusterRecord,
     /// The members in the confirmed member list.
     pub members: Vec<ClusterMember>,
@@ -111,7 +109,6 @@ impl ClusterMember {
 }
 
 impl PlanningContext {
-    /// Inspects the cluster and the hosts of its members.
     pub async fn inspect(planner: &Planner, id: &ClusterId) -> Result<Self, PlanError> {
         let record = load_record(planner, id).await?;
         let expected = ClusterTarget::from(&record);
@@ -136,7 +133,6 @@ impl PlanningContext {
         Ok(Self { record, members, roster, observation, removed_externally })
     }
 
-    /// The members that are not in `without`.
     pub fn remaining(&self, without: &[MemberId]) -> impl Iterator<Item = &ClusterMember> {
         self.members.iter().filter(move |member| !without.contains(&member.listed.id))
     }
@@ -153,7 +149,6 @@ impl PlanningContext {
         self.target_without(&[])
     }
 
-    /// Like `target`, excluding the members in `without`.
     pub fn target_without(&self, without: &[MemberId]) -> ClusterTarget {
         let members = self.remaining(without).filter_map(ClusterMember::target).collect();
         ClusterTarget { members, ..ClusterTarget::from(&self.record) }
@@ -269,7 +264,6 @@ impl PlanningContext {
         checks
     }
 
-    /// The quorum check for a change to the current members.
     pub fn quorum_check(&self, subject: &str, change: &MembershipChange, advice: &str) -> Check {
         quorum_check(&self.roster, subject, change, advice)
     }
@@ -291,7 +285,6 @@ impl PlanningContext {
     }
 }
 
-/// The quorum check for a change to `roster`.
 pub(crate) fn quorum_check(roster: &Roster, subject: &str, change: &MembershipChange, advice: &str) -> Check {
     let evaluation = roster.evaluate(change);
     let restart = matches!(change, MembershipChange::Restart(_));

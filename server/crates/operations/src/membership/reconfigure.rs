@@ -26,9 +26,6 @@ pub(crate) fn while_running(guard: &[Action], member: &ClusterMember) -> Vec<Act
 
 /// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the
 /// old files.
-///
-/// # Errors
-/// The member's host is not reachable.
 pub(crate) fn write_and_restart(
     context: &PlanningContext,
     member: &ClusterMember,

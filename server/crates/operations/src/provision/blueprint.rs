@@ -4,12 +4,10 @@ use crate::steps::accounts;
 use crate::steps::files::Ownership;
 use quorate_domain::operations::install::Footprint;
 
-/// The layout of a new member on its host.
 #[derive(Clone, Debug)]
 pub(crate) struct Blueprint {
     /// The data directory, the directory of the binaries, the unit and the user.
     pub footprint: Footprint,
-    /// The group that etcd runs as.
     pub group: String,
     /// The directories that must exist, parents first.
     pub directories: Vec<Directory>,
@@ -17,7 +15,6 @@ pub(crate) struct Blueprint {
     pub files: Vec<String>,
 }
 
-/// A directory that a new member needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory {
     pub path: String,
@@ -27,7 +24,6 @@ pub(crate) struct Directory {
 }
 
 impl Blueprint {
-    /// The console's own layout.
     pub fn standard(data_dir: &str) -> Self {
         let etcd_directory = |path: &str, mode| Directory {
             path: path.into(),

@@ -19,13 +19,9 @@ use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{sleep, timeout};
 
-/// One end of a connection between members.
 pub(crate) struct PeerEndpoint<'a> {
-    /// The name in checks.
     pub name: &'a str,
-    /// The SSH connection to its host, if there is one.
     pub connection: Option<&'a Arc<Host>>,
-    /// The address that peers connect to.
     pub address: String,
 }
 
@@ -58,7 +54,6 @@ pub(super) async fn probe(planner: &Planner, params: &InstallParams, endpoints: 
     pairs.into_iter().flatten().chain(clients).collect()
 }
 
-/// Tests the connections from one member to the peer ports of others.
 pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndpoint<'_>, u16)>) -> Vec<Check> {
     let Some(host) = from.connection else { return Vec::new() };
     let targets: Vec<(String, u16)> = to.iter().map(|(endpoint, port)| (endpoint.address.clone(), *port)).collect();
@@ -73,7 +68,6 @@ pub(crate) async fn peer_port_checks(from: &PeerEndpoint<'_>, to: Vec<(&PeerEndp
     checks
 }
 
-/// Tests the connection from the console to a member's client port.
 pub(crate) async fn check_client_port(
     planner: &Planner,
     connection_mode: ConnectionMode,

@@ -26,11 +26,9 @@ const PEER_CONTACT_SECONDS: u32 = 60;
 pub(crate) struct Provision<'a> {
     params: &'a InstallParams,
     release: &'a ResolvedRelease,
-    /// The hosts, in the order of `params.members`.
     pub hosts: Vec<ProvisionHost<'a>>,
 }
 
-/// One host with the inputs for its lanes.
 pub(crate) struct ProvisionHost<'a> {
     pub host: &'a HostSummary,
     /// The index in `params.members`.
@@ -58,7 +56,6 @@ impl<'a> Provision<'a> {
         Self { params, release, hosts: pairs.map(to_member_host).collect() }
     }
 
-    /// A step with one lane per host.
     pub fn step(&self, key: &str, title: &str, lane: impl Fn(&ProvisionHost<'a>) -> Lane) -> Step {
         Step::new(key, title, self.hosts.iter().map(lane).collect())
     }
@@ -228,7 +225,6 @@ impl<'a> Provision<'a> {
         conf.then(systemd::with_daemon_reload(unit))
     }
 
-    /// Enables and starts etcd, and waits until the unit is active.
     pub fn start(&self, member_host: &ProvisionHost<'_>) -> Lane {
         self.start_lane(member_host, wait_until_ready(member_host))
     }
@@ -317,7 +313,6 @@ impl ProvisionHost<'_> {
         ReversibleActions { actions: vec![guard.into()], undo: Vec::new() }
     }
 
-    /// The archive for this host's architecture.
     fn release<'r>(&self, resolved: &'r ResolvedRelease) -> Option<&'r binaries::Release> {
         resolved.for_arch(self.facts?.arch?)
     }

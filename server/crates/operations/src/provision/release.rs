@@ -20,12 +20,10 @@ pub(crate) struct ResolvedRelease {
     releases: Vec<Release>,
     /// Contains a failed check if an archive is unavailable.
     pub checks: Vec<Check>,
-    /// Warnings about the origin of the digests.
     pub warnings: Vec<String>,
 }
 
 impl ResolvedRelease {
-    /// A release with one archive and a given digest.
     #[cfg(test)]
     pub(crate) fn of_archive(params: &InstallParams, arch: Arch, sha256: &str) -> Self {
         Self { releases: vec![release(params, arch, sha256)], ..Self::default() }
@@ -57,7 +55,6 @@ pub(crate) async fn resolve(params: &InstallParams, survey: &Survey) -> Resolved
     resolve_archives(params, recipients.collect()).await
 }
 
-/// A host that gets a release.
 pub(crate) struct Recipient<'a> {
     pub host: Option<&'a Host>,
     pub arch: Option<Arch>,

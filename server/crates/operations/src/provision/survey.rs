@@ -27,7 +27,6 @@ pub(crate) struct SurveyedHost {
     pub connection: Option<Arc<Host>>,
     /// The error says why the host could not be inspected.
     pub facts: Result<HostFacts, CallError>,
-    /// The layout for which the host was inspected.
     pub blueprint: Blueprint,
     /// The ownership of those of its directories and files that exist.
     pub ownership: BTreeMap<String, Ownership>,
@@ -129,7 +128,6 @@ async fn try_survey_host(
     Ok((connection, facts, ownership))
 }
 
-/// The ownership of the `paths` that exist.
 pub(crate) async fn ownership(host: &Host, paths: Vec<String>) -> Result<BTreeMap<String, Ownership>, CallError> {
     let stat = Command::new(["stat", "--dereference", "--format", "%n|%U|%G|%a|%u|%g", "--"]).args(paths);
     let output = host.run(stat.root().deadline(Duration::from_secs(10))).await?;

@@ -17,13 +17,11 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 pub(crate) struct InheritedAlarms {
     /// The alarms that the data records; none if they are unknown.
     pub alarms: Option<Vec<String>>,
-    /// The size of the database.
     pub bytes: u64,
     /// The smallest quota of the restored members.
     pub quota: u64,
 }
 
-/// The smallest quota in these configurations.
 pub(crate) fn smallest_quota<'a>(configs: impl Iterator<Item = &'a MemberConfig>) -> u64 {
     let quota =
         |config: &MemberConfig| match config.get("quota-backend-bytes").and_then(|text| text.parse::<i64>().ok()) {

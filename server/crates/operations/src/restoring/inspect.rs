@@ -28,17 +28,14 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Covers both the connection and the request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member and its host.
 pub(crate) struct MemberHost {
     pub member: ClusterMemberRecord,
     pub host: HostSummary,
     pub inspection: Result<HostInspection, CallError>,
 }
 
-/// The etcd installation and data on a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostInspection {
-    /// The unit is running or starting.
     pub running: bool,
     pub etcd_version: Option<Version>,
     /// Path of etcdutl, or of an etcdctl that can restore snapshots; empty if there is neither.
@@ -49,16 +46,13 @@ pub(crate) struct HostInspection {
     pub staging_free_bytes: Option<u64>,
     /// `owner:group` of the data; empty if the data directory is missing.
     pub owner: String,
-    /// An earlier operation used this token on the host.
     pub token_used: bool,
     /// The data that this token's operation moved aside still exists.
     pub has_aside_data: bool,
-    /// An unfinished operation holds the unit.
     pub held: bool,
     pub config: MemberConfig,
     /// The configuration before an unfinished operation restricted the listeners to loopback.
     pub config_before: Option<MemberConfig>,
-    /// The WAL directory, if it is separate.
     pub wal_dir: Option<String>,
 }
 
@@ -67,7 +61,6 @@ impl HostInspection {
         PriorState::new(self.held, self.running)
     }
 
-    /// A warning if the member serves the v2 API.
     pub fn v2_check(&self, host: &str) -> Option<Check> {
         let enabled = self.config.get("enable-v2") == Some("true");
         enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
@@ -88,7 +81,6 @@ pub(crate) struct LiveStatus {
     pub observation: Result<Observation, CallError>,
 }
 
-/// Queries each member's status and the member list.
 pub(crate) async fn live_status(planner: &Planner, record: &ClusterRecord) -> LiveStatus {
     let target = ClusterTarget::from(record);
     let query = async |member: &MemberTarget| {

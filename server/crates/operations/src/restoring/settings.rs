@@ -7,7 +7,6 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::names::split_url;
 use std::path::Path;
 
-/// etcd's default for `listen-client-urls`.
 const DEFAULT_LISTENER: &str = "http://localhost:2379";
 
 /// The member's name, or etcd's default.

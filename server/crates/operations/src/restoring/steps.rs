@@ -26,7 +26,6 @@ use quorate_domain::plural::pluralize;
 /// Restored members must load their database before they elect a leader.
 const AGREE_SECONDS: u32 = 180;
 
-/// The inputs for one member's lanes.
 pub(crate) struct MemberRestore<'a> {
     pub member_host: &'a MemberHost,
     pub inspection: &'a HostInspection,
@@ -46,7 +45,6 @@ pub(crate) struct RestorePlanBuilder<'a> {
     /// How long a member may take to stop before it is killed.
     pub stop_seconds: u32,
     pub token: &'a str,
-    /// The restored cluster's initial revision, if known.
     pub revision: Option<JsonU64>,
     pub responding_voters: &'a [String],
     /// The members that are down in a cluster with quorum. `None` if there is no quorum for a rollback to wait for.
@@ -68,7 +66,6 @@ impl RestorePlanBuilder<'_> {
         (steps, u32::try_from(first_open).unwrap_or(u32::MAX))
     }
 
-    /// Uploads the snapshot and restores it next to each member's data.
     pub fn prepare_step(&self, snapshot: &SnapshotRef, has_checksum: bool) -> Step {
         self.step_per_member("prepare", "Upload the snapshot and restore it next to the existing data", |restore| {
             Lane {
@@ -78,7 +75,6 @@ impl RestorePlanBuilder<'_> {
         })
     }
 
-    /// Holds and stops all members.
     pub fn stop_steps(&self) -> Vec<Step> {
         let hold =
             self.step_per_member("hold", "Block etcd from starting on every host, even after a reboot", |restore| {
@@ -95,7 +91,6 @@ impl RestorePlanBuilder<'_> {
         [hold].into_iter().chain(followers).chain([stop]).collect()
     }
 
-    /// Swaps in the restored data, starts the members and verifies them.
     pub fn swap_data_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         steps.push(self.step_per_member("set_aside", "Move the existing data aside", |restore| {
@@ -129,7 +124,6 @@ impl RestorePlanBuilder<'_> {
         steps
     }
 
-    /// A step with one lane per member.
     pub fn step_per_member(&self, key: &str, title: &str, lane: impl Fn(&MemberRestore<'_>) -> Lane) -> Step {
         Step::new(key, title, self.members.iter().map(lane).collect())
     }
@@ -152,7 +146,6 @@ impl RestorePlanBuilder<'_> {
         (!self.responding_voters.is_empty()).then_some(step)
     }
 
-    /// Downloads the snapshot from its vault to the console.
     pub fn fetch_step(&self, snapshot: &SnapshotRef) -> Step {
         let snapshot_work = |snapshot_work: fn(SnapshotRef) -> SnapshotWork| {
             vec![Effect::Snapshot(snapshot_work(snapshot.clone())).into()]
@@ -273,7 +266,6 @@ pub(crate) fn content_guard(
     Effect::Guard { condition, otherwise }.into()
 }
 
-/// The member's client and peer ports.
 pub(crate) fn ports(member: &ClusterMemberRecord) -> [u16; 2] {
     let port = |url: &str, default| split_url(url).map_or(default, |(_, port)| port);
     [port(&member.client_url, 2379), port(&member.peer_url, 2380)]

@@ -37,7 +37,6 @@ leaderless() {
 }
 "#;
 
-/// Returns the command that runs etcdctl on the host of `login`.
 pub fn etcdctl_command(login: &Login, args: &[&str]) -> String {
     let mut args: Vec<String> = args.iter().map(|w| (*w).to_owned()).collect();
     // A member that is closed to clients listens on loopback, which its certificate may not name.

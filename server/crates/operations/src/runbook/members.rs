@@ -29,7 +29,6 @@ fn etcdctl(login: &Login, cluster: &ClusterTarget, args: &[&str]) -> String {
     etcdctl_command(login, &[options.as_slice(), args].concat())
 }
 
-/// Returns a condition that succeeds if the selected members are healthy.
 pub fn healthy(login: &Login, cluster: &ClusterTarget, is_selected: impl Fn(&MemberTarget) -> bool) -> String {
     let selected = ClusterTarget {
         members: cluster.members.iter().filter(|m| is_selected(m)).cloned().collect(),

@@ -51,7 +51,6 @@ pub fn downgrade(login: &Login, cluster: &ClusterTarget, to: Option<Version>) ->
     format!("{} || true", etcdctl_command(login, &args))
 }
 
-/// Updates each voting member with its current peer URLs.
 pub fn save_members(login: &Login, cluster: &ClusterTarget) -> String {
     let endpoints = cluster.endpoints();
     let member = |verb: &str| etcdctl_command(login, &["--endpoints", &endpoints, "member", verb]);

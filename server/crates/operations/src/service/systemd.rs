@@ -232,7 +232,6 @@ impl ServiceManager for Systemd {
     }
 }
 
-/// The value of a `name=value` line; empty if there is none.
 fn property<'a>(text: &'a str, name: &str) -> &'a str {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
 }

@@ -7,7 +7,6 @@ use crate::effect::{Action, Condition, Run};
 
 pub const USER: &str = "etcd";
 
-/// Ownership by the etcd user and group.
 pub fn etcd_ownership(mode: u32) -> Ownership {
     Ownership::new(USER, USER, mode)
 }

@@ -16,14 +16,12 @@ pub const NAMES: [&str; 3] = ["etcdutl", "etcdctl", "etcd"];
 const RENAME_SCRIPT: &str = r#"set -e; chown root:root "$@"; chmod 0755 "$@"; sync "$@"
 for new; do name=${new##*/.}; mv --no-target-directory "$new" "${new%/*}/${name%.quorate-new}"; done"#;
 
-/// A release for one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
     pub version: Version,
     pub arch: Arch,
     /// SHA-256 of the archive in hex.
     pub sha256: String,
-    /// Base of the download URL.
     pub base_url: String,
 }
 
@@ -42,7 +40,6 @@ impl Release {
     }
 }
 
-/// Holds if this version is installed in `dir`.
 pub fn is_installed(version: Version, dir: &str) -> Condition {
     Condition::Prints {
         argv: vec![format!("{dir}/etcd"), "--version".into()],
@@ -50,7 +47,6 @@ pub fn is_installed(version: Version, dir: &str) -> Condition {
     }
 }
 
-/// The host downloads the archive itself.
 pub fn download(release: &Release) -> ReversibleActions {
     let partial = format!("{}.part", release.archive());
     let curl = Run::new([
@@ -81,7 +77,6 @@ pub fn download(release: &Release) -> ReversibleActions {
     )
 }
 
-/// The console uploads the archive.
 pub fn push(release: &Release) -> ReversibleActions {
     let push = Effect::PushArchive {
         version: release.version,

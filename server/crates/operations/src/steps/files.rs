@@ -13,7 +13,6 @@ printf '%s  %s\n' "$1" "$2" | sha256sum --check --strict - ||
 pub struct Ownership {
     pub owner: String,
     pub group: String,
-    /// Permission bits.
     pub mode: u32,
 }
 
@@ -50,7 +49,6 @@ pub fn back_up(path: &str, token: &str) -> ReversibleActions {
     }
 }
 
-/// Where [`back_up`] stores the copy.
 pub fn backup_path(path: &str, token: &str) -> String {
     format!("{}/{}", undo_dir(token), path.trim_start_matches('/').replace('/', "%"))
 }

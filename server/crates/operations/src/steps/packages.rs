@@ -65,7 +65,6 @@ pub fn hold(packages: &Packages) -> ReversibleActions {
     }
 }
 
-/// Downloads packages into `dir` without installing them.
 pub fn download(manager: PackageManager, pins: &[PinnedPackage], dir: &str) -> Run {
     let chdir = format!("--chdir={dir}");
     let args: &[&str] = match manager {

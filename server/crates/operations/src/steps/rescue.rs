@@ -97,7 +97,6 @@ rm -rf -- data bin etcd.tar.gz
 ls -l -- saved.db
 "#;
 
-/// The path of a data directory's cold copy.
 pub fn copy_path(data_dir: &str, token: &str) -> String {
     format!("{data_dir}/copy-{token}")
 }
@@ -105,7 +104,6 @@ pub fn copy_path(data_dir: &str, token: &str) -> String {
 /// The path of the database, relative to a data directory or its copy.
 pub const DATABASE: &str = "member/snap/db";
 
-/// The part of a cold copy that the recovery depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequiredData {
     All,
@@ -152,7 +150,6 @@ pub struct RecoveryEtcd<'a> {
     /// The member whose data is opened.
     pub spec: RestoreSpec<'a>,
     pub installed_binary: &'a str,
-    /// The release to run; `None` uses the installed etcd.
     pub release: Option<Release>,
     pub timeout_seconds: u32,
 }
@@ -232,7 +229,6 @@ impl RecoveryEtcd<'_> {
         Ok(ReversibleActions { actions, undo: self.clean_up() })
     }
 
-    /// Stops the temporary etcd and removes its directory.
     pub fn clean_up(&self) -> Vec<Action> {
         vec![
             // 5: there is no such unit.

@@ -8,11 +8,9 @@ use crate::effect::{Action, ClusterTarget, Condition, Effect, Run, SnapshotRef, 
 use crate::service::{self, STOP_SECONDS};
 use quorate_domain::clusters::ClusterMemberRecord;
 
-/// The parameters for restoring one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreSpec<'a> {
     pub data_dir: &'a str,
-    /// The WAL directory, if it is separate.
     pub wal_dir: Option<&'a str>,
     /// `owner:group` of the data.
     pub owner: &'a str,
@@ -45,12 +43,10 @@ const MIN_RESTORE_BYTES_PER_SECOND: u64 = 5 << 20;
 
 const MIN_TRANSFER_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// The timeout for processing `bytes` on one host.
 pub fn processing_seconds(bytes: u64) -> u32 {
     u32::try_from(120 + bytes / MIN_RESTORE_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
 
-/// The timeout for transferring `bytes` between the console and a host.
 pub fn transfer_seconds(bytes: u64) -> u32 {
     u32::try_from(60 + bytes / MIN_TRANSFER_BYTES_PER_SECOND).unwrap_or(u32::MAX)
 }
@@ -60,7 +56,6 @@ impl RestoreSpec<'_> {
         format!("{}/.restore-{}", self.data_dir, self.token)
     }
 
-    /// The path that the snapshot is uploaded to.
     pub fn database_path(&self) -> String {
         format!("{}.db", self.prepared_dir())
     }

@@ -26,7 +26,6 @@ mv root/usr/bin/etcd* .; rm -r root packages"#;
 /// Publishes the directory `$1` as `$2`.
 const PUBLISH_SCRIPT: &str = r#"set -eu; chmod 0755 "$1"/*; sync "$1"/* "$1"; mv -T "$1" "$2"; sync "${2%/*}""#;
 
-/// The staging directory of one operation on one host.
 pub struct StagingDir {
     binary: String,
     root: String,
@@ -56,17 +55,14 @@ impl StagingDir {
         }
     }
 
-    /// Removes the staging directory.
     pub fn remove(&self) -> Action {
         Run::new(["rm", "-rf", &self.root]).into()
     }
 
-    /// The path of a staged release's etcdutl.
     pub fn etcdutl(&self, version: Version) -> String {
         format!("{}/etcdutl", self.directory(Some(version)))
     }
 
-    /// The release is staged.
     pub fn has(&self, version: Version) -> Condition {
         Condition::exists(&self.directory(Some(version)))
     }

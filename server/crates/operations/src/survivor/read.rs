@@ -47,29 +47,23 @@ const READ_SCRIPT: &str = r#"exec dd if="$1" iflag=skip_bytes,count_bytes skip="
 
 const NOT_FOUND_MESSAGE: &str = "No such file or directory";
 
-/// The state of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DataDirState {
-    /// The directory contains member data.
     Present(SurvivingData),
-    /// The directory contains no member data.
     Empty {
         /// The newest data that was moved aside, if any.
         aside: Option<String>,
     },
     /// A disk at or above the directory is not mounted, so any content is not the member's data.
     Unmounted {
-        /// The mount point.
         mount_point: String,
     },
 }
 
-/// The output of `LIST_SCRIPT`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct DataDirListing {
     /// Names of the WAL segments, oldest first.
     segments: Vec<String>,
-    /// The error from listing the WAL directory.
     wal_error: Option<String>,
     /// The database's size in bytes, or the error from reading it; `None` if it does not exist.
     db: Option<Result<u64, String>>,
@@ -110,12 +104,10 @@ impl DataDirListing {
     }
 }
 
-/// Returns the WAL directory: `wal_dir`, or the default under `data_dir`.
 pub fn wal_dir_of(data_dir: &str, wal_dir: Option<&str>) -> String {
     wal_dir.map_or_else(|| format!("{data_dir}/member/wal"), str::to_owned)
 }
 
-/// A file on a host.
 struct RemoteFile<'a> {
     host: &'a Host,
     path: &'a str,
@@ -170,7 +162,6 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
     Ok(DataDirState::Present(surviving_data(log, database, db_bytes, listing.bytes)))
 }
 
-/// A member record in an etcd database.
 #[derive(serde::Deserialize)]
 pub struct StoredMember {
     #[serde(rename = "peerURLs")]
@@ -181,15 +172,11 @@ pub struct StoredMember {
 }
 
 /// The members that the database in `data_dir` records.
-///
-/// # Errors
-/// The database could not be read.
 pub async fn stored_members(host: &Host, data_dir: &str) -> Result<Vec<StoredMember>, CallError> {
     let stored = bolt::members(&RemoteFile { host, path: &format!("{data_dir}/member/snap/db") }).await?;
     stored.iter().map(|json| serde_json::from_slice(json).map_err(CallError::console)).collect()
 }
 
-/// Returns the summary of a WAL that could not be read.
 fn unreadable_wal(problem: String) -> wal::WalSummary {
     wal::WalSummary { last: None, commit: None, cluster_id: None, end: WalState::Damaged, problem }
 }

@@ -68,12 +68,10 @@ struct Snapshot {
     term: u64,
 }
 
-/// The result of parsing a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalSummary {
     /// The last entry, or the Raft snapshot if no entry follows it.
     pub last: Option<LogPosition>,
-    /// The commit index.
     pub commit: Option<JsonU64>,
     /// etcd's cluster ID, which changes with each restore.
     pub cluster_id: Option<u64>,
@@ -82,7 +80,6 @@ pub struct WalSummary {
     pub problem: String,
 }
 
-/// An incremental parser for one segment.
 #[derive(Default)]
 pub struct SegmentParser {
     buffer: Vec<u8>,
@@ -237,7 +234,6 @@ mod tests {
         [&length.to_le_bytes()[..], &data, &vec![0; pad]].concat()
     }
 
-    /// A segment with these entries and a commit index.
     fn segment(entries: &[(u64, u64)], commit: u64) -> Vec<u8> {
         let mut crc = 77;
         let mut bytes = frame(&Record { kind: CRC, crc, data: Vec::new() });

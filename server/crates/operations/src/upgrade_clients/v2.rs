@@ -24,7 +24,6 @@ cp -- "$2"/member/snap/*.snap "$copy/member/snap" 2>/dev/null
 found=$("$1" check v2store --data-dir "$copy" --wal-dir "$3" 2>&1) || printf '%s\n' "$found" | grep -qxF "Error: $4" ||
   { printf '%s\n' "$found" >&2; exit 1; }"#;
 
-/// The checks and actions that an upgrade needs for v2 data.
 #[derive(Debug, Default)]
 pub(crate) struct V2Data {
     pub checks: Vec<Check>,
@@ -111,9 +110,6 @@ impl V2Data {
 
     /// Disables the v2 API of a member and updates `config`; `None` if it is disabled already. This must happen on all
     /// members before any cleanup: while the API is enabled, each `/health` request adds a v2 entry to the Raft log.
-    ///
-    /// # Errors
-    /// The host is unreachable, or the configuration cannot be changed.
     pub fn disable_step(
         &self,
         context: &PlanningContext,
@@ -134,9 +130,6 @@ impl V2Data {
 
     /// Verifies a member that runs 3.5.32 or later with `config`. If its WAL has v2 requests, a restart with
     /// `snapshot-count=1` forces a Raft snapshot, so that they are never replayed. A second restart restores `config`.
-    ///
-    /// # Errors
-    /// The host is unreachable, or the configuration cannot be changed.
     pub fn cleanup_step(
         &self,
         context: &PlanningContext,

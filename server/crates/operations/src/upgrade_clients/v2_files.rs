@@ -24,7 +24,6 @@ cat "$2"/*.wal | tr '\n' '\001' | tr -s '\000' '\n' |
   sed -E 's,^..(PUT|POST|DELETE).{2\,3}/1/,\1 /,' |
   tac | awk '!seen[$0]++' | tac"#;
 
-/// The member's data directory and WAL directory.
 pub(super) fn directories(config: &MemberConfig, data_dir: &str) -> [String; 2] {
     let wal = config.path("wal-dir").unwrap_or_else(|| format!("{data_dir}/member/wal"));
     [data_dir.to_owned(), wal]

@@ -28,7 +28,6 @@ use tokio::runtime::Runtime;
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 
 impl FakeInventory {
-    /// The registered cluster.
     pub fn record(&self) -> ClusterRecord {
         locked(&self.cluster).clone().expect("a cluster")
     }
@@ -40,12 +39,10 @@ impl FakeInventory {
         snapshot.content = Some(content);
     }
 
-    /// Allows or blocks content checks.
     pub fn allow_content_checks(&self, allowed: bool) {
         self.blocked.send_replace(!allowed);
     }
 
-    /// The pending host tasks.
     pub fn tasks(&self) -> Vec<HostTask> {
         locked(&self.tasks).clone()
     }
@@ -64,7 +61,6 @@ struct Console {
     engine: Engine,
 }
 
-/// Lab hosts, their inventory and a console.
 pub struct LabFixture {
     pub lab: Lab,
     pub inventory: Arc<FakeInventory>,
@@ -112,7 +108,6 @@ impl LabFixture {
         fixture
     }
 
-    /// The parameters for installing a cluster on some of the hosts.
     pub fn install_params(&self, name: &str, hosts: std::ops::Range<usize>) -> Value {
         let member = |(host, _): &(HostSummary, Target)| json!({"host": host.id, "name": host.name});
         let members: Vec<Value> = self.inventory.hosts[hosts].iter().map(member).collect();
@@ -137,14 +132,12 @@ impl LabFixture {
         self.console = Some(Console { runtime, engine });
     }
 
-    /// Simulates a console crash.
     pub fn kill(&mut self) {
         if let Some(console) = self.console.take() {
             console.runtime.shutdown_background();
         }
     }
 
-    /// Runs `work` on the console's runtime.
     pub async fn on_console<T: Send + 'static>(
         &self,
         work: impl AsyncFnOnce(Engine, Store) -> T + Send + 'static,
@@ -177,7 +170,6 @@ impl LabFixture {
         .await
     }
 
-    /// Applies a user action, such as retry or roll back.
     pub async fn apply_action(&self, id: &OperationId, action: OperationAction) {
         let id = id.clone();
         self.on_console(async move |engine, store| {
@@ -197,14 +189,12 @@ impl LabFixture {
         (progress.state, progress.steps, row.reason)
     }
 
-    /// Waits until the operation pauses or ends, and asserts its state.
     pub async fn wait_for_state(&self, id: &OperationId, expected: OperationState) {
         until(OPERATION_TIMEOUT, "the operation rests", async || !self.state(id).await.0.is_active()).await;
         let (state, steps, reason) = self.state(id).await;
         assert_eq!(state, expected, "{reason} {steps:?}");
     }
 
-    /// The keys of the plan's steps.
     pub async fn step_keys(&self, id: &OperationId) -> Vec<String> {
         let row = self.store.operation(id).await.expect("read").expect("there");
         let plan: Value = serde_json::from_str(&row.plan_json).expect("a plan");
@@ -227,7 +217,6 @@ impl LabFixture {
         .await;
     }
 
-    /// Runs etcdctl on the first host and asserts success.
     pub async fn etcdctl(&self, arguments: &str) -> String {
         self.lab.exec(&self.lab.hosts()[0], &format!("etcdctl --command-timeout=5s {arguments}")).await
     }
@@ -267,7 +256,6 @@ impl LabFixture {
         snapshot
     }
 
-    /// The cluster's current content, read from its first member.
     pub async fn content(&self) -> ContentSummary {
         self.content_at(None).await
     }

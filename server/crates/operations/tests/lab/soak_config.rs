@@ -98,7 +98,6 @@ async fn sh(host: &Host, script: &str) -> String {
     output.text().into_owned()
 }
 
-/// Restarts etcd and returns the settings that the process received.
 async fn restart_and_read_settings(host: &Host) -> BTreeMap<String, String> {
     sh(host, "systemctl reset-failed kv@main; systemctl restart kv@main || { journalctl -u kv@main -n 20 -o cat >&2; exit 1; }").await;
     let read = async |file: &str| sh(host, &format!("cat /proc/$(systemctl show -P MainPID kv@main)/{file}")).await;

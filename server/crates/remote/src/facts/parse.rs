@@ -9,10 +9,8 @@ use quorate_domain::json_u64::JsonU64;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-/// The console's and the host's clock at the time of the probe.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockSample {
-    /// The console's time at the start of the probe.
     pub started_at: Timestamp,
     /// The estimated time from the start until the host read its clock.
     pub elapsed: Duration,

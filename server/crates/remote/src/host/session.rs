@@ -13,7 +13,6 @@ use std::sync::atomic::Ordering;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 impl Host {
-    /// Runs the wrapped `argv` of `command` with `input`.
     pub(super) async fn run_session(
         &self,
         command: &Command,
@@ -82,7 +81,6 @@ impl Host {
         }
     }
 
-    /// Reads the session's output and waits for its exit status.
     async fn finish(
         &self,
         command: &Command,

@@ -19,7 +19,6 @@ use tokio::{fs, process};
 const CONCURRENT_PROBES: usize = 6;
 const SEARCH_DEADLINE: Duration = Duration::from_secs(10);
 
-/// An archive on the console's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
     pub path: PathBuf,
@@ -110,7 +109,6 @@ pub async fn fetch_release(
     Ok(Release { path, sha256: expected, trust })
 }
 
-/// Downloads to `part`, syncs it and returns its digest.
 async fn download_to(
     url: &str,
     mut curl: process::Command,

@@ -9,7 +9,6 @@ use quorate_domain::audit::{AuditEvent, AuditFinding, AuditVerdict};
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
 
-/// The current hash format.
 pub(super) const HASH_FORMAT: i64 = 1;
 const HASH_PREFIX: &[u8] = b"quorate audit row 1\0";
 
@@ -59,13 +58,11 @@ impl std::str::FromStr for AuditAnchor {
     }
 }
 
-/// Verifies the entries one by one, oldest first.
 pub(super) struct ChainVerifier {
     previous_hash: String,
     last_seq: i64,
     rows: i64,
     anchor: Option<AuditAnchor>,
-    /// The sequence number of the entry that matched the anchor.
     anchor_seq: Option<i64>,
 }
 
@@ -74,7 +71,6 @@ impl ChainVerifier {
         Self { previous_hash: String::new(), last_seq: 0, rows: 0, anchor, anchor_seq: None }
     }
 
-    /// The sequence number of the last verified entry.
     pub(super) fn last_seq(&self) -> i64 {
         self.last_seq
     }

@@ -6,12 +6,10 @@ use crate::database::tx::Db;
 use crate::{Result, Store, Tx};
 use quorate_domain::Timestamp;
 
-/// The forwarding state of one sink.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct AuditCursor {
     /// The sequence number of the last delivered entry, or 0 if there is none.
     pub shipped: i64,
-    /// The time of the last delivery.
     pub shipped_at: Option<Timestamp>,
     /// The current delivery error. Empty while delivery works.
     pub problem: String,

@@ -15,7 +15,6 @@ pub struct AuditRedaction {
     pub only_user: Option<String>,
     /// The actions to redact, as GLOB patterns such as `key.*`.
     pub actions: Vec<String>,
-    /// The text that replaces a redacted detail.
     pub detail: String,
 }
 

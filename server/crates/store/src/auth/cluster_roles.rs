@@ -33,7 +33,6 @@ impl Store {
         self.reader().all(select_by_user(user), READING).await?.iter().map(role_from_row).collect()
     }
 
-    /// The cluster roles of all users who have any.
     pub async fn all_cluster_roles(&self) -> Result<BTreeMap<UserId, Vec<RoleAssignment>>> {
         let query = sqlx::query("SELECT user, cluster, role FROM cluster_roles ORDER BY user, cluster");
         let mut all: BTreeMap<UserId, Vec<RoleAssignment>> = BTreeMap::new();

@@ -16,7 +16,6 @@ pub enum CodePurpose {
     Invite,
 }
 
-/// An issued one-time code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CodeRow {
     pub hash: String,

@@ -11,12 +11,10 @@ const READING: &str = "reading identities";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityRow {
-    /// The provider's issuer identifier.
     pub issuer: String,
     /// The provider's ID for the user, which is never reassigned.
     pub subject: String,
     pub user: UserId,
-    /// When the identity was linked.
     pub at: Timestamp,
 }
 

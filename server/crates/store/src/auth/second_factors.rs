@@ -20,7 +20,6 @@ pub struct SecondFactorRow {
     pub key: SecretString,
     /// `None` until the user has confirmed it with a code.
     pub confirmed_at: Option<Timestamp>,
-    /// The number of unused recovery codes.
     pub recovery_codes: u32,
 }
 
@@ -59,13 +58,11 @@ impl Store {
         }
     }
 
-    /// Whether a user has a confirmed second factor. Does not decrypt the key.
     pub async fn has_second_factor(&self, user: &UserId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM second_factors WHERE user = ? AND confirmed_at IS NOT NULL");
         Ok(self.reader().optional(query.bind(user.as_str()), READING).await?.is_some())
     }
 
-    /// The users who have a confirmed second factor.
     pub async fn users_with_second_factor(&self) -> Result<Vec<UserId>> {
         let query = sqlx::query("SELECT user FROM second_factors WHERE confirmed_at IS NOT NULL");
         self.reader().all(query, READING).await?.iter().map(|row| row.parsed("user")).collect()

@@ -14,31 +14,23 @@ pub struct SessionRow {
     pub id: String,
     /// The public ID, which stays the same for the session's lifetime.
     pub public_id: SessionId,
-    /// The logged-in user.
     pub user: Option<UserId>,
     /// The server's session data, which is opaque to the store.
     pub data: Vec<u8>,
     pub created_at: Timestamp,
     pub expires_at: Timestamp,
-    /// The time of the last request.
     pub seen_at: Timestamp,
-    /// The client address at login.
     pub source: String,
-    /// A description of the browser at login.
     pub browser: String,
 }
 
-/// A session as it is listed. Contains no secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionEntry {
     pub id: SessionId,
     pub user: UserId,
     pub created_at: Timestamp,
-    /// The time of the last request.
     pub seen_at: Timestamp,
-    /// The client address at login.
     pub source: String,
-    /// A description of the browser at login.
     pub browser: String,
 }
 
@@ -78,7 +70,6 @@ impl Store {
         }))
     }
 
-    /// The data of the unexpired session with this public ID.
     pub async fn session_data_by_public_id(&self, id: &SessionId, now: Timestamp) -> Result<Option<Vec<u8>>> {
         let query = sqlx::query("SELECT data FROM sessions WHERE listed = ? AND expires_at > ?");
         let row = self.reader().optional(query.bind(id.as_str()).bind(now.0), "reading a session").await?;

@@ -7,7 +7,6 @@ use quorate_domain::{ClusterId, Role, Timestamp, TokenId, TokenScope, UserId};
 use sqlx::sqlite::SqliteRow;
 use std::collections::BTreeMap;
 
-/// An issued API token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRow {
     pub id: TokenId,
@@ -17,9 +16,7 @@ pub struct TokenRow {
     pub role: Role,
     /// The clusters that the token is limited to. Empty means all clusters that its owner can see.
     pub clusters: Vec<ClusterId>,
-    /// Whether the token may start destructive operations.
     pub destructive: bool,
-    /// Whether the token was created on the command line.
     pub cli: bool,
     pub hash: String,
     pub created_at: Timestamp,
@@ -39,7 +36,6 @@ pub struct TokenRow {
 }
 
 impl TokenRow {
-    /// The part of its owner's permissions that the token has.
     pub fn scope(&self) -> TokenScope {
         TokenScope { role: self.role, clusters: self.clusters.clone() }
     }
@@ -83,7 +79,6 @@ impl Store {
         rows.iter().map(token_from_row).collect()
     }
 
-    /// The number of valid tokens of each user who has any.
     pub async fn count_tokens(&self, now: Timestamp) -> Result<BTreeMap<UserId, u32>> {
         let query = sqlx::query(
             "SELECT owner, COUNT(*) AS count FROM tokens

@@ -8,7 +8,6 @@ use quorate_domain::auth::users::{UserKind, UserState};
 use quorate_domain::{Role, Timestamp, UserId};
 use sqlx::sqlite::SqliteRow;
 
-/// A user, including the data needed to verify a login.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserRow {
     pub id: UserId,
@@ -21,7 +20,6 @@ pub struct UserRow {
     /// Sessions from another epoch are invalid.
     pub auth_epoch: i64,
     pub created_at: Timestamp,
-    /// Last successful login.
     pub last_login: Option<Timestamp>,
 }
 

@@ -160,7 +160,6 @@ impl Tx {
         self.execute_one(query, "starting a console backup", || StoreError::not_found("scheduled run at", due.0)).await
     }
 
-    /// Deletes the backup stamp, which marks the database as in service.
     pub async fn delete_backup_stamp(&mut self) -> Result<bool> {
         self.delete_setting(STAMP_SETTING).await
     }

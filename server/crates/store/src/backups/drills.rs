@@ -152,13 +152,11 @@ impl Tx {
         .await
     }
 
-    /// Records that an interrupted drill is started again.
     pub async fn mark_drill_restarted(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET restarted = 1 WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "restarting a restore drill", || StoreError::not_found("restore drill", id)).await
     }
 
-    /// Records that the drill's files have been removed from its host.
     pub async fn mark_drill_cleaned_up(&mut self, id: &DrillId) -> Result<()> {
         let query = sqlx::query("UPDATE drills SET left_there = 0 WHERE id = ?").bind(id.as_str());
         self.execute_one(query, "recording the leftover files of a restore drill", || {

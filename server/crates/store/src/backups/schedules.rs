@@ -115,7 +115,6 @@ impl Tx {
         self.execute_on_schedule(sqlx::query("DELETE FROM snapshot_schedules WHERE id = ?"), id).await
     }
 
-    /// Runs `query` with the schedule ID bound as its last parameter.
     async fn execute_on_schedule(&mut self, query: Query, id: &ScheduleId) -> Result<()> {
         let query = query.bind(id.as_str());
         self.execute_one(query, "changing a schedule", || StoreError::not_found("schedule", id)).await

@@ -13,13 +13,11 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, ClusterVisibility};
 use sqlx::sqlite::SqliteRow;
 
-/// Selects the snapshots to list. The default selects all.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SnapshotFilter {
     pub cluster: Option<ClusterId>,
     pub vault: Option<VaultId>,
     pub state: Option<SnapshotState>,
-    /// Continues the list after this position.
     pub after: Option<SnapshotCursor>,
     /// The clusters whose snapshots are visible, including removed clusters. Snapshots without a cluster are always
     /// visible.
@@ -279,7 +277,6 @@ impl Tx {
         self.update_snapshot(query, id).await
     }
 
-    /// Whether the deletion of a snapshot has started.
     pub async fn is_deleting_snapshot(&mut self, id: &SnapshotId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM snapshots WHERE deleting AND id = ?").bind(id.as_str());
         Ok(self.optional(query, "reading a snapshot").await?.is_some())

@@ -11,19 +11,14 @@ use quorate_domain::json_u64::JsonU64;
 use quorate_domain::plural::pluralize;
 use sqlx::sqlite::SqliteRow;
 
-/// The encryption purpose of a vault's secret access key.
 pub const VAULT_SECRET: &str = "access key of a vault";
-/// The encryption purpose of a vault's age identity.
 pub const VAULT_IDENTITY: &str = "identity of a vault";
 
-/// A vault with the ids of its secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VaultRow {
     /// The fields `used`, `snapshots` and `has_identity` are derived when the row is read.
     pub vault: Vault,
-    /// The secret access key.
     pub secret: Option<SecretId>,
-    /// The age identity that decrypts the snapshots.
     pub identity: Option<SecretId>,
 }
 
@@ -96,7 +91,6 @@ impl Tx {
         fetch_by_id(self, id).await
     }
 
-    /// Adds a vault. Fails with `Conflict` on `name`.
     pub async fn insert_vault(&mut self, new: &VaultRow) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO vaults (id, name, place, budget, recipient, secret, identity, at, problem)

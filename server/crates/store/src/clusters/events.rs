@@ -8,7 +8,6 @@ use quorate_domain::clusters::{ClusterEvent, ClusterEventKind};
 use quorate_domain::{ClusterId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-/// An event that has no sequence number yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewClusterEvent {
     pub cluster: ClusterId,

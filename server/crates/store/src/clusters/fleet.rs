@@ -111,7 +111,6 @@ impl Tx {
         Ok(())
     }
 
-    /// Starts or ends a cluster's maintenance window.
     pub async fn set_maintenance(&mut self, id: &ClusterId, maintenance: Option<&Maintenance>) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO cluster_notes (cluster, maintenance) VALUES (?, ?)
@@ -122,7 +121,6 @@ impl Tx {
         Ok(())
     }
 
-    /// Enables or disables the two-person rule.
     pub async fn set_two_person_rule(&mut self, id: &ClusterId, enabled: bool) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO cluster_notes (cluster, two_persons) VALUES (?, ?)

@@ -7,7 +7,6 @@ use crate::{Result, Store, Tx};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{ClusterId, Timestamp};
 
-/// The retention of marks, in days.
 pub const MARK_DAYS: i64 = 90;
 /// After this many days, only the last mark of each hour is kept.
 pub const DENSE_MARK_DAYS: i64 = 2;
@@ -26,7 +25,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Records a cluster's revision, replacing any mark with the same time.
     pub async fn mark_revision(&mut self, cluster: &ClusterId, at: Timestamp, revision: JsonU64) -> Result<()> {
         let query = sqlx::query(
             "INSERT INTO revision_marks (cluster, at, revision) VALUES (?, ?, ?)

@@ -17,20 +17,16 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 
-/// The name prefix of temporary backup files in the data directory.
 const TEMP_FILE_PREFIX: &str = "console-copy-";
 /// The space that must stay free after a backup, so that the database can still grow.
 const RESERVED_BYTES: u64 = 64 << 20;
-/// The migration that created the `console_backups` table.
 const BACKUPS_TABLE_MIGRATION: i64 = 7;
 /// The setting that marks a database as a backup. A database in service never has it.
 pub(crate) const STAMP_SETTING: &str = "copy_of";
 
-/// The metadata that is stored inside a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupStamp {
     pub at: Timestamp,
-    /// The Quorate release that created the backup.
     pub release: String,
 }
 
@@ -55,10 +51,8 @@ pub(crate) mod checksum_line {
 #[derive(Debug)]
 pub struct DatabaseBackup {
     path: PathBuf,
-    /// Holds the file lock that marks the backup as in use.
     _lock: File,
     pub bytes: u64,
-    /// The SHA-256 of the file, in hex.
     pub sha256: String,
     /// The version of the newest migration in the backup.
     pub schema: i64,
@@ -76,7 +70,6 @@ impl Drop for DatabaseBackup {
     }
 }
 
-/// An unfinished backup file, deleted on drop.
 struct PartialBackup {
     path: PathBuf,
     lock: Option<File>,
@@ -186,7 +179,6 @@ pub(crate) fn standalone_options(path: &Path) -> SqliteConnectOptions {
         .pragma("secure_delete", "ON")
 }
 
-/// Runs SQLite's integrity and foreign key checks.
 pub(crate) async fn check_integrity(pool: &SqlitePool) -> Result<()> {
     const ACTION: &str = "checking the database";
     let to_error = |error| StoreError::driver(ACTION, error);
@@ -202,7 +194,6 @@ pub(crate) async fn check_integrity(pool: &SqlitePool) -> Result<()> {
     Ok(())
 }
 
-/// Hashes the backup and appends the checksum line.
 fn append_checksum(mut partial: PartialBackup, schema: i64) -> Result<DatabaseBackup> {
     let to_error = StoreError::io("reading", &partial.path);
     let mut hash = Sha256::new();
@@ -278,7 +269,6 @@ pub(crate) fn extract_backup(mut source: impl Read, target: &Path, allow_unverif
     Ok((written, hex::encode(file_hash.finalize())))
 }
 
-/// The number of bytes needed to identify the file type.
 const MAGIC_BYTES: usize = 21;
 
 fn check_file_type(head: &[u8]) -> Result<()> {
@@ -297,7 +287,6 @@ fn invalid_backup(message: &str) -> StoreError {
     StoreError::InvalidBackup { message: message.to_owned() }
 }
 
-/// Runs a job on a blocking thread.
 pub(crate) async fn run_blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let result = spawn_blocking(job).await;
     result.unwrap_or_else(|error| Err(StoreError::io("accessing", data_dir::DATABASE_FILE)(io::Error::other(error))))

@@ -11,7 +11,6 @@ use sqlx::{ColumnIndex, Decode, Row, Sqlite, Type};
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// Typed access to one row.
 pub(crate) trait Cells {
     fn cell<'r, T>(&'r self, column: &'static str) -> Result<T>
     where
@@ -74,7 +73,6 @@ pub(crate) fn from_json<T: DeserializeOwned>(column: &str, text: &str) -> Result
     serde_json::from_str(text).map_err(|error| corrupt(column, error))
 }
 
-/// Serializes a unit enum variant for [`Cells::variant`].
 pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<String> {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(name)) => Ok(name),
@@ -83,7 +81,6 @@ pub(crate) fn variant_name<T: Serialize>(column: &str, value: &T) -> Result<Stri
     }
 }
 
-/// Serializes a value for [`Cells::json`].
 pub(crate) fn json<T: Serialize>(column: &str, value: &T) -> Result<String> {
     serde_json::to_string(value).map_err(|error| corrupt(column, error))
 }

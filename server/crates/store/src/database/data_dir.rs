@@ -61,7 +61,6 @@ fn open_private_file(path: &Path) -> Result<File> {
         .map_err(StoreError::io("opening", path))
 }
 
-/// Creates the directory if it does not exist.
 pub(crate) fn prepare(data_dir: &Path) -> Result<()> {
     DirBuilder::new()
         .recursive(true)
@@ -93,7 +92,6 @@ pub(crate) fn sync(data_dir: &Path) -> Result<()> {
     fs::File::open(data_dir).and_then(|dir| dir.sync_all()).map_err(StoreError::io("flushing", data_dir))
 }
 
-/// Appends `suffix` to the file name.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);

@@ -11,25 +11,20 @@ use crate::{DENSE_MARK_DAYS, MARK_DAYS, Result, Store, StoreError};
 use quorate_domain::Timestamp;
 use sqlx::{Executor, Row};
 
-/// The retention of events, in days.
 pub const EVENT_DAYS: i64 = 90;
-/// The retention of the output of finished operations, in days.
 pub const OUTPUT_DAYS: i64 = 30;
 const DAY_MILLIS: i64 = 24 * 60 * 60 * 1000;
 const BATCH_ROWS: i64 = 2000;
 /// Returns one batch of 4 KiB pages to the file system.
 const VACUUM_BATCH: &str = "PRAGMA incremental_vacuum(2000)";
 
-/// The number of deleted rows of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct PruneCounts {
-    /// Cluster events.
     pub events: u64,
     pub host_events: u64,
     pub output_lines: u64,
     pub sessions: u64,
     pub codes: u64,
-    /// Credentials that no cluster uses.
     pub credentials: u64,
     pub key_undos: u64,
     pub key_files: u64,

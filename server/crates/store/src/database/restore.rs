@@ -17,12 +17,10 @@ use std::path::{Path, PathBuf};
 const STAGING_DIR: &str = "restoring";
 const DATABASE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
 
-/// A backup in the staging directory, which is deleted on drop.
 #[derive(Debug)]
 pub struct StagedBackup {
     data_dir: PathBuf,
     dir: PathBuf,
-    /// The size of the database.
     pub bytes: u64,
     /// The SHA-256 of the backup, including its checksum line.
     pub sha256: String,
@@ -193,7 +191,6 @@ fn set_aside(data_dir: &Path, key: Option<&MasterKey>, now: Timestamp) -> Result
     Ok(Some(aside_dir))
 }
 
-/// Removes a directory if it exists.
 fn remove_dir(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("removing", dir)(error)),

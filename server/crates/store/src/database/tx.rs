@@ -9,7 +9,6 @@ use sqlx::sqlite::{SqliteArguments, SqliteRow};
 use sqlx::{Executor, Sqlite};
 use std::sync::Arc;
 
-/// A statement with its bound values.
 pub(crate) type Query = sqlx::query::Query<'static, Sqlite, SqliteArguments>;
 
 /// A source of rows: a reader connection, or a transaction, which sees its own changes.
@@ -62,7 +61,6 @@ impl Tx {
         self.after_statement(result, action).map(drop)
     }
 
-    /// Runs a statement and returns the number of changed rows.
     pub(crate) async fn execute(&mut self, query: Query, action: &'static str) -> Result<u64> {
         self.before_statement()?;
         let result = query.execute(&mut *self.conn).await;

@@ -10,7 +10,6 @@ use quorate_domain::{HostCaId, HostId, Timestamp};
 use serde::{Deserialize, Serialize};
 use sqlx::sqlite::SqliteRow;
 
-/// A CA that signs SSH host keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostCaRow {
     pub id: HostCaId,
@@ -22,7 +21,6 @@ pub struct HostCaRow {
     pub created_at: Timestamp,
 }
 
-/// The keys of one host from pasted known_hosts lines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct PastedKeys {
     /// The expected host keys. Empty once the host is trusted.
@@ -63,7 +61,6 @@ async fn fetch_pasted_keys(db: &mut impl Db, host: &HostId) -> Result<PastedKeys
 }
 
 impl Store {
-    /// All host CAs, sorted by name.
     pub async fn host_cas(&self) -> Result<Vec<HostCaRow>> {
         fetch_all(&mut self.reader()).await
     }
@@ -116,7 +113,6 @@ impl Tx {
         fetch_pasted_keys(self, host).await
     }
 
-    /// Replaces a host's pasted keys.
     pub async fn set_pasted_keys(&mut self, host: &HostId, keys: &PastedKeys) -> Result<()> {
         let has_keys = !keys.keys.is_empty() || !keys.revoked.is_empty();
         let text = has_keys.then(|| cells::json("pasted_keys", keys)).transpose()?;

@@ -10,7 +10,6 @@ use quorate_domain::hosts::history::{HistoryCursor, HostEvent, HostEventKind};
 use quorate_domain::{ClusterVisibility, HostId, Timestamp};
 use sqlx::sqlite::SqliteRow;
 
-/// An event that has no sequence number yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewHostEvent<'a> {
     pub at: Timestamp,

@@ -9,7 +9,6 @@ use quorate_domain::{HostId, SecretId, SshKeyId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// An imported SSH key or an SSH agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SshKeyRow {
     pub id: SshKeyId,
@@ -20,7 +19,6 @@ pub struct SshKeyRow {
     pub own_until: Option<Timestamp>,
 }
 
-/// Where the private key is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SshKeyKind {
     /// The private key is stored encrypted in the database.
@@ -54,13 +52,11 @@ fn key_from_row(row: &SqliteRow) -> Result<SshKeyRow> {
     })
 }
 
-/// The purpose that a private key is encrypted for.
 fn purpose(key: &SshKeyId) -> String {
     format!("ssh key {key}")
 }
 
 impl Store {
-    /// All keys, sorted by name.
     pub async fn ssh_keys(&self) -> Result<Vec<SshKeyRow>> {
         self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(key_from_row).collect()
     }

@@ -128,7 +128,6 @@ impl Tx {
         Ok(())
     }
 
-    /// Deletes the completed task of one removal, if it exists.
     pub async fn close_host_task(&mut self, host: &HostId, data_dir: &str, token: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM host_tasks WHERE host = ? AND data_dir = ? AND token = ?")
             .bind(host.as_str())

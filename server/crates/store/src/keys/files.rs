@@ -16,7 +16,6 @@ use quorate_domain::{ClusterId, Timestamp};
 use secrecy::SecretString;
 use sqlx::sqlite::SqliteRow;
 
-/// A completely stored key file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredKeyFile {
     pub file: KeyFile,
@@ -26,7 +25,6 @@ pub struct StoredKeyFile {
     pub prefix: Key,
 }
 
-/// The value of the `why` column for an uploaded file.
 pub const UPLOADED: &str = "uploaded";
 
 const READING: &str = "reading key files";
@@ -78,7 +76,6 @@ fn stored_file_from_row(row: &SqliteRow) -> Result<StoredKeyFile> {
 
 pub(crate) const PURPOSE: &str = "part of a file of keys";
 
-/// The unique row ID that an encrypted part is bound to.
 pub(crate) fn row_id(file: impl std::fmt::Display, number: u32) -> String {
     format!("{file}/{number}")
 }
@@ -165,7 +162,6 @@ impl Tx {
         Ok(shortfall)
     }
 
-    /// Whether an unfinished operation needs a file.
     pub async fn key_file_is_needed(&mut self, id: &KeyFileId) -> Result<bool> {
         let query = sqlx::query(concat!("SELECT 1 FROM key_files WHERE id = ? AND ", needed!()));
         Ok(self.optional(query.bind(id.as_str()), READING).await?.is_some())
@@ -188,7 +184,6 @@ impl Tx {
         Ok(())
     }
 
-    /// Encrypts and stores one part.
     pub async fn insert_key_file_part(&mut self, id: &KeyFileId, number: u32, text: &SecretString) -> Result<()> {
         let encrypted = self.encrypt(encryption_context(&row_id(id, number)), text)?;
         let query = sqlx::query("INSERT INTO key_file_parts (file, number, key_id, sealed) VALUES (?, ?, ?, ?)")
@@ -224,14 +219,12 @@ impl Tx {
         self.execute_one(query, "completing a key file", || StoreError::not_found("complete key file", id)).await
     }
 
-    /// Records how an uploaded file was parsed.
     pub async fn set_key_file_report(&mut self, id: &KeyFileId, report: &ParseReport) -> Result<()> {
         let query = sqlx::query("UPDATE key_files SET parsed_json = ? WHERE id = ?");
         self.execute(query.bind(json("parsed_json", report)?).bind(id.as_str()), "recording a file's format").await?;
         Ok(())
     }
 
-    /// Deletes a file if it exists.
     pub async fn delete_key_file(&mut self, id: &KeyFileId) -> Result<()> {
         let query = sqlx::query("DELETE FROM key_files WHERE id = ?").bind(id.as_str());
         self.execute(query, "deleting a key file").await?;

@@ -35,7 +35,6 @@ pub struct UndoRecord {
     pub value: PreviousValue,
 }
 
-/// The maximum total size of one cluster's undo records.
 pub(crate) const UNDO_QUOTA_BYTES: i64 = 256 << 20;
 /// A value of this size enforces the quota immediately. For smaller values this is left to `prune`, because it scans
 /// all rows.

@@ -54,7 +54,6 @@ impl Store {
             .collect()
     }
 
-    /// The settings of all clusters that have any.
     pub async fn finding_settings(&self) -> Result<Vec<(ClusterId, FindingSettings)>> {
         let query = sqlx::query("SELECT cluster, settings FROM finding_settings");
         let rows = self.reader().all(query, "reading finding settings").await?;
@@ -96,7 +95,6 @@ impl Tx {
         rows.first().ok_or_else(|| StoreError::Corrupt { detail: "a saved alert has no ID".into() })?.cell("id")
     }
 
-    /// Replaces a cluster's settings.
     pub async fn set_finding_settings(&mut self, cluster: &ClusterId, settings: &FindingSettings) -> Result<()> {
         let query = sqlx::query("INSERT OR REPLACE INTO finding_settings (cluster, settings) VALUES (?, ?)");
         let query = query.bind(cluster.as_str()).bind(cells::json("settings", settings)?);

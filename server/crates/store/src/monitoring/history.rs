@@ -14,7 +14,6 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Name of the history database in the data directory.
 pub const HISTORY_FILE: &str = "metrics.db";
 
 const MINUTE: i64 = 60;
@@ -44,12 +43,10 @@ macro_rules! downsample {
     };
 }
 
-/// The open history database.
 #[derive(Debug)]
 pub struct MetricStore(SqlitePool);
 
 impl MetricStore {
-    /// Opens or creates the file.
     pub async fn open(data_dir: &Path) -> Result<Self> {
         data_dir::prepare(data_dir)?;
         let path = data_dir.join(HISTORY_FILE);
@@ -111,7 +108,6 @@ impl MetricStore {
         }
     }
 
-    /// Waits for running statements and closes the file.
     pub async fn close(&self) {
         self.0.close().await;
     }

@@ -10,7 +10,6 @@ use quorate_domain::operations::approval::{ApprovalRequest, ApprovalState};
 use quorate_domain::{ApprovalId, ClusterId, ClusterVisibility, OperationId, Timestamp, TokenId};
 use sqlx::sqlite::SqliteRow;
 
-/// An approval request with its plan.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApprovalRow {
     pub request: ApprovalRequest,
@@ -18,18 +17,15 @@ pub struct ApprovalRow {
     pub params: String,
     /// The reviewed `PlanView` as JSON. Empty if the request is not for an operation.
     pub view: String,
-    /// The API token that made the request, if any.
     pub token: Option<TokenId>,
 }
 
-/// The decision on an approval request.
 #[derive(Clone, Copy, Debug)]
 pub struct ApprovalDecision<'a> {
     pub state: ApprovalState,
     pub decided_by: &'a str,
     pub reason: &'a str,
     pub at: Timestamp,
-    /// The operation that the approval started.
     pub operation: Option<&'a OperationId>,
 }
 
@@ -88,7 +84,6 @@ impl Store {
         self.reader().optional(by_id(id), READING).await?.as_ref().map(request_with_plan_from_row).transpose()
     }
 
-    /// Returns a request without its plan.
     pub async fn approval_request(&self, id: &ApprovalId) -> Result<Option<ApprovalRequest>> {
         let query = select!("", "WHERE id = ?").bind(id.as_str());
         self.reader().optional(query, READING).await?.as_ref().map(request_from_row).transpose()

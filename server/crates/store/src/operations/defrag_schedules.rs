@@ -24,7 +24,6 @@ impl Store {
         self.reader().optional(query, READING).await?.as_ref().map(schedule_from_row).transpose()
     }
 
-    /// The schedules whose next run is at or before `now`.
     pub async fn due_defrag_schedules(&self, now: Timestamp) -> Result<Vec<(ClusterId, DefragSchedule)>> {
         let query = sqlx::query("SELECT * FROM defrag_schedules WHERE next_at <= ? ORDER BY next_at").bind(now.0);
         let rows = self.reader().all(query, READING).await?;

@@ -128,7 +128,6 @@ impl Store {
         self.reader().all(query, READING).await?.iter().map(operation_from_row).collect()
     }
 
-    /// The claimed hosts, each with its unfinished operation.
     pub async fn claims_of_hosts(&self) -> Result<Vec<(HostId, OperationId)>> {
         let query = sqlx::query("SELECT host, operation FROM operation_hosts WHERE held = 1 ORDER BY host");
         let rows = self.reader().all(query, READING).await?;
@@ -147,7 +146,6 @@ impl Store {
         Ok(self.reader().optional(query, READING).await?.is_some())
     }
 
-    /// The claimed clusters, each with its unfinished operation.
     pub async fn claims_of_clusters(&self) -> Result<Vec<(ClusterId, OperationId)>> {
         let query = sqlx::query(
             "SELECT cluster, id FROM operations

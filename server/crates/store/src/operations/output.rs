@@ -14,7 +14,6 @@ pub const MAX_STEP_OUTPUT_BYTES: usize = 1024 * 1024;
 const LINE_TRUNCATED_SUFFIX: &str = " … (line truncated)";
 const OUTPUT_TRUNCATED_NOTICE: &str = "output truncated at 1 MiB; the rest of this step's output was discarded";
 
-/// An output line that has no sequence number yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewOutput {
     pub step: u32,
@@ -26,7 +25,6 @@ pub struct NewOutput {
     pub at: Timestamp,
 }
 
-/// The amount of output that is stored for a step.
 #[derive(Clone, Copy, Default)]
 struct OutputSize {
     bytes: usize,
@@ -89,7 +87,6 @@ impl Store {
     }
 }
 
-/// Applies the size limits to `lines` and updates `sizes`.
 fn apply_limits(lines: &[NewOutput], sizes: &mut BTreeMap<u32, OutputSize>) -> Vec<NewOutput> {
     let mut accepted = Vec::with_capacity(lines.len());
     for line in lines {

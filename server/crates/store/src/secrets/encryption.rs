@@ -13,7 +13,6 @@ use zeroize::Zeroize;
 const SCHEME: u8 = 1;
 const NONCE_BYTES: usize = 24;
 
-/// The location that an encrypted value is bound to.
 #[derive(Clone, Copy)]
 pub(crate) struct EncryptionContext<'a> {
     pub table: &'a str,
@@ -27,13 +26,11 @@ impl EncryptionContext<'_> {
     }
 }
 
-/// An encrypted value as it is stored.
 pub(crate) struct EncryptedValue {
     pub key_id: String,
     pub bytes: Vec<u8>,
 }
 
-/// Encrypts and decrypts with one master key.
 pub(crate) struct Cipher {
     aead: XChaCha20Poly1305,
     key_id: String,
@@ -52,12 +49,10 @@ impl Cipher {
         }
     }
 
-    /// A fingerprint of the key.
     pub(crate) fn key_id(&self) -> &str {
         &self.key_id
     }
 
-    /// The file that the key was read from.
     pub(crate) fn key_path(&self) -> &Path {
         &self.path
     }

@@ -70,7 +70,6 @@ impl MasterKey {
         }
     }
 
-    /// Reads the key if the file exists.
     pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Self>> {
         let key = read(path)?;
         if key.is_some() {
@@ -101,7 +100,6 @@ impl MasterKey {
         &self.bytes
     }
 
-    /// The file that the key was read from.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -132,7 +130,6 @@ fn random_key() -> Zeroizing<[u8; 32]> {
     bytes
 }
 
-/// The content of a key file.
 fn encode_key(bytes: &Zeroizing<[u8; 32]>) -> Zeroizing<String> {
     let mut text = Zeroizing::new(hex::encode(bytes.as_slice()));
     text.push('\n');

@@ -22,10 +22,8 @@ use sqlx::sqlite::SqliteRow;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The result of a key rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotationReport {
-    /// The number of re-encrypted values.
     pub values: u64,
     /// Whether this run only completed an interrupted rotation.
     pub resumed: bool,
@@ -34,7 +32,6 @@ pub struct RotationReport {
     pub old_key_path: PathBuf,
 }
 
-/// The path of the new key during a rotation.
 pub(crate) fn new_key_path(key: &Path) -> PathBuf {
     data_dir::with_suffix(key, ".new")
 }

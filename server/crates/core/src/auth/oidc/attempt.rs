@@ -26,7 +26,6 @@ pub struct OidcAttempt {
     issuer: String,
     client_id: String,
     at: Timestamp,
-    /// The page to redirect to after the login.
     pub next: String,
     /// The user who is re-authenticating. `None` for a login.
     #[serde(rename = "again")]
@@ -68,7 +67,6 @@ impl UsedAttempts {
 }
 
 pub struct OidcRedirect {
-    /// The provider's authorization URL.
     pub url: String,
     /// The attempt that the callback must match.
     pub attempt: OidcAttempt,
@@ -77,10 +75,8 @@ pub struct OidcRedirect {
 /// The query parameters of the callback. It has no `Debug`, because it contains the authorization code.
 #[derive(Clone, Default, Deserialize)]
 pub struct OidcCallback {
-    /// Identifies the attempt.
     #[serde(default)]
     pub state: String,
-    /// The authorization code.
     pub code: Option<String>,
     /// The issuer, if the provider sends it.
     pub iss: Option<String>,
@@ -261,7 +257,6 @@ impl Auth {
     }
 }
 
-/// The error for a callback that matches no attempt from this browser.
 fn unknown_attempt_error() -> CoreError {
     Problem::new(ProblemKind::Forbidden, "This login has expired, was already used, or was not started in this browser")
         .with_detail("Log in again from this browser.")

@@ -15,7 +15,6 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 pub(super) struct ProviderHttpClient(Client);
 
-/// A request to the provider failed without a usable response.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct RequestError(String);

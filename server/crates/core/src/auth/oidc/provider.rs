@@ -43,7 +43,6 @@ const ALGORITHMS: [CoreJwsSigningAlgorithm; 9] = [
     CoreJwsSigningAlgorithm::EdDsa,
 ];
 
-/// Provider metadata that is defined outside the core specification.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct ExtraMetadata {
     /// The supported PKCE methods (RFC 8414).
@@ -102,7 +101,6 @@ type RelyingParty = Client<
     EndpointMaybeSet,
 >;
 
-/// A provider with freshly discovered metadata and signing keys.
 pub(super) struct Provider {
     http: ProviderHttpClient,
     metadata: Metadata,
@@ -127,7 +125,6 @@ pub(super) struct ExpectedLogin<'a> {
 }
 
 impl Provider {
-    /// Fetches the provider's discovery document and signing keys.
     pub(super) async fn discover(
         settings: &OidcSettings,
         secret: Option<SecretString>,

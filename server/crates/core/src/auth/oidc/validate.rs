@@ -6,7 +6,6 @@ use quorate_domain::{Problem, Role};
 use url::{Host, Url};
 
 const MAX_GROUPS: usize = 200;
-/// The maximum length of any text setting, in bytes.
 const MAX_TEXT_LEN: usize = 500;
 
 /// Validates the settings. Required fields may be empty while single sign-on is disabled.
@@ -72,7 +71,6 @@ fn is_valid_issuer(text: &str) -> bool {
     text.len() <= MAX_TEXT_LEN && is_plain_url && url.fragment().is_none() && is_secure
 }
 
-/// Describes the changed settings for an audit record.
 pub(super) fn describe_changes(before: &OidcSettings, after: &OidcSettings, secret_changed: bool) -> String {
     let mut parts = vec![if after.enabled { "on" } else { "off" }.to_owned()];
     let mut push_if = |changed: bool, description: String| {

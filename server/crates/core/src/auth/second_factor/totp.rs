@@ -16,7 +16,6 @@ const SKEW_STEPS: i64 = 1;
 const DIGITS: usize = 6;
 /// The blank border of the QR code, in modules. ISO/IEC 18004 requires four.
 const QUIET_ZONE: usize = 4;
-/// The issuer name that the authenticator app shows.
 const ISSUER: &str = "Quorate";
 
 /// Generates a base32 key of 160 bits, as RFC 4226 recommends.
@@ -80,7 +79,6 @@ fn totp(key: &SecretString) -> Result<TOTP, CoreError> {
     TOTP::new(Algorithm::SHA1, DIGITS, 0, step, bytes).map_err(|error| invalid_key(&error))
 }
 
-/// Compares two byte strings in constant time.
 fn constant_time_eq(left: &[u8], right: &[u8]) -> bool {
     left.len() == right.len() && left.iter().zip(right).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }

@@ -10,7 +10,6 @@ use crate::permit::{Permit, act};
 use quorate_domain::auth::users::SessionSummary;
 use quorate_domain::{SessionId, UserId};
 
-/// An unrecognized user agent is truncated to this many characters.
 const MAX_USER_AGENT_CHARS: usize = 60;
 
 impl Auth {

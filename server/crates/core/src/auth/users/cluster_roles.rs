@@ -12,7 +12,6 @@ use quorate_domain::{ClusterId, ClusterRole, Problem, Role, RoleAssignment, Snap
 use quorate_operations::Plan;
 use quorate_store::{RoleInheritance, Tx};
 
-/// The maximum number of cluster roles per user.
 const MAX_CLUSTER_ROLES: usize = 500;
 
 impl Auth {

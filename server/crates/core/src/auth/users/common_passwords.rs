@@ -258,7 +258,6 @@ const COMMON_PASSWORDS: &[&str] = &[
     "serverpassword",
 ];
 
-/// Keyboard, digit and alphabet sequences.
 const SEQUENCES: &[&str] = &[
     "012345678901234567890123456789",
     "abcdefghijklmnopqrstuvwxyz",

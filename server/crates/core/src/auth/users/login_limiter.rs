@@ -35,7 +35,6 @@ impl Drop for LoginSlot {
     }
 }
 
-/// A fixed set of queues, selected by the client's network.
 #[derive(Debug)]
 pub(crate) struct LoginLimiter {
     queues: Vec<Arc<LoginQueue>>,

@@ -96,7 +96,6 @@ fn argon2() -> Result<Argon2<'static>, CoreError> {
     Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
 }
 
-/// Validates a new password for the user `name`.
 pub(crate) fn check_new(name: &str, password: &SecretString) -> Result<(), CoreError> {
     let password = password.expose_secret();
     check_password_length(password)

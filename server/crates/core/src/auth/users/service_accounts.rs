@@ -30,7 +30,6 @@ impl Auth {
     }
 }
 
-/// Rejects an action that does not apply to service accounts.
 pub(super) fn reject_service_account(row: &UserRow) -> Result<(), CoreError> {
     if row.kind.can_log_in() {
         return Ok(());

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
 const KEY_SETTING: &str = "browsers_key";
-/// The signature purpose of the known-browser cookie.
 const KNOWN_BROWSER_PURPOSE: &str = "known";
 /// How long a browser stays known after its last login: 180 days.
 pub const KNOWN_BROWSER_TTL_SECONDS: i64 = 180 * 24 * 3600;
@@ -31,7 +30,6 @@ pub struct KnownBrowser {
     user: UserId,
     /// The browser becomes unknown when the user's epoch changes. A cookie without an epoch is also invalid.
     auth_epoch: i64,
-    /// The key for rate limiting.
     pub(crate) id: String,
     at: Timestamp,
 }

@@ -20,16 +20,13 @@ const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 /// When the table is full, the entry with the fewest attempts is evicted.
 const MAX_ENTRIES: usize = 10_000;
 
-/// Defines when a counter starts to cause delays and when it expires.
 #[derive(Clone, Copy, Debug)]
 struct ThrottleRule {
-    /// The number of attempts before the first delay.
     free_attempts: u32,
     ttl_millis: i64,
     ttl_from: TtlFrom,
 }
 
-/// The attempt from which a counter's TTL is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TtlFrom {
     /// The counter does not expire while attempts continue.
@@ -104,7 +101,6 @@ impl Attempt<'_> {
     }
 }
 
-/// Counters of failed attempts.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle(Mutex<HashMap<CounterKey, Entry>>);
 

@@ -14,7 +14,6 @@ const UNLOCKS_SETTING: &str = "opened_logins";
 /// The duration of an unlock: long enough for one login.
 const UNLOCK_MILLIS: i64 = 10 * 60 * 1000;
 
-/// The time at which each user was unlocked.
 type Unlocks = BTreeMap<UserId, Timestamp>;
 
 impl Auth {

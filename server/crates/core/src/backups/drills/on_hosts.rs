@@ -20,7 +20,6 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// How often to retry the removal of leftover drill files from hosts.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 /// The timeout of a drill on a host is this base plus the transfer time at `MIN_BYTES_PER_SECOND`.
 const BASE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -39,7 +38,6 @@ impl HostDrillOutcome {
     }
 }
 
-/// A host that has passed the checks for a drill.
 pub(super) struct DrillHost {
     scratch_dir: HostScratchDir,
     arch: Arch,
@@ -201,7 +199,6 @@ impl Backups {
         Ok(by_host)
     }
 
-    /// Removes the files of finished drills from a host, if it is reachable.
     async fn clean_up_drill_host(&self, host: &HostId) {
         if let Err(reason) = self.try_clean_up_drill_host(host).await {
             tracing::debug!(%host, why = %reason, "cannot remove the files of earlier restore drills from a host; will retry");

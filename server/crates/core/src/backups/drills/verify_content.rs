@@ -26,13 +26,11 @@ const LOGIN_FAILURES_SETTING: &str = "snapshots_without_login";
 /// For each snapshot, the cluster credentials that it rejected.
 type LoginFailures = BTreeMap<SnapshotId, Option<SecretId>>;
 
-/// Returns the backoff delay after this many failed attempts.
 fn retry_delay(attempts: u32) -> Duration {
     INITIAL_RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(MAX_RETRY_DELAY)
 }
 
 impl Backups {
-    /// Queues a background check of a good snapshot's content.
     pub(crate) fn check_content_soon(&self, id: &SnapshotId) {
         if !self.is_running() {
             return;
@@ -119,7 +117,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Records that etcd rejected the snapshot.
     pub(super) async fn record_rejected_snapshot(&self, snapshot: &Snapshot, reason: &str) {
         let failure = TempEtcdFailure { reason: reason.to_owned(), rejected_by_etcd: true, login_failed: false };
         if let Err(error) = self.record_content(snapshot, Err(&failure)).await {

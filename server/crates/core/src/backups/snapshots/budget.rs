@@ -11,7 +11,6 @@ use quorate_domain::{Problem, ProblemKind, SnapshotId, Timestamp};
 /// The number of consecutive seconds that are tried to find an unused snapshot name.
 const MAX_NAME_ATTEMPTS: i64 = 60;
 
-/// Fails if `bytes` more would exceed the vault's size budget.
 pub(super) fn check_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> {
     let Some(budget) = vault.budget else { return Ok(()) };
     if vault.used.0.saturating_add(bytes) <= budget.0 {

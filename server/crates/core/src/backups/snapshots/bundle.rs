@@ -10,7 +10,6 @@ use quorate_operations::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The timeout for reading all files from one host.
 const DEADLINE: Duration = Duration::from_secs(15);
 
 impl Backups {

@@ -12,7 +12,6 @@ use sha2::{Digest, Sha256};
 
 const MAX_JITTER_SECONDS: u32 = 24 * 3600;
 
-/// Validates a schedule and returns its field errors.
 pub(super) fn validate_schedule(settings: &NewSchedule) -> Vec<FieldError> {
     let mut expressions = vec![("cron", settings.cron.as_str())];
     if !settings.drill_cron.trim().is_empty() {
@@ -77,13 +76,11 @@ pub(super) fn next_runs(
     Ok(next.take(count).map(|at| NextRun { at, local: format_local(at, zone) }).collect())
 }
 
-/// Formats a timestamp in the given time zone.
 fn format_local(at: Timestamp, zone: Tz) -> String {
     let at = DateTime::<Utc>::from_timestamp_millis(at.0).map(|at| at.with_timezone(&zone));
     at.map_or_else(String::new, |at| at.format("%a %-d %b %Y %H:%M %Z").to_string())
 }
 
-/// Returns the start time of a run that is due at `due`, including jitter.
 pub(super) fn with_jitter(schedule: &Schedule, due: Timestamp) -> Timestamp {
     due.plus_millis(jitter_millis(&schedule.id, schedule.settings.jitter_seconds, due))
 }
@@ -122,7 +119,6 @@ mod tests {
         Timestamp(DateTime::parse_from_rfc3339(text).expect("a moment").timestamp_millis())
     }
 
-    /// Returns the next `count` occurrences in UTC.
     fn occurrences(cron: &str, zone: &str, from: &str, count: usize) -> Vec<String> {
         let mut now = at(from);
         let mut times = Vec::new();

@@ -21,7 +21,6 @@ use std::sync::Arc;
 /// Range requests within this time count as the same download.
 const DOWNLOAD_WINDOW_MILLIS: i64 = 24 * 3600 * 1000;
 
-/// The requested part of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DownloadRange {
     All,
@@ -29,7 +28,6 @@ pub enum DownloadRange {
     Part(Range<u64>),
 }
 
-/// An authorized snapshot download that has not started yet.
 pub struct Download {
     service: Backups,
     storage: Storage,
@@ -46,7 +44,6 @@ impl Download {
         &self.snapshot.name
     }
 
-    /// The size of the entire file.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -83,7 +80,6 @@ impl Download {
 }
 
 impl Backups {
-    /// Prepares the download of a good snapshot.
     pub async fn download_snapshot(
         &self,
         permit: &Permit<act::ReadSnapshots>,

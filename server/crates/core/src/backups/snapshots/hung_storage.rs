@@ -14,10 +14,8 @@ use tokio::time::timeout;
 const BASE_STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const MIN_BYTES_PER_SECOND: u64 = 5 << 20;
 
-/// The error stored when the snapshot task panics.
 pub(super) const TASK_FAILED_MESSAGE: &str = "Internal error; see the console's log";
 
-/// Returns how long a snapshot of this size may make no progress.
 pub(super) fn stall_timeout(bytes: u64) -> Duration {
     BASE_STALL_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }

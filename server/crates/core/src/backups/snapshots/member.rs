@@ -39,7 +39,6 @@ pub(super) fn reachable_by_name<'a>(view: &'a ClusterView, name: &str) -> Result
     }
 }
 
-/// Returns the member's status if the member is reachable.
 fn status(member: &MemberView) -> Option<&MemberStatus> {
     member.status.as_ref().filter(|_| member.reachability == Reachability::Answering)
 }

@@ -13,10 +13,8 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
-/// The status message of a snapshot while it is being verified.
 const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";
 
-/// Marks a snapshot as being verified until dropped.
 struct VerificationGuard(Backups, SnapshotId);
 
 impl Drop for VerificationGuard {
@@ -112,7 +110,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Rewrites the manifest to match the snapshot's record.
     async fn rewrite_manifest(&self, snapshot: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
         let existing = budget::own_manifest(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
         let configurations = existing.and_then(|manifest| manifest.configurations);

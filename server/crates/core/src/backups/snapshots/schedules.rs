@@ -18,7 +18,6 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a run waits for an available member. This covers a console start, a leader election or a cluster restart.
 const MAX_MEMBER_WAIT_MILLIS: u64 = 10 * 60_000;
-/// The number of upcoming runs that the schedule form shows.
 const PREVIEW_RUNS: usize = 3;
 
 impl Backups {
@@ -47,7 +46,6 @@ impl Backups {
         runs.map_err(|errors| Problem::invalid(errors).into())
     }
 
-    /// Creates a schedule for the permit's cluster.
     pub async fn create_schedule(
         &self,
         permit: &Permit<act::ManageSnapshots>,

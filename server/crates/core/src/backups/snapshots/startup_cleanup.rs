@@ -17,7 +17,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long startup waits for a local disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
 

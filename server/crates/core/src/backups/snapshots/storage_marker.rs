@@ -18,7 +18,6 @@ fn marker_setting(vault: &VaultId) -> String {
     format!("vault_marked:{vault}")
 }
 
-/// The error for a location that does not contain the vault.
 fn vault_missing_problem(vault: &Vault) -> Problem {
     let advice = match &vault.location {
         VaultLocation::Local { .. } => "Check that the disk is mounted.",
@@ -65,7 +64,6 @@ impl Backups {
         self.store_marker_setting(&vault.id).await
     }
 
-    /// Deletes the record of the marker file when a vault is removed.
     pub(crate) async fn delete_marker_setting(tx: &mut Tx, vault: &VaultId) -> Result<(), CoreError> {
         tx.delete_setting(&marker_setting(vault)).await?;
         Ok(())

@@ -30,7 +30,6 @@ pub(super) struct SnapshotSource {
 }
 
 impl SnapshotSource {
-    /// The total size of the snapshot.
     pub(super) fn bytes(&self) -> u64 {
         self.first.remaining.saturating_add(self.first.bytes.len() as u64)
     }

@@ -22,9 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// How often progress is stored and published.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay before a failed write to the console's database is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_MEMBERS_TRIED: usize = 3;
 
@@ -46,7 +44,6 @@ pub(super) struct ScheduledRun {
     pub next: Option<Timestamp>,
 }
 
-/// The reason why a snapshot did not start.
 pub(super) enum SnapshotStartError {
     /// Another snapshot or a restore must finish first.
     Busy(CoreError),
@@ -78,7 +75,6 @@ impl From<StoreError> for SnapshotStartError {
     }
 }
 
-/// A snapshot in progress.
 struct SnapshotJob {
     record: ClusterRecord,
     members: Vec<MemberView>,
@@ -108,7 +104,6 @@ impl Backups {
         Ok(self.start_snapshot(request, draft).await?.0)
     }
 
-    /// Cancels a snapshot in progress.
     pub async fn cancel_snapshot(&self, permit: &Permit<act::TakeSnapshots>, id: &SnapshotId) -> Result<(), CoreError> {
         let row = self.snapshot_for(permit, id).await?;
         let token = locked(&self.snapshots.running).get(id).cloned();
@@ -368,7 +363,6 @@ impl Backups {
         }
     }
 
-    /// Stores and publishes the snapshot's progress.
     async fn report_progress(&self, snapshot: &Snapshot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.update_snapshot_progress(snapshot).await?;
@@ -394,7 +388,6 @@ impl Backups {
         self.apply_retention_after(good).await;
     }
 
-    /// Applies the retention of the schedule that took the snapshot, if any.
     pub(crate) async fn apply_retention_after(&self, good: &Snapshot) {
         if let SnapshotOrigin::Schedule { schedule } = &good.origin
             && let Err(error) = self.apply_retention(schedule).await

@@ -21,12 +21,10 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-/// The name for an upload that has neither a cluster nor a name.
 const DEFAULT_NAME: &str = "uploaded";
 
 type Body = BoxStream<'static, io::Result<Bytes>>;
 
-/// The parameters of a snapshot upload.
 #[derive(Clone, Debug, Default)]
 pub struct NewUpload {
     /// The cluster that the snapshot belongs to, if the console manages it.
@@ -35,7 +33,6 @@ pub struct NewUpload {
     pub vault: Option<VaultId>,
     /// Used as the cluster name if `cluster` is `None`.
     pub name: String,
-    /// The file size, if known.
     pub bytes: Option<u64>,
 }
 
@@ -232,7 +229,6 @@ fn read_error(error: io::Error) -> CoreError {
     Problem::field("file", format!("Cannot read the file: {error}")).into()
 }
 
-/// Reports a corrupt file as an error at the field `file`.
 fn upload_error(error: VaultError) -> CoreError {
     match error {
         VaultError::Corrupt { reason: detail, .. } => {

@@ -35,7 +35,6 @@ fn text(secret: Option<&SecretString>) -> &str {
     secret.map_or("", |secret| secret.expose_secret().trim())
 }
 
-/// The secret access key and the session token in a stored secret.
 pub(super) fn split(stored: Option<&SecretString>) -> (Option<SecretString>, Option<SecretString>) {
     let mut parts = stored.into_iter().flat_map(|stored| stored.expose_secret().lines()).map(SecretString::from);
     (parts.next(), parts.next())

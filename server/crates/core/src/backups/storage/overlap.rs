@@ -19,7 +19,6 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct OverlapCheck(Vec<(VaultId, VaultLocation)>);
 
 impl OverlapCheck {
-    /// Fails if the vaults have changed since the check.
     pub(super) async fn ensure_current(&self, tx: &mut Tx) -> Result<(), CoreError> {
         let current: Vec<_> = tx.vaults().await?.into_iter().map(|row| (row.vault.id, row.vault.location)).collect();
         if current == self.0 {

@@ -122,7 +122,6 @@ mod tests {
     use quorate_domain::backups::snapshots::NewVault;
     use std::process::Command;
 
-    /// Runs the storage-related part of startup.
     async fn start(data_dir: &Path) -> Console {
         std::fs::create_dir_all(data_dir).expect("directory");
         let console = console_in(data_dir).await;

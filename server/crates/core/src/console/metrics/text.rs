@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-/// A writer for gauge metrics.
 #[derive(Default)]
 pub(super) struct MetricsWriter(String);
 
@@ -22,7 +21,6 @@ impl MetricsWriter {
         let _ = writeln!(self.0, "{end} {value}");
     }
 
-    /// Writes a metric family with a single unlabelled sample.
     pub fn single_gauge(&mut self, name: &str, help: &str, value: f64) {
         self.family(name, help);
         self.sample(name, &[], value);

@@ -13,7 +13,6 @@ use std::time::Duration;
 pub(in crate::keys) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::keys) enum KeyReadError {
-    /// etcd or the connection to it failed.
     Etcd(EtcdError),
     /// The console failed, or no member is reachable.
     Console(CoreError),

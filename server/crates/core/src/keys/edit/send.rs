@@ -26,16 +26,13 @@ const OUTCOME_POLL_INTERVAL: Duration = Duration::from_millis(1500);
 const MAX_ATTEMPTS: usize = 3;
 const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 
-/// A change that is about to be sent.
 pub(in crate::keys) struct Edit {
     pub actor: Actor,
     pub cluster: ClusterId,
     /// The audit action, such as `key.put`.
     pub action: &'static str,
     pub key: Key,
-    /// Additional detail for the audit records.
     pub detail: String,
-    /// The key's state before the change.
     pub before: Option<Pair>,
     /// Whether `before` is overwritten or deleted, and must be stored for undo.
     pub store_undo: bool,
@@ -133,7 +130,6 @@ impl Keys {
         Ok(tx.commit().await?)
     }
 
-    /// Builds the response for a conflict. It contains the key's current value.
     pub(in crate::keys) async fn conflict_response(
         &self,
         actor: &Actor,
@@ -305,7 +301,6 @@ impl Edit {
     }
 }
 
-/// Whether exactly one change separates the two states.
 fn changed_once(before: Option<&Pair>, current: Option<&Pair>) -> bool {
     match (before, current) {
         (Some(before), Some(current)) => {
@@ -329,7 +324,6 @@ enum ReadBack {
     },
 }
 
-/// Whether `current` is the state that `change` would give `key`.
 fn is_applied(change: &GuardedTxn, key: &[u8], expected_revision: i64, current: Option<&Pair>) -> bool {
     let write = change.writes.iter().find(|write| match write {
         Write::Put { key: written_key, .. } | Write::Delete { key: written_key } => written_key == key,

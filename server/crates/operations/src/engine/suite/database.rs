@@ -8,10 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
 
-/// The files of a new data directory.
 static TEMPLATE: OnceCell<Vec<(OsString, Vec<u8>)>> = OnceCell::const_new();
 
-/// Returns an empty store and its directory.
 pub(super) async fn empty_store() -> (TempDir, Store) {
     let dir = tempfile::tempdir().expect("a directory");
     for (name, bytes) in TEMPLATE.get_or_init(create_template).await {

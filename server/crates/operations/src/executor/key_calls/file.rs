@@ -10,7 +10,6 @@ use secrecy::{ExposeSecret, SecretString};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Reads a key file sequentially.
 pub(super) struct KeyFileReader {
     store: Arc<dyn KeyFileStore>,
     id: KeyFileId,
@@ -22,7 +21,6 @@ pub(super) struct KeyFileReader {
 }
 
 impl KeyFileReader {
-    /// Returns `None` if the file is not stored.
     pub(super) async fn open(store: &Arc<dyn KeyFileStore>, id: &KeyFileId) -> Result<Option<Self>, CallError> {
         let Some(stored) = store.key_file(id).await? else { return Ok(None) };
         Ok(Some(Self {
@@ -51,7 +49,6 @@ impl KeyFileReader {
         Ok(self.batches.pop_front())
     }
 
-    /// Returns the next record if it has this key.
     pub(super) async fn next_if_key(&mut self, key: &Key) -> Result<Option<KeyRecord>, CallError> {
         while self.records.is_empty() {
             match self.read_part().await? {

@@ -77,7 +77,6 @@ impl BulkRun<'_> {
         }
     }
 
-    /// Reads the current values of a batch's keys.
     pub(super) async fn read_existing(&mut self, batch: &[KeyRecord]) -> Result<BTreeMap<Vec<u8>, Pair>, CallError> {
         let mut attempt = 0;
         loop {
@@ -89,7 +88,6 @@ impl BulkRun<'_> {
         }
     }
 
-    /// Waits before the next attempt, or fails if a retry cannot help.
     async fn back_off(&mut self, error: &EtcdError, attempt: u32) -> Result<(), CallError> {
         if attempt >= MAX_ATTEMPTS || !(error.is_transient() || error.may_have_happened() || error.is_lease_not_found())
         {
@@ -115,7 +113,6 @@ impl BulkRun<'_> {
     }
 }
 
-/// Adds advice to well-known etcd errors.
 fn explain(error: &EtcdError) -> String {
     if error.is_compacted() {
         return "the reviewed revision has been compacted. Roll back and create a new plan".into();

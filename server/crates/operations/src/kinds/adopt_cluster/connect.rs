@@ -18,7 +18,6 @@ use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A target with the connection settings but no members.
 pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
     ClusterTarget { name: params.name.clone(), reach: params.reach, access: params.access.clone(), members: Vec::new() }
 }
@@ -42,7 +41,6 @@ pub(super) async fn first_member(
     Ok((client, status))
 }
 
-/// The client URL of the etcd on a host.
 async fn endpoint_on(locator: &mut Locator<'_>, host: &HostSummary) -> Result<String, CallError> {
     let running = locator.running_on(host).await?;
     let urls: Vec<String> = running.iter().filter_map(|p| client_url(&p.client_urls, &p.peer_urls, None)).collect();

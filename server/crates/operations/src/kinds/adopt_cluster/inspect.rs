@@ -35,14 +35,12 @@ pub(super) struct ClusterInspection {
 
 pub(super) struct InspectedMember {
     pub listed: ListedMember,
-    /// The client URL that the console uses.
     pub client_url: String,
     /// `None` if the member responds.
     pub status_error: Option<String>,
     pub host: Option<HostSummary>,
     /// The name of another cluster that has a member on the same host.
     pub other_cluster: Option<String>,
-    /// The member's etcd process, or `None` if its host has none.
     pub process: Result<Option<EtcdServer>, CallError>,
     /// Other tools that appear to manage this member.
     pub other_tools: Vec<&'static str>,
@@ -58,7 +56,6 @@ impl InspectedMember {
         self.process.as_ref().ok()?.as_ref()
     }
 
-    /// The advertised client URLs, for display.
     pub fn client_urls(&self) -> String {
         match self.listed.client_urls.as_slice() {
             [] => "member not started yet".to_owned(),
@@ -66,7 +63,6 @@ impl InspectedMember {
         }
     }
 
-    /// The layout to record when no etcd process was found.
     pub fn unknown_layout(&self) -> Layout {
         let unmanaged_reason = match (&self.host, &self.process) {
             (None, _) => "its host is not registered in the console".to_owned(),
@@ -153,7 +149,6 @@ async fn member_list(client: &MemberClient) -> Result<MemberList, EtcdError> {
     }
 }
 
-/// Why a member does not respond, or `None` if it does.
 pub(super) async fn status_error(planner: &Planner, target: &ClusterTarget, member: &MemberTarget) -> Option<String> {
     match planner.client(target, member).await {
         Ok(client) => client.status(DEADLINE).await.err().map(|error| error.to_string()),
@@ -161,7 +156,6 @@ pub(super) async fn status_error(planner: &Planner, target: &ClusterTarget, memb
     }
 }
 
-/// Adds the process and management tools found on the member's host.
 async fn inspect_host(
     planner: &Planner,
     clusters: &[ClusterRecord],

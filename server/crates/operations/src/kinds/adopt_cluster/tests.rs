@@ -69,7 +69,6 @@ fn plan(inspection: &ClusterInspection) -> Plan {
     build_plan(&params(), inspection).expect("a plan")
 }
 
-/// Three members, one of them on an unregistered host.
 pub(crate) fn sample_plan() -> Plan {
     let mut inspection = inspection();
     (inspection.members[2].host, inspection.members[2].process) = (None, Ok(None));

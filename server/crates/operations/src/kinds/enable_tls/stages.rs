@@ -61,7 +61,6 @@ impl Stages {
     }
 }
 
-/// Whether the member has an HTTPS listener on `side`.
 pub(super) fn uses_tls(config: &MemberConfig, side: Side) -> bool {
     let name = if side == Side::Peer { "listen-peer-urls" } else { "listen-client-urls" };
     urls(config, name).iter().any(|url| url.starts_with("https://"))

@@ -37,7 +37,6 @@ fn plan_for_task(
     super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")
 }
 
-/// The host of the removed member lab3 is back online.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(&leftover(Some(CONF), true), &MembershipStatus::NotMember)
 }

@@ -32,7 +32,6 @@ pub(in crate::kinds) fn agreement_step(target: &ClusterTarget) -> Step {
     cluster_step("members_agree", "Wait for all members to agree on a leader", target, wait_for_agreement(target))
 }
 
-/// Adds the cluster to the inventory. The rollback removes it.
 pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTarget) -> Step {
     let mut step = cluster_step("register", "Add the cluster to the console", target, register(params, target));
     for lane in &mut step.lanes {
@@ -41,7 +40,6 @@ pub(in crate::kinds) fn register_step(params: &InstallParams, target: &ClusterTa
     step
 }
 
-/// Creates the CA and the console's credentials, if the cluster uses TLS.
 pub(in crate::kinds) fn certificate_authority(params: &InstallParams, target: &ClusterTarget) -> Option<Step> {
     let (access, slot) = (target.access.clone().filter(|_| params.scheme == Scheme::Https)?, CaSlot::Current);
     let credentials =
@@ -54,7 +52,6 @@ pub(in crate::kinds) fn certificate_authority(params: &InstallParams, target: &C
     Some(Step::new("create_ca", title, vec![Lane::new(LaneLocation::Console, actions)]))
 }
 
-/// Writes each member's configuration, unit and, with TLS, certificate.
 pub(in crate::kinds) fn write_files(
     params: &InstallParams,
     hosts: &Provision<'_>,

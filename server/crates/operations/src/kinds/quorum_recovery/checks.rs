@@ -94,7 +94,6 @@ pub(super) fn member_check(
     }
 }
 
-/// The checks for the host of an included member.
 pub(super) fn host_checks(
     member_host: &MemberHost,
     inspection: &HostInspection,
@@ -159,7 +158,6 @@ pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) ->
     }
 }
 
-/// Describes a member's WAL and database.
 fn describe_data(survivor: &Survivor) -> String {
     let Some(data) = &survivor.data else {
         return match (survivor.read_error(), survivor.moved_data_path.as_str()) {
@@ -208,7 +206,6 @@ pub(super) fn source_check(
     )
 }
 
-/// Describes the recovery source for the plan's title.
 pub(super) fn describe_source(source: &RecoverySource, report: &SurvivorReport, inputs: &SourceInputs) -> String {
     let host = || {
         source_host(source)
@@ -275,7 +272,6 @@ pub(super) fn warnings(
     warnings
 }
 
-/// Information about the recovery that is not a risk.
 pub(super) fn notes(params: &RescueParams, builder: &RecoveryPlanBuilder<'_>) -> Vec<String> {
     let mut notes = Vec::new();
     if let DataSource::DatabaseAndWal { temp_etcd, .. } = &builder.source {

@@ -31,11 +31,9 @@ const DEADLINE: Duration = Duration::from_secs(15);
 /// The state of a cluster that has lost quorum.
 pub(super) struct SurvivorReport {
     pub cluster: ClusterId,
-    /// The members whose hosts are registered.
     pub member_hosts: Vec<MemberHost>,
     /// All members, the most up to date first.
     pub survivors: Vec<Survivor>,
-    /// The architectures of the reachable hosts.
     pub archs: BTreeMap<HostId, Arch>,
     /// The hosts where an unfinished operation holds the unit, whether or not etcd is running.
     pub held: BTreeSet<HostId>,
@@ -226,7 +224,6 @@ async fn inspect_survivor(
 struct UnitStatus {
     presence: SurvivorState,
     arch: Option<Arch>,
-    /// An unfinished operation holds the unit.
     held: bool,
 }
 

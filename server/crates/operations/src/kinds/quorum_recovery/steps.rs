@@ -24,7 +24,6 @@ use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::plan::Confirmation;
 
-/// Where the new cluster's data comes from.
 pub(super) enum DataSource<'a> {
     /// A temporary etcd opens a copy of this host's database and WAL.
     DatabaseAndWal { host: HostId, temp_etcd: RecoveryEtcd<'a> },
@@ -45,7 +44,6 @@ impl DataSource<'_> {
     }
 }
 
-/// A member whose host is reachable but that cannot take part.
 pub(super) struct ExcludedMember<'a> {
     pub member: &'a ClusterMemberRecord,
     pub host: &'a HostSummary,
@@ -56,7 +54,6 @@ pub(super) struct ExcludedMember<'a> {
 }
 
 pub(super) struct RecoveryPlanBuilder<'a> {
-    /// The restore of the included members.
     pub restore: RestorePlanBuilder<'a>,
     /// The data of each included member, in the same order.
     pub member_data: Vec<Option<&'a SurvivingData>>,
@@ -64,7 +61,6 @@ pub(super) struct RecoveryPlanBuilder<'a> {
     pub excluded: Vec<ExcludedMember<'a>>,
     /// The fencing tasks for unreachable hosts.
     pub unfenced: Vec<HostCleanup>,
-    /// The inventory before the recovery.
     pub members_before: &'a [ClusterMemberRecord],
     pub members_after: Vec<ClusterMemberRecord>,
 }
@@ -119,7 +115,6 @@ impl RecoveryPlanBuilder<'_> {
         self.no_quorum_guard(&cluster, otherwise)
     }
 
-    /// Continues only while `cluster` has no quorum.
     fn no_quorum_guard(&self, cluster: &ClusterTarget, otherwise: &str) -> Action {
         let off = self.unfenced.iter().map(|task| task.member.clone()).collect();
         let condition = Condition::NoQuorum { cluster: cluster.clone(), off };

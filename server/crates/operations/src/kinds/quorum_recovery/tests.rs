@@ -100,7 +100,6 @@ fn host_ids(from: u8, to: u8) -> Vec<HostId> {
     (from..=to).map(|n| host(n).id).collect()
 }
 
-/// One of three members survives.
 pub(crate) fn sample_plan() -> Plan {
     let (record, report) = survivor_report(3, 1);
     plan_for(&record, &report, Request { unfenced: host_ids(2, 3), ..Request::default() })

@@ -7,7 +7,6 @@ use quorate_domain::backups::snapshots::{MembershipDifference, Survivor};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_etcd::MemberList;
 
-/// An entry in etcd's member list.
 struct EtcdMember {
     peer_urls: Vec<String>,
     is_voter: bool,

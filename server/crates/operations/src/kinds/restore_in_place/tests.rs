@@ -53,7 +53,6 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
     build_plan(&record, &params, &snapshot, &live, &member_hosts, &[]).expect("a plan")
 }
 
-/// Three responding members.
 pub(crate) fn sample_plan() -> Plan {
     plan_with(|_, _, _| {})
 }

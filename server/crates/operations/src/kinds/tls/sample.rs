@@ -15,7 +15,6 @@ use quorate_pki::{Authority, inspect};
 pub const NOW: Timestamp = Timestamp(1_800_000_000_000);
 pub const YEAR: i64 = 365 * 86_400_000;
 
-/// The members of `context` with plain HTTP.
 pub fn plain(context: PlanningContext) -> TlsSurvey {
     let mut nodes = Vec::new();
     for cluster_member in context.leader_last(|_| true) {
@@ -75,7 +74,6 @@ pub fn keys(plan: &Plan) -> String {
     plan.steps.iter().map(|step| step.key.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-/// The messages and advice of the failed checks.
 pub fn failure_text(plan: &Plan) -> String {
     let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
     failed.map(|check| format!("{}. {}", check.message, check.advice)).collect::<Vec<_>>().join("\n")

@@ -11,7 +11,6 @@ use quorate_domain::pki::CaSlot;
 /// Includes the start of a member that was not running.
 const SERVE_SECONDS: u32 = 60;
 
-/// A step that changes only the console.
 pub fn console_step(key: &str, title: &str, actions: Vec<Action>, undo: Vec<Action>) -> Step {
     Step::new(key, title, vec![Lane::new(LaneLocation::Console, ReversibleActions { actions, undo })])
 }
@@ -58,13 +57,10 @@ pub fn write_and_verify_lane(node: &Node, cluster: &ClusterTarget, mut files: Re
     Lane { diagnose: vec![service.log_tail()], ..Lane::new(node.location(), files) }
 }
 
-/// The restart of one member in a rolling change.
 pub struct Restart<'a> {
     pub node: &'a Node,
     pub member: &'a ClusterMember,
-    /// The members before the step.
     pub before: &'a ClusterTarget,
-    /// The members after the step.
     pub after: &'a ClusterTarget,
     /// The user has confirmed that the restart stops writes.
     pub outage: bool,

@@ -18,7 +18,6 @@ use std::net::IpAddr;
 #[derive(Default)]
 pub(super) struct UrlPreflight {
     pub checks: Vec<Check>,
-    /// Warnings about the clients that use the old client URL.
     pub client_warnings: Vec<String>,
     /// Replaces certificates that lack a new address.
     pub certificates: ReversibleActions,
@@ -73,7 +72,6 @@ impl UrlPreflight {
     }
 }
 
-/// Tests the connection from another member to the new peer address.
 async fn peer_port_check(from: &ClusterMember, name: &str, to: &(String, u16)) -> Option<Check> {
     let connection = from.connection.as_ref()?;
     let results = ports::probe(connection, std::slice::from_ref(to)).await.ok()?;

@@ -36,7 +36,6 @@ fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<P
     build_plan(&context, &params, UrlPreflight::default())
 }
 
-/// Changes both ports of the second of three members.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(sample::context(3, &[]), 2, 2390, 2389).expect("a plan")
 }

@@ -13,7 +13,6 @@ use quorate_remote::{Command, Host, RemoteError, packages};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The space for one staged release.
 const RELEASE_BYTES: u64 = 100 << 20;
 
 /// The releases whose etcdutl checks both the v2 store and the WAL.
@@ -31,16 +30,13 @@ case $1 in /usr/bin/* | /bin/*)
 esac
 true"#;
 
-/// The facts about a member's host.
 #[derive(Default)]
 pub(super) struct Facts {
     pub arch: Option<Arch>,
     /// Free bytes next to etcd.
     pub free: u64,
     pub has_tar: bool,
-    /// The version of the binary on disk.
     pub installed: Option<Version>,
-    /// The version of the etcdutl next to it.
     pub etcdutl: Option<Version>,
     /// Set only if etcd belongs to a package.
     pub packages: Option<Packages>,

@@ -14,7 +14,6 @@ use quorate_domain::operations::upgrade::{self, UpgradeParams};
 use quorate_remote::releases::newest_available;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The releases that the members run one after another.
 pub(super) struct Releases {
     /// Ends with the target.
     pub path: Vec<Version>,
@@ -26,9 +25,6 @@ pub(super) struct Releases {
 }
 
 /// Finds the releases, and completes `via` and `source` in `params`.
-///
-/// # Errors
-/// The given `via` is not a valid path.
 pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
     let to = params.version;
     let stops = upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
@@ -79,7 +75,6 @@ fn offered(node: &Node) -> Option<Packages> {
     Some(packages)
 }
 
-/// The offered packages of a release.
 pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec<PinnedPackage>)> {
     let packages = offered(node)?;
     Some((packages.manager, packages.for_release(version)?))

@@ -20,7 +20,6 @@ const CLUSTER_VERSION_SECONDS: u32 = 60;
 /// The first minor version without the v2 store.
 const WITHOUT_V2: (u16, u16) = (3, 6);
 
-/// A member's state after the steps planned so far.
 struct PlannedMember<'a> {
     node: &'a Node<'a>,
     stage: StagingDir,

@@ -36,12 +36,10 @@ fn plan_with(kind: OperationKind, context: &PlanningContext, running: &str, path
     build_plan(kind, context, &nodes, (from, &releases), &V2Data::default(), &params).expect("a plan")
 }
 
-/// Three members go from 3.6 to 3.7.
 pub(crate) fn sample_plan() -> Plan {
     plan_with(OperationKind::UpgradeCluster, &sample::context(3, &[]), "3.6.17", "3.7.4")
 }
 
-/// Three members go from 3.7 to 3.6.
 pub(crate) fn downgrade_plan() -> Plan {
     plan_with(OperationKind::DowngradeCluster, &sample::context(3, &[]), "3.7.4", "3.6.17")
 }

@@ -16,18 +16,15 @@ use std::collections::BTreeMap;
 const LISTENERS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
 
-/// Where a new host gets its unit file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UnitSource {
     /// A copy at the same path as on the template's host.
     SamePath,
     /// A copy in /etc/systemd/system, because the template's path belongs to a package.
     Local,
-    /// The package provides it.
     Package,
 }
 
-/// A file to write on the new host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NewFile {
     pub path: String,
@@ -44,15 +41,11 @@ impl NewFile {
 }
 
 impl Template {
-    /// The client URLs that the new member advertises.
     pub fn client_urls_for(&self, translation: &Translation) -> Vec<String> {
         distinct(self.client_urls.iter().map(|url| translation.advertised(url)))
     }
 
     /// The configuration of the new member.
-    ///
-    /// # Errors
-    /// A setting cannot be changed in the template's files.
     pub fn config_for(&self, translation: &Translation, initial_cluster: &str) -> Result<MemberConfig, String> {
         let config = &self.config;
         let mut changes: Vec<SettingChange<'_>> = vec![
@@ -97,7 +90,6 @@ impl Template {
         }
     }
 
-    /// The files that give a new host the configuration `config`.
     pub fn files_for(&self, config: &MemberConfig, unit: UnitSource) -> Vec<NewFile> {
         let copy = |file: &ConfigFile| {
             let path = match (file.role, unit) {
@@ -160,7 +152,6 @@ impl Template {
         }
     }
 
-    /// The layout that the console records for a new member.
     pub fn layout(&self) -> Layout {
         let yaml = self.config.files().iter().find(|file| file.role == FileRole::Yaml);
         let conf = yaml.map(|file| file.loaded_as.clone()).unwrap_or_default();

@@ -8,16 +8,11 @@ use std::net::IpAddr;
 /// Member and host names that are also common in paths, where they do not refer to the member.
 const GENERIC_NAMES: [&str; 3] = ["etcd", "default", "localhost"];
 
-/// The values that differ from member to member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Identity {
-    /// The member name.
     pub name: String,
-    /// The host name, as the host reports it.
     pub hostname: String,
-    /// The IP address for peer traffic.
     pub address: String,
-    /// All IP addresses of the host.
     pub addresses: Vec<String>,
 }
 
@@ -106,12 +101,10 @@ pub(super) fn same_network(a: &str, b: &str) -> bool {
     }
 }
 
-/// The host of a URL; empty if it has none.
 pub(super) fn url_address(url: &str) -> String {
     split_url(url).map(|(host, _)| host).unwrap_or_default()
 }
 
-/// The non-empty values in order, each once.
 pub(super) fn distinct(values: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut unique = Vec::new();
     for value in values {

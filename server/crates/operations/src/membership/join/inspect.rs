@@ -168,7 +168,6 @@ pub(super) fn assume_removed(
     }
 }
 
-/// Rejects a name or address that a remaining member uses.
 pub(super) fn check_names_are_free(
     context: &PlanningContext,
     members: &[InstallMember],

@@ -18,7 +18,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The settings that name certificates, keys and trusted CAs.
 pub(super) const TLS_SETTINGS: [&str; 10] = [
     "cert-file",
     "key-file",
@@ -43,7 +42,6 @@ pub(super) struct Template {
     /// The settings of the other members. A path that they share is not named after one member.
     pub shared_values: Vec<String>,
     pub tls: TlsFiles,
-    /// Whether the package manager installed etcd.
     pub packaged: bool,
     /// The ownership of [`Self::directories`].
     pub ownership: BTreeMap<String, Ownership>,
@@ -168,7 +166,6 @@ impl Template {
         names
     }
 
-    /// The DNS names in the advertised URLs.
     pub fn advertised_names(&self) -> Vec<String> {
         let urls = std::iter::once(&self.peer_url).chain(&self.client_urls).filter(|url| !is_local_url(url));
         distinct(urls.map(|url| url_address(url)).filter(|host| is_dns_name(host)))

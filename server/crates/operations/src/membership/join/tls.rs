@@ -16,16 +16,13 @@ use quorate_domain::pki::{CertificateInfo, ClusterPki};
 const SYSTEM_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-", "/etc/pki/tls/certs/ca-bundle", "/etc/pki/ca-trust/extracted/"];
 
-/// The TLS files to write on a new host.
 #[derive(Default)]
 pub(super) struct Certificates {
-    /// The paths that `actions` write.
     pub paths: Vec<String>,
     pub actions: Vec<Action>,
     pub checks: Vec<Check>,
 }
 
-/// The sources from which a new member can get its certificates.
 pub(super) struct Sources<'a> {
     pub pki: &'a ClusterPki,
     /// The files that the new host already has at the new member's paths.

@@ -11,7 +11,6 @@ use serde_json::{Map, Value};
 
 /// The maximum length of a subject (OpenID Connect Core 1.0, 2).
 const MAX_SUBJECT_LEN: usize = 255;
-/// Groups beyond this number are ignored.
 const MAX_GROUPS: usize = 2000;
 
 /// The claims that the specification does not define.
@@ -23,7 +22,6 @@ pub(super) struct ExtraClaims {
 
 impl AdditionalClaims for ExtraClaims {}
 
-/// A user identity from a verified ID token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct VerifiedIdentity {
     pub(crate) issuer: String,
@@ -73,7 +71,6 @@ impl VerifiedIdentity {
         Ok(verified)
     }
 
-    /// Fills in missing groups and names from additional claims.
     pub(super) fn merge_claims(&mut self, claims: Option<Value>, settings: &OidcSettings) {
         let Some(claims) = claims else { return };
         self.groups = self.groups.take().or_else(|| groups(&claims, &settings.groups_claim));

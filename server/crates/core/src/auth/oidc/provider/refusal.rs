@@ -6,7 +6,6 @@ use openidconnect::core::CoreErrorResponseType;
 use openidconnect::{ClaimsVerificationError, DiscoveryError, RequestTokenError, StandardErrorResponse, UserInfoError};
 use quorate_domain::{Problem, ProblemKind};
 
-/// A single sign-on failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OidcError {
     /// The settings field that the error refers to.
@@ -28,7 +27,6 @@ impl OidcError {
         Self::new("issuer", ProblemKind::Unreachable, title, "Try again later. Admins can log in with a password.")
     }
 
-    /// The response is not from a working OpenID Connect provider.
     pub(super) fn invalid_provider(reason: &str) -> Self {
         let title = format!("The provider is not a valid OpenID Connect provider: {}", sanitize(reason));
         Self::new("issuer", ProblemKind::Unreachable, title, SETTINGS_ADVICE)
@@ -39,7 +37,6 @@ impl OidcError {
         Self::new("client_secret", ProblemKind::Unreachable, title, SETTINGS_ADVICE)
     }
 
-    /// The callback or the ID token failed verification.
     pub(super) fn verification_failed(reason: &str) -> Self {
         let title = format!("Cannot verify the provider's response: {}", sanitize(reason));
         Self::new("issuer", ProblemKind::Forbidden, title, "Log in again. If the error persists, contact an admin.")
