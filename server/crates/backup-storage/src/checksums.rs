@@ -86,7 +86,6 @@ impl InvalidDatabase {
     }
 }
 
-/// Verifies a stream. Call `update` with each chunk in order, then `finish`.
 #[derive(Clone)]
 pub struct StreamVerifier {
     kind: ContentKind,
@@ -209,15 +208,8 @@ mod tests {
             alarms: None,
         };
         assert_eq!(summarize(ContentKind::Snapshot, &snapshot, 1000), Ok(expected.clone()));
-        assert_eq!(summarize(ContentKind::Database, &snapshot, 1000), Ok(expected));
-        let copied = StreamSummary {
-            bytes: 3 * 4096,
-            sha256: sha256(&plain),
-            etcd_checksum_valid: None,
-            revision: None,
-            storage_version: None,
-            alarms: None,
-        };
+        assert_eq!(summarize(ContentKind::Database, &snapshot, 1000), Ok(expected.clone()));
+        let copied = StreamSummary { bytes: 3 * 4096, sha256: sha256(&plain), etcd_checksum_valid: None, ..expected };
         assert_eq!(summarize(ContentKind::Database, &plain, 1000), Ok(copied));
         assert_eq!(summarize(ContentKind::Snapshot, &plain, 1000), Err(InvalidDatabase::MissingChecksum));
     }

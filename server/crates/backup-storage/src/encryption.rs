@@ -27,7 +27,6 @@ pub(crate) fn parse_recipient(text: &str) -> Result<Recipient, VaultError> {
     })
 }
 
-/// Parses an identity, skipping the comments and empty lines that `age-keygen` writes.
 pub(crate) fn parse_identity(text: &SecretString) -> Result<Identity, VaultError> {
     let line = text.expose_secret().lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
     line.and_then(|line| line.parse().ok()).ok_or_else(|| VaultError::Setting {

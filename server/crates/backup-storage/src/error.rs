@@ -112,7 +112,6 @@ impl VaultError {
     }
 }
 
-/// Extracts a `VaultError` that a reader or writer wrapped in an `io::Error`.
 pub(crate) fn wrapped_vault_error(error: &io::Error) -> Option<VaultError> {
     error.get_ref().and_then(|inner| inner.downcast_ref::<VaultError>()).cloned()
 }

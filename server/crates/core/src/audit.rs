@@ -169,7 +169,6 @@ fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
     })
 }
 
-/// Returns patterns for the actions whose records contain key names or prefixes.
 fn actions_that_name_keys() -> Vec<String> {
     let denials = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(action_name);
     ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denials).collect()

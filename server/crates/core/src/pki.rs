@@ -56,7 +56,6 @@ impl Pki {
         Ok(pki)
     }
 
-    /// The CAs and certificates that are stored for the permit's cluster, without keys.
     pub async fn cluster_pki(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterPki, CoreError> {
         self.stored(&self.clusters.record_of(permit.cluster()?).await?.id).await
     }

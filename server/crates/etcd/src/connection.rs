@@ -12,7 +12,6 @@ use tower::{Service, ServiceExt};
 /// The header in which etcd expects the token (`TokenFieldNameGRPC`).
 const TOKEN_HEADER: &str = "token";
 
-/// The channel to one member, and the auth token if the client has logged in.
 #[derive(Clone)]
 pub struct Connection {
     pub channel: Channel,

@@ -93,7 +93,6 @@ impl Range {
 }
 
 impl RangeEnd {
-    /// Encodes etcd's `range_end`, where a zero byte means the end of the keyspace.
     pub(crate) fn to_wire(&self) -> Vec<u8> {
         match self {
             Self::Single => Vec::new(),

@@ -34,7 +34,6 @@ impl MemberClient {
     }
 }
 
-/// Builds a status from the text of `/metrics`, if the member has no leader.
 fn leaderless_status(metrics: &str, latency: Duration) -> Option<StatusReply> {
     let after = |prefix: &str| metrics.lines().find_map(|line| line.strip_prefix(prefix));
     let number = |name: &str| Some(JsonU64(after(&format!("{name} "))?.parse::<f64>().ok()? as u64));

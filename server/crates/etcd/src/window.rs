@@ -110,7 +110,7 @@ mod tests {
         let before = |key: &[u8]| RangeEnd::Before(key.to_vec());
         assert_eq!(window_end(16, b"abc"), before(b"ac"));
         assert_eq!(window_end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
-        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "what a key has not is zeros");
+        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "missing fields are zero");
         assert_eq!(window_end(12, b"a\xff"), before(b"b"), "carried over");
         assert_eq!(window_end(4, b"\xff\x01"), RangeEnd::Last);
         assert_eq!(window_end(0, b"abc"), RangeEnd::Last);

@@ -107,12 +107,10 @@ fn text_of(bytes: &[u8], truncated: bool) -> &str {
     }
 }
 
-/// Whether `text` has no control characters other than tabs and line breaks.
 pub(crate) fn is_plain(text: &str) -> bool {
     !text.chars().any(|c| c.is_control() && !matches!(c, '\t' | '\n' | '\r'))
 }
 
-/// Returns the bytes as text if they are UTF-8 without invisible control characters.
 pub(crate) fn plain_text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok().filter(|text| is_plain(text))
 }

@@ -93,7 +93,6 @@ fn protobuf(envelope: &[u8]) -> Option<KubernetesObject> {
     Some(sanitized_object("protobuf", &type_meta.api_version, &type_meta.kind, &meta.namespace, &meta.name))
 }
 
-/// Builds the result with fields that are truncated and escaped for display.
 fn sanitized_object(
     encoding: &str,
     api_version: &[u8],

@@ -25,7 +25,6 @@ use tokio::time::{Instant, timeout};
 /// How long a search may hold the lock, and so delay updates, at a time.
 const MAX_LOCK_TIME: Duration = Duration::from_millis(5);
 
-/// Supplies an index maintainer with member clients, the time and the revision history.
 #[async_trait]
 pub trait IndexSource: Send + Sync + 'static {
     /// Returns a reachable member, or a user-facing reason why there is none. Called again after each failure, so that

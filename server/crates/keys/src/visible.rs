@@ -85,7 +85,6 @@ impl VisibleKeys {
     }
 }
 
-/// Returns the intersection of `range` and `from..end`, or `None` if it is empty.
 pub(crate) fn clip(range: &KeyRange, from: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
     let from = range.0.as_slice().max(from);
     let end = match (range.1.as_deref(), end) {

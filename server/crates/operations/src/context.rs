@@ -64,7 +64,6 @@ pub trait ClusterStore: Send + Sync {
     /// Adds a cluster to the inventory. Idempotent.
     async fn register_cluster(&self, id: &ClusterId, new: &NewCluster) -> Result<(), CallError>;
 
-    /// Removes a cluster from the inventory. Succeeds if the cluster does not exist.
     async fn unregister_cluster(&self, id: &ClusterId) -> Result<(), CallError>;
 
     /// Updates the record of a cluster. Idempotent.
@@ -134,7 +133,6 @@ pub trait SnapshotStore: Send + Sync {
         None
     }
 
-    /// The local scratch directory for snapshots in transit from a vault to a host.
     fn vault_scratch_dir(&self) -> PathBuf;
 }
 

@@ -31,7 +31,6 @@ const TOOL_PATHS: [(&str, &str); 8] = [
 ];
 /// The tool name for files of a Quorate console, which can be this console.
 const QUORATE: &str = "another Quorate console";
-/// Phrases that tools write into the files that they manage, each with the tool's name.
 const TOOL_MARKERS: [(&str, &str); 6] = [
     ("ansible managed", "Ansible"),
     ("managed by ansible", "Ansible"),

@@ -35,7 +35,6 @@ pub(crate) struct InstalledFile {
     pub text: Option<String>,
 }
 
-/// The host state of every member, and the settings that all members should share.
 pub(crate) struct DriftInspection {
     pub context: PlanningContext,
     /// In the order of the context's members. The error says why a host was not read.

@@ -168,7 +168,6 @@ impl Engine {
         self.0.tasks.wait().await;
     }
 
-    /// Resumes unfinished operations at startup, and pauses those of an unsupported kind.
     pub async fn recover(&self) -> Result<usize, OperationError> {
         let rows = self.0.store.unfinished_operations().await?;
         let unfinished: Vec<UnfinishedOperation> = rows

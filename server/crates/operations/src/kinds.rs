@@ -135,7 +135,6 @@ pub(crate) fn is_known(name: &str, version: u32) -> bool {
     OperationKind::parse(name).is_some_and(|kind| kind.traits().version == version)
 }
 
-/// A plan of `kind` for the cluster, with the completed parameters and no steps.
 fn base_plan(
     kind: OperationKind,
     context: &PlanningContext,

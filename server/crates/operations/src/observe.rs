@@ -320,6 +320,7 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::sample::{cluster_target, member_target};
     use quorate_domain::clusters::MemberStatus;
     use quorate_domain::json_u64::JsonU64;
 
@@ -376,28 +377,13 @@ mod tests {
         let member_ref =
             |id, url: &str| MemberRef { name: String::new(), id, peer_url: url.into(), client_url: String::new() };
         assert_eq!(observation.find(&member_ref(None, "http://10.0.0.4:2380")).map(|m| m.id), Some(MemberId(4)));
-        assert_eq!(
-            observation.find(&member_ref(Some(MemberId(9)), "http://10.0.0.4:2380")),
-            None,
-            "the id counts before the URL"
-        );
+        assert_eq!(observation.find(&member_ref(Some(MemberId(9)), "http://10.0.0.4:2380")), None, "the ID wins");
     }
 
     #[test]
     fn differing_or_missing_member_lists_are_errors() {
-        let member = |n: u8| MemberTarget {
-            name: format!("m{n}"),
-            host: Some(HostId::from_random([n; 10])),
-            client_url: String::new(),
-            peer_url: format!("http://10.0.0.{n}:2380"),
-            loopback: false,
-        };
-        let cluster = ClusterTarget {
-            name: "demo".into(),
-            reach: ConnectionMode::Direct,
-            access: None,
-            members: vec![member(1), member(2)],
-        };
+        let member = |n: u8| member_target(n, &format!("http://10.0.0.{n}:2380"), "");
+        let cluster = cluster_target(vec![member(1), member(2)]);
         let response = |list: Result<MemberList, &str>| MemberResponse {
             wrong_password: false,
             status: Err(String::new().into()),
@@ -416,19 +402,11 @@ mod tests {
 
     #[test]
     fn responses_are_matched_by_member_id_or_else_by_peer_url() {
-        let member = |peer: &str, client: &str| MemberTarget {
-            name: "m1".into(),
-            host: Some(HostId::from_random([1; 10])),
-            client_url: client.into(),
-            peer_url: peer.into(),
-            loopback: false,
-        };
+        let member = |peer: &str, client: &str| member_target(1, peer, client);
         let (old, new) = (member("http://10.0.0.1:2380", "old"), member("http://10.0.0.1:2390", "new"));
         let cluster = |members: [&MemberTarget; 2]| ClusterTarget {
-            name: "demo".into(),
             reach: ConnectionMode::Ssh,
-            access: None,
-            members: members.into_iter().cloned().collect(),
+            ..cluster_target(members.into_iter().cloned().collect())
         };
         let list = list(vec![listed(1, false), listed(2, false)]);
         let up = || MemberResponse { wrong_password: false, status: Ok(status(1, 1, 5, 9)), list: Ok(list.clone()) };

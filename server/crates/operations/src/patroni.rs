@@ -53,3 +53,17 @@ impl Planner {
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) fn sample_scope() -> PatroniScope {
+    PatroniScope {
+        scope: "pg".into(),
+        namespace: "/service/".into(),
+        group: None,
+        ttl: 30,
+        retry_timeout: 10,
+        failsafe_mode: false,
+        leader: None,
+        initialized: true,
+    }
+}

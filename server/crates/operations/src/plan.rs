@@ -156,43 +156,19 @@ pub(crate) mod tests {
 
     pub(crate) fn sample() -> Plan {
         let host = HostId::from_random([1; 10]);
+        let location = LaneLocation::Host { id: host.clone(), name: "lab1".into() };
+        let lane = Lane::new(location, ReversibleActions { actions: vec![Run::new(["true"]).into()], undo: vec![] });
         Plan {
             kind: "sample".into(),
             kind_version: 1,
-            title: "Sample".into(),
-            params: serde_json::json!({"name": "demo"}),
-            cluster: None,
             cluster_name: "demo".into(),
             hosts: vec![host.clone()],
-            steps: vec![Step {
-                key: "one".into(),
-                title: "One".into(),
-                lanes: vec![Lane {
-                    location: LaneLocation::Host { id: host.clone(), name: "lab1".into() },
-                    unless: None,
-                    actions: vec![Run::new(["true"]).into()],
-                    undo: vec![],
-                    undo_unless: None,
-                    diagnose: vec![],
-                    rolls_back: false,
-                }],
-                skippable: false,
-                confirmation: None,
-            }],
-            checks: vec![Check {
-                name: "clock".into(),
-                subject: "lab1".into(),
-                verdict: Verdict::Pass,
-                message: "3 ms".into(),
-                advice: String::new(),
-            }],
-            warnings: vec![],
-            notes: vec![],
-            point_of_no_return: None,
+            steps: vec![Step::new("one", "One", vec![lane])],
+            checks: vec![Check::new("clock", "lab1", Verdict::Pass, "3 ms", "")],
             expected_seconds: 1,
             class: OperationClass::Dangerous,
-            confirm: None,
             logins: vec![(host, Login { destination: "ops@10.77.0.11".into(), port: 22, sudo: true })],
+            ..Plan::new(OperationKind::Compact, "Sample".into(), serde_json::json!({"name": "demo"}))
         }
     }
 
@@ -204,7 +180,7 @@ pub(crate) mod tests {
         measured.expected_seconds = 9;
         assert_eq!(plan.digest(), measured.digest());
         let without_checks = Plan { checks: vec![], ..plan.clone() };
-        assert_eq!(plan.digest(), without_checks.digest(), "nothing was wrong before it was asked either");
+        assert_eq!(plan.digest(), without_checks.digest(), "passed checks are ignored");
         measured.checks[0].verdict = Verdict::Warn;
         assert_ne!(plan.digest(), measured.digest());
     }

@@ -30,7 +30,6 @@ const FALLBACK_BUMP: JsonU64 = JsonU64(1_000_000_000);
 /// etcd preallocates two WAL files of 64 MB, regardless of the database size.
 pub(crate) const WAL_BYTES: u64 = 128 << 20;
 
-/// Loads a snapshot, or returns a validation error for the field `snapshot`.
 pub(crate) async fn load_snapshot(planner: &Planner, id: &SnapshotId) -> Result<Snapshot, PlanError> {
     let snapshot = planner.snapshots.snapshot(id).await?;
     snapshot.ok_or_else(|| PlanError::field("snapshot", format!("Snapshot {id} not found")))

@@ -105,7 +105,6 @@ fn in_parallel(lanes: &[String]) -> String {
     }
 }
 
-/// Returns the login of the host that runs a lane's commands, if there is one.
 fn login_of<'p>(plan: &'p Plan, lane: &Lane) -> Option<&'p Login> {
     let login = match &lane.location {
         LaneLocation::Host { id, .. } => plan.logins.iter().find(|(host, _)| host == id),
@@ -237,7 +236,6 @@ fn console_only_notice(work: SshKeyWork, host: &str) -> String {
     format!("echo {} >&2", quote(&format!("Only Quorate can do this: {}", work.summary(host))))
 }
 
-/// Prints the cleanup commands to run on an unreachable host when it is back online.
 fn host_cleanup_notice(task: &HostCleanup) -> String {
     let actions =
         Retirement { service: service::of(&task.layout), data_dir: &task.data_dir, wal_dir: None, token: &task.token };

@@ -49,7 +49,6 @@ async fn member_free_space(member: &ClusterMember) -> (MemberId, Result<u64, Cal
     (member.listed.id, free)
 }
 
-/// Whether a member's disk has `needed` bytes free. The verdict is `otherwise` if not.
 pub(crate) fn disk_check(member: &ClusterMember, disks: &FreeDiskSpace, needed: u64, otherwise: Verdict) -> Check {
     let (verdict, message) = match disks.get(&member.listed.id).cloned().unwrap_or(Ok(0)) {
         Ok(free) => {
@@ -91,7 +90,6 @@ pub(crate) fn relax_checks(plan: &mut Plan, context: &PlanningContext, allowed: 
     plan.checks.retain(|check| check.name != "version" && !(tolerated && check.name == alarms::CHECK_NAME));
 }
 
-/// The voting members that are healthy, which serve the maintenance requests.
 pub(crate) fn healthy_voters(context: &PlanningContext) -> ClusterTarget {
     let others = context.members.iter().filter(|member| !(membership::is_voter(member) && member.state.healthy));
     context.target_without(&others.map(|member| member.listed.id).collect::<Vec<_>>())

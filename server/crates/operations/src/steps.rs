@@ -63,7 +63,6 @@ pub fn current_and_legacy(path: &str) -> [String; 2] {
     [path.to_owned(), path.replacen(HOST_DIR, LEGACY_HOST_DIR, 1)]
 }
 
-/// The directory that keeps the files replaced by the operation with this token.
 pub fn undo_dir(token: &str) -> String {
     format!("{HOST_DIR}/undo/{token}")
 }

@@ -83,16 +83,7 @@ mod tests {
 
     #[test]
     fn only_old_patroni_with_authentication_fails_the_check() {
-        let scope = PatroniScope {
-            scope: "pg".into(),
-            namespace: "/service/".into(),
-            group: None,
-            ttl: 30,
-            retry_timeout: 10,
-            failsafe_mode: false,
-            leader: None,
-            initialized: true,
-        };
+        let scope = crate::patroni::sample_scope();
         let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5"), node("pg3", "")];
         let login_required_by = Some(Version::new(3, 5, 36));

@@ -194,24 +194,8 @@ fn tail(text: &str, max_bytes: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::target::Login;
+    use crate::target::sample_target as target;
     use proptest::prelude::*;
-    use quorate_domain::HostId;
-
-    fn target() -> Target {
-        Target {
-            id: HostId::from_random([7; 10]),
-            name: "db1".into(),
-            address: "10.0.0.1".into(),
-            port: 22,
-            user: "ops".into(),
-            elevation: Elevation::Sudo,
-            pinned: vec![],
-            login: Login::Console,
-            sudo_password: None,
-            via: None,
-        }
-    }
 
     fn connect(log: &str) -> RemoteError {
         connect_failure(&target(), log, Duration::from_secs(10))
@@ -248,10 +232,8 @@ mod tests {
         ] {
             let error = connect(&format!("{message}\r\n{after}"));
             assert!(matches!(&error, RemoteError::Certificate { .. }) && !error.is_host_key_changed(), "{error}");
-            assert!(
-                error.to_string().starts_with("db1: the host certificate") && error.to_string().contains(expected),
-                "{error}"
-            );
+            assert!(error.to_string().starts_with("db1: the host certificate"), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
         assert!(connect(after).is_host_key_changed(), "no certificate of a known authority");
     }

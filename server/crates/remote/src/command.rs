@@ -144,7 +144,6 @@ pub(crate) fn timeout_arg(deadline: Duration) -> String {
 /// Printed on stdout and stderr immediately before a command starts. Earlier output comes from the login shell or sudo.
 pub(crate) const START_MARKER: &str = "quorate-command-started";
 
-/// Wraps a command's arguments with elevation, input redirection and a timeout.
 pub(crate) fn wrap(argv: &[String], elevation: Elevation, deadline: Duration, input: &Input) -> Vec<String> {
     let (script, name) = match input {
         Input::Channel => (r#"exec "$@""#, "quorate"),

@@ -23,7 +23,6 @@ use tempfile::TempDir;
 use tokio::process;
 use tokio::time::timeout;
 
-/// The directories, agent sockets and keyrings that all connections of a pool share.
 #[derive(Clone)]
 pub(crate) struct SshRuntime {
     pub control: PathBuf,
@@ -227,8 +226,7 @@ mod tests {
     use super::*;
     use crate::key::ConsoleKey;
     use crate::pool::HostPool;
-    use quorate_domain::HostId;
-    use quorate_domain::hosts::Elevation;
+    use crate::target::sample_target;
 
     #[tokio::test]
     async fn logins_with_the_same_key_use_separate_key_files() {
@@ -236,18 +234,7 @@ mod tests {
         let own = ConsoleKey::generate("own").expect("a key");
         let pool = HostPool::new(&dir.path().join("run"), &own).await.expect("a pool");
         let shared = ConsoleKey::generate("shared").expect("a key");
-        let target = Target {
-            id: HostId::from_random([7; 10]),
-            name: "db1".into(),
-            address: "10.0.0.1".into(),
-            port: 22,
-            user: "ops".into(),
-            elevation: Elevation::Sudo,
-            pinned: vec![],
-            login: Login::Key(shared.clone()),
-            sudo_password: None,
-            via: None,
-        };
+        let target = Target { login: Login::Key(shared.clone()), ..sample_target() };
         let runtime = pool.runtime();
         for _ in 0..2 {
             let dir = runtime.temp_dir("m").expect("a directory");

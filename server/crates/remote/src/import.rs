@@ -130,7 +130,6 @@ async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Resu
     }
 }
 
-/// Lists the public keys of the agent at `socket`. The error is a user-facing message.
 pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String> {
     let request = async {
         let stream = UnixStream::connect(socket).await.map_err(|error| error.to_string())?;

@@ -176,10 +176,8 @@ mod tests {
             format!("db1 {ED25519_KEY}\ndb2 ssh-ed25519\n\ndb3 ssh-ed25519 AAAA\n@other db4 {ED25519_KEY}\nnonsense");
         let errors = KnownHosts::parse(&text).err().expect("refused");
         assert_eq!(errors.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [2, 4, 5, 6]);
-        assert!(
-            errors[0].1.contains("names algorithm key") && errors[1].1.contains("invalid public key"),
-            "{errors:?}"
-        );
+        assert!(errors[0].1.contains("names algorithm key"), "{errors:?}");
+        assert!(errors[1].1.contains("invalid public key"), "{errors:?}");
     }
 
     proptest! {

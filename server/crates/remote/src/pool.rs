@@ -141,7 +141,6 @@ impl HostPool {
         &self.0.runtime.keyring
     }
 
-    /// Returns the pooled host for `target` without connecting, and adds it if necessary.
     pub(crate) async fn pooled_host(&self, target: &Target) -> Arc<Host> {
         let mut replaced = Vec::new();
         let host = {

@@ -247,23 +247,10 @@ pub(crate) fn checked_path(path: &Path) -> Result<&str, RemoteError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::target::{Login, authority, revoked};
-    use quorate_domain::HostId;
-    use quorate_domain::hosts::Elevation;
+    use crate::target::{authority, revoked, sample_target};
 
     fn target() -> Target {
-        Target {
-            id: HostId::from_random([7; 10]),
-            name: "db1".into(),
-            address: "10.0.0.1".into(),
-            port: 2222,
-            user: "ops".into(),
-            elevation: Elevation::Sudo,
-            pinned: vec!["ssh-ed25519 AAAA".into(), "ssh-rsa BBBB comment".into()],
-            login: Login::Console,
-            sudo_password: None,
-            via: None,
-        }
+        Target { port: 2222, pinned: vec!["ssh-ed25519 AAAA".into(), "ssh-rsa BBBB comment".into()], ..sample_target() }
     }
 
     fn files() -> ConfigFiles<'static> {

@@ -110,3 +110,19 @@ impl Target {
         self.via.as_ref().map_or_else(|| "the console".to_owned(), |via| via.name.clone())
     }
 }
+
+#[cfg(test)]
+pub(crate) fn sample_target() -> Target {
+    Target {
+        id: HostId::from_random([7; 10]),
+        name: "db1".into(),
+        address: "10.0.0.1".into(),
+        port: 22,
+        user: "ops".into(),
+        elevation: Elevation::Sudo,
+        pinned: vec![],
+        login: Login::Console,
+        sudo_password: None,
+        via: None,
+    }
+}

@@ -103,7 +103,6 @@ impl Tx {
         self.execute(query.bind(id.as_str()), "deleting a secret").await.map(drop)
     }
 
-    /// Queues the alert's current state for every channel whose filters accept it.
     pub async fn enqueue_notifications(&mut self, alert: &Alert, now: Timestamp) -> Result<()> {
         for row in self.all(sqlx::query("SELECT id, settings FROM notification_channels"), READING).await? {
             if row.json::<ChannelSettings>("settings")?.accepts(alert) {

@@ -123,7 +123,6 @@ impl Tx {
         self.execute_one(query, "changing a cluster", || StoreError::not_found("cluster", cluster)).await
     }
 
-    /// Sets the scheme and the credentials of a cluster. `None` keeps the current value.
     pub async fn set_cluster_tls(
         &mut self,
         cluster: &ClusterId,

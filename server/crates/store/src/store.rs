@@ -99,7 +99,6 @@ impl Store {
         Tx::begin(conn, Arc::clone(&self.0.cipher)).await
     }
 
-    /// Checks that the database is writable, for readiness probes. Writes nothing.
     pub async fn ready(&self) -> Result<()> {
         self.begin().await?.rollback().await
     }

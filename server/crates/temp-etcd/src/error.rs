@@ -65,7 +65,6 @@ impl TempEtcdError {
         }
     }
 
-    /// Returns a function for `map_err` that reports a failed `action` on `path`.
     pub(crate) fn local(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let action = format!("{action} {}", path.display());
         move |source| Self::Local { action, source }

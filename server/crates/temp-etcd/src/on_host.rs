@@ -185,7 +185,6 @@ async fn wait_for_socket(
     }
 }
 
-/// Waits until etcd responds on its socket. Returns the client and the revision.
 async fn wait_until_ready(
     scratch_dir: &HostScratchDir,
     endpoint: &MemberEndpoint,

@@ -48,7 +48,6 @@ impl RecordLimit {
 }
 
 impl Audit {
-    /// Records an attempt by an unauthenticated client, unless the rate limit is exceeded.
     pub(crate) async fn record_unauthenticated(&self, mut draft: AuditDraft) -> Result<(), CoreError> {
         let Some(dropped) = self.unauthenticated.take(self.clock.now()) else { return Ok(()) };
         if dropped > 0 {
@@ -71,10 +70,6 @@ mod tests {
         assert_eq!(limit.take(now.plus_millis(REFILL_INTERVAL_MILLIS)), Some(50));
         assert_eq!(limit.take(now.plus_millis(REFILL_INTERVAL_MILLIS)), None);
         let later = now.plus_millis(1000 * REFILL_INTERVAL_MILLIS);
-        assert_eq!(
-            (0..150).filter(|_| limit.take(later).is_some()).count(),
-            100,
-            "and no more than that after a quiet day"
-        );
+        assert_eq!((0..150).filter(|_| limit.take(later).is_some()).count(), 100, "the budget is capped");
     }
 }

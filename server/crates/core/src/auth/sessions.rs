@@ -158,7 +158,6 @@ impl Auth {
         Ok(LoginOutcome::Complete(LoggedIn { user, auth_epoch }))
     }
 
-    /// Records a successful login. `detail` describes the login method or second factor.
     pub(crate) async fn record_login(&self, row: &UserRow, source: &str, detail: &str) -> Result<(), CoreError> {
         let now = self.clock.now();
         let mut tx = self.store.begin().await?;

@@ -388,30 +388,17 @@ fn describe_token(token: &TokenRow, owner: &UserRow, clusters: &[String]) -> Str
 
 fn summary(row: TokenRow, users: &[UserRow]) -> Option<TokenSummary> {
     let owner = users.iter().find(|user| user.id == row.owner)?.name.clone();
-    let TokenRow {
-        id,
-        name,
-        role,
-        clusters,
-        destructive,
-        created_at,
-        created_by: made_by,
-        expires_at,
-        last_used,
-        last_source,
-        ..
-    } = row;
     Some(TokenSummary {
-        id,
-        name,
+        id: row.id,
+        name: row.name,
         owner,
-        role,
-        clusters,
-        destructive,
-        created_at,
-        created_by: made_by,
-        expires_at,
-        last_used,
-        last_source,
+        role: row.role,
+        clusters: row.clusters,
+        destructive: row.destructive,
+        created_at: row.created_at,
+        created_by: row.created_by,
+        expires_at: row.expires_at,
+        last_used: row.last_used,
+        last_source: row.last_source,
     })
 }

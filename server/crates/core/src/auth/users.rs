@@ -346,12 +346,10 @@ impl Auth {
     }
 }
 
-/// Returns whether these cluster roles make an admin less than an admin in any cluster.
 fn restricts_admin(roles: &[RoleAssignment]) -> bool {
     roles.iter().any(|cluster_role| cluster_role.role != ClusterRole::Admin)
 }
 
-/// Builds a summary from the user row alone. The other fields have default values.
 fn summary(row: UserRow) -> UserSummary {
     let UserRow { id, name, kind, role, state, created_at, last_login, .. } = row;
     let (clusters, second_factor, provider, tokens) = Default::default();

@@ -152,7 +152,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Stores the backup record, runs the backup in a separate task and waits for it.
     async fn run_console_backup(
         &self,
         vault: VaultRow,
@@ -251,7 +250,6 @@ impl Backups {
         }
     }
 
-    /// Deletes the oldest backups in the schedule's vault that exceed the retention count.
     async fn prune_console_backups(&self, vault: &VaultRow) {
         let deletion = async {
             let schedule = self.store.console_schedule().await?;

@@ -34,7 +34,6 @@ struct DrillSpec {
     actor: String,
 }
 
-/// The result of restoring a snapshot into a temporary etcd and reading all its keys.
 struct RestoredContent {
     content_at: ContentAt,
     /// The time from fetching the snapshot until etcd responded.

@@ -22,7 +22,6 @@ impl Backups {
         Ok(marker.map(|marker| marker.restored))
     }
 
-    /// Returns whether a host task was created before the database was restored.
     pub(crate) async fn predates_restore(&self, task: &HostTaskId) -> Result<bool, CoreError> {
         let marker: Option<RestoreMarker> = self.store.setting(RESTORED_SETTING).await?;
         Ok(marker.is_some_and(|marker| marker.host_tasks.contains(task)))

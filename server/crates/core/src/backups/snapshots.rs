@@ -263,7 +263,6 @@ impl Backups {
         Ok(row)
     }
 
-    /// Publishes the current record of a snapshot to open pages, and returns it.
     pub(crate) async fn publish_snapshot(&self, id: &SnapshotId) -> Result<Snapshot, CoreError> {
         let snapshot = self.snapshot_row(id).await?;
         self.publish(LiveMessage::Snapshot { snapshot: Box::new(snapshot.clone()) });

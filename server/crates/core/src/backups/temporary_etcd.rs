@@ -183,7 +183,6 @@ impl Backups {
         available.or(releases_to_try.first().copied()).unwrap_or(Version::OLDEST_MANAGED)
     }
 
-    /// Returns the ID of the credentials of the snapshot's cluster, if the console has any.
     pub(crate) async fn snapshot_credentials_id(&self, snapshot: &Snapshot) -> Result<Option<SecretId>, CoreError> {
         let Some(cluster) = &snapshot.cluster else { return Ok(None) };
         Ok(self.store.cluster(cluster).await?.and_then(|record| record.access))

@@ -220,7 +220,6 @@ impl Keys {
     }
 }
 
-/// Supplies the index of one cluster with member clients and revision history.
 struct ClusterIndexSource {
     service: Keys,
     cluster: ClusterId,

@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a member has to respond to the status request that precedes its selection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader election before trying another member.
 pub(super) const ELECTION_WAIT: Duration = Duration::from_millis(600);
@@ -302,7 +301,7 @@ mod tests {
             member(4, Learner, true),
         ]);
         assert_eq!(order(&cluster, None), [3, 1, 2]);
-        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "whoever was silent just now comes last");
+        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "unresponsive members come last");
     }
 
     #[tokio::test]

@@ -28,7 +28,6 @@ use tokio::time::timeout;
 
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a key file is retained, whether it was uploaded or saved by an operation.
 pub(crate) const KEY_FILE_RETENTION_MILLIS: i64 = 7 * 24 * 60 * 60 * 1000;
 const UNFINISHED_RETENTION_MILLIS: i64 = 60 * 60 * 1000;
 const CHANNEL_CAPACITY: usize = 4;

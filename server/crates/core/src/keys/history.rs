@@ -270,8 +270,8 @@ mod tests {
         let entries = [entry(pair("c", 9, 1), false), entry(pair("", 7, 0), true), entry(pair("b", 5, 2), false)];
         let changes = to_key_changes(&Key::raw("a"), &entries, 2);
         let summary: Vec<_> = changes.iter().map(|c| (c.revision.0, c.deleted, c.meta.version.0)).collect();
-        assert_eq!(summary, [(9, false, 1), (7, true, 2)], "a deletion tells of what went");
-        assert_eq!(changes[0].before, None, "a key that is made has nothing before it");
+        assert_eq!(summary, [(9, false, 1), (7, true, 2)], "a deletion reports the old value");
+        assert_eq!(changes[0].before, None, "a new key has no previous value");
     }
 
     #[test]

@@ -180,7 +180,6 @@ impl Keys {
         Ok(key_problem(error))
     }
 
-    /// Reads a lease with its keys. Returns `None` if it has expired or was revoked.
     async fn read_lease(&self, cluster: &ClusterId, id: LeaseId) -> Result<Option<LeaseReply>, CoreError> {
         let id = id.0.cast_signed();
         let reply =
@@ -195,7 +194,6 @@ fn attached_keys_changed(previous: &LeaseReply, mut current: LeaseReply) -> bool
     current.keys != previous.keys
 }
 
-/// Returns the reason if `actor` may not perform `action` on every attached key.
 fn denial_reason(actor: &Actor, action: Action, cluster: &ClusterId, lease: &LeaseReply) -> Option<String> {
     let forbidden = lease.keys.iter().filter(|key| !may_access_key(actor, action, cluster, key)).count();
     let verb = if action == Action::DeleteKeys { "delete" } else { "write" };

@@ -108,7 +108,6 @@ impl Keys {
     }
 }
 
-/// Returns the first 16 hex digits of the SHA-256 of `salt` followed by `value`.
 fn digest(salt: &[u8], value: &[u8]) -> String {
     hex::encode(&Sha256::new().chain_update(salt).chain_update(value).finalize()[..8])
 }
@@ -228,10 +227,8 @@ mod tests {
         assert_eq!((lagging_members(&readings), highest_revision(&readings)), (vec![1], 9));
         let (agree, message) = verdict(&readings);
         assert_eq!(agree, Some(false));
-        assert!(
-            message.contains("revision 8 on a, c; revision 4 on b") && message.contains("b still lagged"),
-            "{message}"
-        );
+        assert!(message.contains("revision 8 on a, c; revision 4 on b"), "{message}");
+        assert!(message.contains("b still lagged"), "{message}");
     }
 
     #[test]

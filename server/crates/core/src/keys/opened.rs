@@ -149,7 +149,6 @@ impl OpenedSnapshotRegistry {
         entry.is_some()
     }
 
-    /// Closes the snapshots that have been idle for [`IDLE_TIMEOUT`] and returns their IDs.
     fn evict_idle(&self, now: Instant) -> Vec<ClusterId> {
         let mut inner = self.inner();
         let idle = |entry: &RegistryEntry| now.duration_since(entry.last_used) >= IDLE_TIMEOUT;

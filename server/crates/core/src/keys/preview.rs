@@ -206,11 +206,7 @@ mod tests {
             let mut preview = PreviewBuilder::new(stop_when_listed, JsonU64(152));
             preview.add_change(position(3), record(None), ImportAction::Same);
             (4..=152).for_each(|number| preview.add_change(position(number), record(None), ImportAction::Add));
-            assert_eq!(
-                (preview.result.sample.len(), preview.result.sample[0].line),
-                (MAX_LISTED, JsonU64(4)),
-                "the same is no difference"
-            );
+            assert_eq!((preview.result.sample.len(), preview.result.sample[0].line), (MAX_LISTED, JsonU64(4)));
             let first_unlisted = Some(position(104));
             let (next, unlisted, adds) =
                 if stop_when_listed { (first_unlisted, None, 100) } else { (None, first_unlisted, 149) };

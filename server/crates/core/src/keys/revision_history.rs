@@ -21,7 +21,6 @@ impl Keys {
         merge_histories(stored, recent)
     }
 
-    /// Returns the filter for a search with `changed_since`, or `None` for other searches.
     pub(super) async fn changed_since_filter(
         &self,
         cluster: &ClusterId,

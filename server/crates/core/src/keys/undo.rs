@@ -187,7 +187,7 @@ mod tests {
     fn only_an_unmodified_key_can_be_undone() {
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(9))), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(10))), UndoStatus::ModifiedSince);
-        assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "somebody deleted it since");
+        assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "deleted since");
         assert_eq!(undo_status(&undo(true, 9), None), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(true, 9), Some(&meta(10))), UndoStatus::ModifiedSince, "somebody made it anew");
     }

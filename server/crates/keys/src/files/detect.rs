@@ -6,7 +6,6 @@ use crate::forms::json::{Token, tokens};
 use crate::forms::plain_text;
 use quorate_domain::keys::{ImportDecoding, ImportFormat, ImportOptions, ParseReport};
 
-/// Beginnings of files that are often uploaded by mistake, with the message for each.
 const UNSUPPORTED: [(&str, &str); 5] = [
     ("// ", "The file begins with a comment, which JSON does not allow. Remove the comments."),
     ("/* ", "The file begins with a comment, which JSON does not allow. Remove the comments."),

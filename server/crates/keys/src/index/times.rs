@@ -159,10 +159,8 @@ mod tests {
             (None, Some(minute(12)), Some(minute(61)))
         );
         let coarse = changed(30);
-        assert!(
-            coarse.first_revision == 131 && coarse.note.contains("00:12:00 UTC and 1970-01-01 01:00:00 UTC"),
-            "{coarse:?}"
-        );
+        assert!(coarse.first_revision == 131, "{coarse:?}");
+        assert!(coarse.note.contains("00:12:00 UTC and 1970-01-01 01:00:00 UTC"), "{coarse:?}");
         let before = changed(5);
         assert!(before.first_revision == 101 && before.note.contains("since 1970-01-01 00:10:00 UTC"), "{before:?}");
     }

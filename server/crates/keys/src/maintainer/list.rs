@@ -98,7 +98,6 @@ async fn list(client: &MemberClient, range: &Range, omits_leases: bool) -> Resul
     Ok(reply)
 }
 
-/// Awaits the next page and buffers the watch events that arrive in the meantime.
 async fn await_page(
     request: impl Future<Output = Result<RangeReply, EtcdError>>,
     watch: &mut KeyWatch,

@@ -135,7 +135,6 @@ impl IndexSlot {
     }
 }
 
-/// Resumes the watch at the index's revision, if the cluster still matches the index.
 async fn resume(client: &MemberClient, identity: IndexIdentity) -> Result<KeyWatch, IndexFailure> {
     let revision = i64::try_from(identity.revision).unwrap_or(i64::MAX);
     let range = Range { end: RangeEnd::Last, revision, count_only: true, ..Range::default() };

@@ -46,7 +46,6 @@ impl<'a> RangeClient<'a> {
         self.soft_deadline
     }
 
-    /// Returns a note for the user if the revision changed, otherwise an empty string.
     pub fn note(&self) -> String {
         let describe = |reason| format!("{reason}. This and later pages show revision {}.", self.revision);
         self.switch_reason.map(describe).unwrap_or_default()
@@ -92,7 +91,6 @@ impl<'a> RangeClient<'a> {
     }
 }
 
-/// Returns the user-facing reason if the error means that the revision is unavailable.
 fn revision_unavailable_reason(error: &EtcdError) -> Option<&'static str> {
     if error.is_compacted() {
         return Some("etcd has compacted the revision of the first page");

@@ -72,7 +72,6 @@ impl MemberConfig {
         Self::try_read(host, unit).await.map_err(CallError::from)
     }
 
-    /// As [`Self::read`], for callers that treat an unreachable host differently.
     pub(crate) async fn try_read(host: &Host, unit: &str) -> Result<Self, ReadError> {
         let mut fields = run(host, &["unit", unit]).await?.into_iter();
         let mut next = || fields.next().unwrap_or_default();

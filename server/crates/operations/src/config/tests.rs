@@ -193,8 +193,6 @@ fn a_link_is_written_at_its_target_and_only_a_unit_needs_a_reload() {
     let packaged = member(&[(PACKAGED, FLAGS)]);
     assert_eq!(packaged.write(&packaged, "tok"), crate::steps::ReversibleActions::default());
     let revert = format!("{:?}", packaged.overwrite(&renamed(&packaged)));
-    assert!(
-        revert.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")) && revert.contains("daemon-reload"),
-        "{revert}"
-    );
+    assert!(revert.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")), "{revert}");
+    assert!(revert.contains("daemon-reload"), "{revert}");
 }

@@ -10,7 +10,6 @@ pub(super) fn newline(text: &str) -> &'static str {
     if text.contains("\r\n") { "\r\n" } else { "\n" }
 }
 
-/// Inserts a line at `at`, which is the start of a line or the end of the text.
 pub(super) fn insert_line(text: &str, at: usize, line: &str) -> String {
     let before = if at == 0 || text[..at].ends_with('\n') { "" } else { newline(text) };
     splice(text, at..at, &format!("{before}{line}{}", newline(text)))

@@ -63,7 +63,6 @@ pub(super) fn service_directives(text: &str) -> Vec<Directive> {
     directives
 }
 
-/// Splits `text`, which starts at `offset` in its file, at unquoted whitespace.
 pub(super) fn words(text: &str, offset: usize) -> Vec<Word> {
     let mut chars = text.char_indices().filter(|(_, c)| *c != FILLER).peekable();
     let mut words = Vec::new();

@@ -134,11 +134,7 @@ mod tests {
         let call = update(&observation, 1, "http://10.77.0.12:2390");
         assert_eq!(call.change(&observation), Ok(Some(MembershipChange::Restart(MemberId(2)))));
         observation.list.members[1].peer_urls.push("http://10.77.0.12:2390".into());
-        assert_eq!(
-            call.change(&observation),
-            Ok(Some(MembershipChange::Restart(MemberId(2)))),
-            "the old one is there still"
-        );
+        assert_eq!(call.change(&observation), Ok(Some(MembershipChange::Restart(MemberId(2)))));
         observation.list.members[1].peer_urls.remove(0);
         assert_eq!(call.change(&observation), Ok(None), "found by its id");
         observation.list.members.remove(1);

@@ -113,7 +113,6 @@ impl Engine {
     }
 }
 
-/// Prefixes the error with the location's name, unless it already starts with it.
 fn with_location(location: &LaneLocation, error: &OperationError) -> String {
     let text = error.to_string();
     if text.starts_with(location.name()) { text } else { format!("{}: {text}", location.name()) }

@@ -19,7 +19,6 @@ const SOAK_DURATION: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Engine {
-    /// Monitors the cluster for 30 seconds and records whether all members stayed healthy.
     pub(super) fn start_soak(&self, row: OperationRow, plan: Plan) {
         let engine = self.clone();
         self.spawn(async move {

@@ -352,7 +352,7 @@ async fn failed_step_can_be_retried_or_rolled_back() {
                 continue;
             }
             assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was taken back");
+            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was rolled back");
         }
     }
 }
@@ -400,12 +400,12 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
         assert_eq!(
             fixture.run_until_idle(&fixture.engine(Fault::None, None)).await,
             OperationState::Done,
-            "nobody is asked twice"
+            "confirmed once"
         );
         let fixture = Fixture::new(fixture.plan.clone()).await;
         fixture.run_until_idle(&fixture.engine(Fault::None, None)).await;
         assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was taken back");
+        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was rolled back");
     }
     assert!(tested > 0, "a kind has such a step");
 }

@@ -173,24 +173,12 @@ fn explain(call: &MemberCall, error: &EtcdError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::HostId;
-    use quorate_domain::clusters::ConnectionMode;
+    use crate::membership::sample::{cluster_target, member_target};
 
     #[test]
     fn uses_the_planned_address_or_else_the_advertised_one() {
-        let planned = MemberTarget {
-            name: "m1".into(),
-            host: Some(HostId::from_random([1; 10])),
-            client_url: "http://planned:2379".into(),
-            peer_url: "http://10.0.0.1:2380".into(),
-            loopback: false,
-        };
-        let cluster = ClusterTarget {
-            name: "demo".into(),
-            reach: ConnectionMode::Direct,
-            access: None,
-            members: vec![planned.clone()],
-        };
+        let planned = member_target(1, "http://10.0.0.1:2380", "http://planned:2379");
+        let cluster = cluster_target(vec![planned.clone()]);
         let listed = |peer: &str| ListedMember {
             id: MemberId(1),
             name: "x".into(),

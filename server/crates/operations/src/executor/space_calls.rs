@@ -1,5 +1,3 @@
-//! Runs [`SpaceCall`]s.
-
 use super::StepExecutor;
 use crate::effect::{ClusterTarget, LaneLocation, MemberTarget, SpaceCall};
 use crate::error::{CallError, OperationError};

@@ -101,7 +101,7 @@ pub(crate) mod tests {
         assert_eq!(keys, ["keep", "delete"]);
         assert_eq!(plan.steps[1].lanes[0].undo.len(), 1);
         assert_eq!((plan.point_of_no_return, plan.confirm), (None, None));
-        assert!(!plan.title.contains("/app/"), "the title goes to the audit trail");
+        assert!(!plan.title.contains("/app/"), "the title goes to the audit log");
     }
 
     #[test]

@@ -145,7 +145,6 @@ impl MigratingMember<'_> {
     }
 }
 
-/// The steps planned so far, and the state of the members after those steps.
 struct Migration<'a> {
     survey: &'a TlsSurvey,
     token: &'a str,

@@ -85,7 +85,6 @@ fn title(params: &InstallParams) -> String {
     format!("Install {}: {members}, etcd {}", params.name, params.version)
 }
 
-/// Fills in defaults and generated values, then validates the parameters again.
 fn complete_params(
     planner: &Planner,
     mut params: InstallParams,
@@ -278,10 +277,8 @@ pub(crate) mod tests {
         assert_eq!(keys[..3], ["user_and_directories", "install_packages", "write_files"]);
         assert!(!keys.contains(&"remove_archive"));
         let files = serde_json::to_string(&plan.steps[2]).expect("json");
-        assert!(
-            files.contains("\"/etc/systemd/system/etcd.service\"") && !files.contains("/usr/lib/systemd"),
-            "{files}"
-        );
+        assert!(files.contains("\"/etc/systemd/system/etcd.service\""), "{files}");
+        assert!(!files.contains("/usr/lib/systemd"), "{files}");
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::restoring::{self, InheritedAlarms, MemberRestore, RestorePlanBuilder,
 use crate::service::{PriorState, STOP_WITHOUT_QUORUM_SECONDS};
 use crate::steps::binaries::Release;
 use crate::steps::rescue::RecoveryEtcd;
-use crate::steps::restore::{RestoreSpec, processing_seconds};
+use crate::steps::restore::processing_seconds;
 use inspect::SurvivorReport;
 use quorate_domain::HostId;
 use quorate_domain::backups::snapshots::{
@@ -189,7 +189,7 @@ fn build_plan(
             MemberDisposition::Included(member_host, inspection) => {
                 match open_and_closed_configs(member, inspection.open_config(), &initial_cluster, &params.token) {
                     Ok((open, closed)) => {
-                        let spec = restore_spec(member_host, inspection, &initial_cluster, params);
+                        let spec = member_host.restore_spec(inspection, &initial_cluster, &params.token, params.bump);
                         member_data.push(report.member_data(Some(&member_host.host.id)));
                         checks.extend(checks::host_checks(
                             member_host,
@@ -282,25 +282,6 @@ fn build_plan(
         )
         .for_cluster(record)
     })
-}
-
-fn restore_spec<'a>(
-    member_host: &'a MemberHost,
-    inspection: &'a HostInspection,
-    initial_cluster: &'a str,
-    params: &'a RescueParams,
-) -> RestoreSpec<'a> {
-    RestoreSpec {
-        data_dir: &member_host.member.data_dir,
-        wal_dir: inspection.wal_dir.as_deref(),
-        owner: &inspection.owner,
-        etcdutl: &inspection.etcdutl,
-        name: &member_host.member.name,
-        peer_url: &member_host.member.peer_url,
-        initial_cluster,
-        token: &params.token,
-        bump: params.bump.number().map(|number| number.0),
-    }
 }
 
 fn data_source<'a>(

@@ -184,10 +184,7 @@ pub(crate) mod tests {
         assert!(plan.can_start(), "{:?}", plan.checks);
         let position = |key: &str| plan.steps.iter().position(|s| s.key == key).expect("step");
         assert!(position("remove_lab3") < position("add_lab4") && position("add_lab4") < position("promote_lab4"));
-        assert!(
-            position("leave_task") < position("add_lab4"),
-            "the dead host's part is not forgotten over the new member"
-        );
+        assert!(position("leave_task") < position("add_lab4"), "the cleanup task comes first");
         assert_eq!(plan.point_of_no_return, Some(0));
     }
 

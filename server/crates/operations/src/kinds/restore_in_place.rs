@@ -15,7 +15,6 @@ use crate::restoring::{
     unregistered_host_check, unusable_config,
 };
 use crate::service::STOP_SECONDS;
-use crate::steps::restore::RestoreSpec;
 use quorate_domain::backups::snapshots::{RestoreInPlaceParams, RevisionBump, Snapshot};
 use quorate_domain::clusters::ClusterRecord;
 use quorate_domain::clusters::quorum::Tolerance;
@@ -66,7 +65,7 @@ fn build_plan(
             &params.token,
         ) {
             Ok((open, closed)) => {
-                let spec = restore_spec(member_host, inspection, &initial_cluster, params);
+                let spec = member_host.restore_spec(inspection, &initial_cluster, &params.token, params.bump);
                 restores.push(MemberRestore {
                     member_host,
                     inspection,
@@ -111,25 +110,6 @@ fn build_plan(
         ..Plan::new(KIND, format!("Restore {} from {}", record.name, snapshot.name), serde_json::to_value(params)?)
             .for_cluster(record)
     })
-}
-
-fn restore_spec<'a>(
-    member_host: &'a MemberHost,
-    inspection: &'a HostInspection,
-    initial_cluster: &'a str,
-    params: &'a RestoreInPlaceParams,
-) -> RestoreSpec<'a> {
-    RestoreSpec {
-        data_dir: &member_host.member.data_dir,
-        wal_dir: inspection.wal_dir.as_deref(),
-        owner: &inspection.owner,
-        etcdutl: &inspection.etcdutl,
-        name: &member_host.member.name,
-        peer_url: &member_host.member.peer_url,
-        initial_cluster,
-        token: &params.token,
-        bump: params.bump.number().map(|number| number.0),
-    }
 }
 
 fn host_checks(member_host: &MemberHost, snapshot: &Snapshot, bump: RevisionBump) -> Vec<Check> {

@@ -323,7 +323,7 @@ pub(crate) mod tests {
             |members: &str| Some(MemberConfig::from_yaml(&format!("{CONF}initial-cluster: '{members}'\n")));
         let can_start_with =
             |members: &str| plan_with(|_, saved| saved[0].config = config_listing(members)).can_start();
-        assert!(!can_start_with("a=x,b=x,c=x,d=x"), "a rescue went on without one of them");
+        assert!(!can_start_with("a=x,b=x,c=x,d=x"), "a recovery excluded a member");
         assert!(can_start_with("a=x"), "the first member of a cluster that grew");
     }
 }

@@ -30,7 +30,6 @@ const FINISH_LATER_ADVICE: &str =
 
 const KIND: OperationKind = OperationKind::RotateSshKey;
 
-/// The result of a test login on a host that uses one of the console's keys.
 struct LoginProbe {
     host: HostSummary,
     error: Option<String>,

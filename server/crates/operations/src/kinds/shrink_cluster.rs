@@ -90,7 +90,7 @@ pub(crate) mod tests {
         let down = plan_for(&sample::context(5, &[2]), 3).expect("a plan");
         assert_eq!(keys(&down)[..2], ["remove_lab2", "remove_lab5"]);
         let task_step = down.steps.iter().find(|s| s.key == "leave_task").expect("the host that is down");
-        assert_eq!(task_step.lanes[0].actions.len(), 1, "lab5's host is laid to rest at once");
+        assert_eq!(task_step.lanes[0].actions.len(), 1, "lab5 is retired at once");
         assert!(down.can_start(), "{:?}", down.checks);
     }
 

@@ -249,7 +249,7 @@ pub(crate) mod tests {
     fn uninstall_deletes_no_data_and_can_be_rolled_back() {
         let plan = sample_plan();
         assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"));
-        assert_eq!(plan.steps[0].lanes.len(), 2, "what is not reached is left alone");
+        assert_eq!(plan.steps[0].lanes.len(), 2, "unreachable hosts are skipped");
         let json = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
         assert!(!json.contains("\"rm\"") && json.contains("aside-20261125-ab12cd34"), "{json}");
         let undo = serde_json::to_string(&plan.steps[0].lanes[0].undo).expect("json");
@@ -294,7 +294,7 @@ pub(crate) mod tests {
         let own_list = || Some(full_list.clone());
         assert_eq!(stopped([own_list(), own_list(), None]), ["lab1", "lab2"]);
         let partly_restored = Some(MemberList { cluster_id: 8, ..full_list.clone() });
-        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "a restore did not come to its end");
+        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "an unfinished restore");
         assert_eq!(stopped([own_list(), moved(0), None]), ["lab1"]);
         assert_eq!(stopped([None, moved(2), None]), ["lab1"], "nobody else answers");
         assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "it may be what is left of this one");

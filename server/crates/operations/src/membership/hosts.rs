@@ -64,6 +64,6 @@ mod tests {
         assert!(is_free(&context, &cluster_id));
         assert!(!is_free(&context, &ClusterId::from_random([8; 10])), "another cluster's");
         context.observation = Err("no quorum".into());
-        assert!(!is_free(&context, &cluster_id), "nobody says who is in the cluster");
+        assert!(!is_free(&context, &cluster_id), "no member list");
     }
 }

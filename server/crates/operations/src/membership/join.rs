@@ -211,7 +211,6 @@ impl JoinPlan {
         provision.write_files(member_host, systemd::with_daemon_reload(actions))
     }
 
-    /// Adds the members that joined later to each new member's `initial-cluster`.
     fn update_initial_cluster_step(&self, provision: &Provision<'_>) -> Option<Step> {
         let lane = |member_host: &ProvisionHost<'_>| {
             let new = &self.new_members[member_host.index];

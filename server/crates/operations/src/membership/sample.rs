@@ -1,14 +1,12 @@
-//! Sample clusters for planner tests.
-
 use super::{ClusterMember, PlanningContext};
 use crate::config::MemberConfig;
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::kinds::install_cluster::tests::host;
 use crate::observe::Observation;
 use quorate_domain::clusters::quorum::{MemberState, Roster};
-use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, Layout, MemberRole, MemberStatus};
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMode, Layout, MemberRole, MemberStatus};
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::{ClusterId, MemberId};
+use quorate_domain::{ClusterId, HostId, MemberId};
 use quorate_etcd::{ListedMember, MemberList, StatusReply};
 use std::collections::BTreeMap;
 
@@ -99,4 +97,19 @@ pub(crate) fn append(member: &mut ClusterMember, lines: &str) {
 
 pub(crate) fn names(target: &ClusterTarget) -> Vec<&str> {
     target.members.iter().map(|m: &MemberTarget| m.name.as_str()).collect()
+}
+
+/// The member `m<n>` on the host `n`.
+pub(crate) fn member_target(n: u8, peer_url: &str, client_url: &str) -> MemberTarget {
+    MemberTarget {
+        name: format!("m{n}"),
+        host: Some(HostId::from_random([n; 10])),
+        client_url: client_url.into(),
+        peer_url: peer_url.into(),
+        loopback: false,
+    }
+}
+
+pub(crate) fn cluster_target(members: Vec<MemberTarget>) -> ClusterTarget {
+    ClusterTarget { name: "demo".into(), reach: ConnectionMode::Direct, access: None, members }
 }

@@ -6,7 +6,6 @@ use quorate_domain::operations::install::Footprint;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Blueprint {
-    /// The data directory, the directory of the binaries, the unit and the user.
     pub footprint: Footprint,
     pub group: String,
     /// The directories that must exist, parents first.

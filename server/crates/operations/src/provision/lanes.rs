@@ -191,7 +191,6 @@ impl<'a> Provision<'a> {
         work
     }
 
-    /// Writes files after verifying that no other etcd has appeared on the host.
     pub fn write_files(&self, member_host: &ProvisionHost<'_>, files: ReversibleActions) -> Lane {
         self.guarded_lane(member_host, "write_files", member_host.no_other_etcd(), files)
     }
@@ -237,13 +236,11 @@ impl<'a> Provision<'a> {
         self.start_lane(member_host, ReversibleActions { actions: vec![wait.into()], undo: Vec::new() })
     }
 
-    /// Moves restored data into place, after checking that the host has no other data.
     pub fn place_data_lane(&self, member_host: &ProvisionHost<'_>, work: ReversibleActions) -> Lane {
         // After this step has started, an existing `member/` is its own.
         self.guarded_lane(member_host, "place", self.guard_unless_started(member_host, "place"), work)
     }
 
-    /// Enables and starts etcd on restored data, and waits until the unit is active.
     pub fn start_restored(&self, member_host: &ProvisionHost<'_>) -> Lane {
         let work = member_host
             .service()

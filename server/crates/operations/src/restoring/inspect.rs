@@ -10,8 +10,10 @@ use crate::membership::is_loopback_url;
 use crate::observe::Observation;
 use crate::restoring;
 use crate::service::{self, PriorState};
+use crate::steps::restore::RestoreSpec;
 use futures::future::join_all;
 use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::RevisionBump;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
@@ -32,6 +34,28 @@ pub(crate) struct MemberHost {
     pub member: ClusterMemberRecord,
     pub host: HostSummary,
     pub inspection: Result<HostInspection, CallError>,
+}
+
+impl MemberHost {
+    pub fn restore_spec<'a>(
+        &'a self,
+        inspection: &'a HostInspection,
+        initial_cluster: &'a str,
+        token: &'a str,
+        bump: RevisionBump,
+    ) -> RestoreSpec<'a> {
+        RestoreSpec {
+            data_dir: &self.member.data_dir,
+            wal_dir: inspection.wal_dir.as_deref(),
+            owner: &inspection.owner,
+            etcdutl: &inspection.etcdutl,
+            name: &self.member.name,
+            peer_url: &self.member.peer_url,
+            initial_cluster,
+            token,
+            bump: bump.number().map(|number| number.0),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,7 +226,6 @@ fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> 
     !listeners.is_empty() && local && !is_loopback_url(member.client_url.trim())
 }
 
-/// The configuration that was replaced by the operation whose token is in `closed`.
 async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {
     match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
         Some(token) => closed.before_operation(host, token).await,

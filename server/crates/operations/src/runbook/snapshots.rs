@@ -8,7 +8,6 @@ use crate::plan::{Login, Step};
 use crate::shell::quote;
 use quorate_domain::HostId;
 
-/// Returns the commands for one snapshot effect. `logins` are those of all hosts.
 pub fn script(logins: &[(HostId, Login)], login: &Login, work: &SnapshotWork) -> String {
     match work {
         SnapshotWork::Save { cluster, member } => {

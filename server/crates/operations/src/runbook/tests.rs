@@ -144,10 +144,8 @@ fn runbook_tests_credentials_before_the_first_step() {
     let condition = Condition::MembersAgree { cluster, down: Vec::new() };
     let plan = plan_starting_with(Effect::Wait { condition, deadline_seconds: 1 });
     let stderr = run_failing(&plan, "");
-    assert!(
-        stderr.contains("demo requires client certificates or a login") && !stderr.contains("== 1 of 2"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("demo requires client certificates or a login"), "{stderr}");
+    assert!(!stderr.contains("== 1 of 2"), "{stderr}");
     let stderr = run_failing(&plan, "root:secret");
     assert!(stderr.contains("gets no response") && !stderr.contains("== 1 of 2"), "{stderr}");
     assert!(!stderr.contains("secret"), "{stderr}");

@@ -48,7 +48,6 @@ pub fn daemon_reload() -> Action {
     Run::new(["systemctl", "daemon-reload"]).into()
 }
 
-/// Reloads systemd after the unit files are written, and again after their rollback.
 pub fn with_daemon_reload(mut files: ReversibleActions) -> ReversibleActions {
     files.actions.push(daemon_reload());
     files.undo.push(daemon_reload());

@@ -271,13 +271,8 @@ mod tests {
             |text: &str| undo.iter().position(|line| line.contains(text)).unwrap_or_else(|| panic!("{text}: {undo:?}"));
         let removed = position("apt-get");
         assert!(removed < position("etc%systemd%system%etcd.service"), "{undo:?}");
-        assert!(
-            removed < position("usr%lib%systemd%system%etcd.service") && removed < position("usr%bin%etcd"),
-            "{undo:?}"
-        );
-        assert!(
-            position("rm -f") < position("etc%systemd%system%etcd.service"),
-            "the mask goes before what it hid comes back"
-        );
+        assert!(removed < position("usr%lib%systemd%system%etcd.service"), "{undo:?}");
+        assert!(removed < position("usr%bin%etcd"), "{undo:?}");
+        assert!(position("rm -f") < position("etc%systemd%system%etcd.service"), "the mask is removed first");
     }
 }

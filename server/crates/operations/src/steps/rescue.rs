@@ -414,10 +414,7 @@ pub(crate) mod tests {
         std::fs::write(path("saved.db"), "whole").expect("written");
         let action = copy_for_restore(&path("saved.db"), &path("ready.db"), 60);
         assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a restore may read it");
-        assert!(
-            matches!(&action.effect, Effect::Run(run) if run.job),
-            "one at a time, whatever becomes of the console"
-        );
+        assert!(matches!(&action.effect, Effect::Run(run) if run.job), "a job outlives the console");
         assert!(!run(&action, "echo half >\"$5\"; exit 1").0);
         assert!(!dir.path().join("ready.db").exists(), "half of it has no name");
         assert!(run(&action, "exec /bin/cp \"$@\"").0);

@@ -298,7 +298,7 @@ mod tests {
         let wal_unreadable = list(&data, &broken("ls")).expect("looked at");
         assert!(wal_unreadable.wal_error.is_some_and(|error| error.contains("Input/output error")));
         assert!(list(&data, &broken("stat")).expect_err("not looked at").contains("Input/output error"));
-        assert!(DataDirListing::parse("").is_err(), "a script that said nothing");
+        assert!(DataDirListing::parse("").is_err(), "empty script output");
         fs::remove_dir_all(&data).expect("removed");
         fs::write(&data, "a file").expect("written");
         assert!(list(&data, &path).expect_err("no directory").contains("Not a directory"));

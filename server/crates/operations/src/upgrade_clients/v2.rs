@@ -31,7 +31,6 @@ pub(crate) struct V2Data {
     discard: bool,
 }
 
-/// Inspects the v2 store if `path` leads from an earlier minor version to 3.6.
 pub(crate) async fn v2_data(
     planner: &Planner,
     context: &PlanningContext,
@@ -84,7 +83,6 @@ fn evaluate(store: &V2Store, first: Version, overridden: bool) -> V2Data {
     V2Data { checks, discard: store.used }
 }
 
-/// The number of keys, their top-level names, and the Patroni clusters among them.
 fn describe_keys(keys: &[String]) -> String {
     let joined = |names: BTreeSet<&str>| {
         let more = (names.len() > MAX_NAMES_SHOWN).then_some("…");

@@ -52,7 +52,7 @@ async fn assert_rescued(fixture: &LabFixture, survivors: usize, content_before: 
         );
         assert!(output.contains(&format!("copy-{}", record.token)), "the cold copy is still there: {output}");
         let units = fixture.lab.exec(host, "systemctl list-units --all 'quorate-rescue-*' --no-legend").await;
-        assert_eq!(units, "", "the throw-away etcd is gone");
+        assert_eq!(units, "", "the temporary etcd is gone");
     }
 }
 
@@ -104,20 +104,12 @@ async fn soak_rescue_pauses_if_the_old_majority_returns_and_loses_no_data() {
         fixture.lab.try_exec(&second, "etcdctl --command-timeout=2s put app/new later").await.status.success()
     })
     .await;
-    assert_eq!(
-        (fixture.inventory.record().members.len(), fixture.inventory.tasks().len()),
-        (3, 0),
-        "nobody was given up"
-    );
+    assert_eq!((fixture.inventory.record().members.len(), fixture.inventory.tasks().len()), (3, 0));
     fixture.apply_action(&operation, OperationAction::Proceed).await;
     fixture.wait_for_state(&operation, OperationState::Stuck).await;
     let reason = fixture.state(&operation).await.2;
     assert!(reason.contains("Roll back this operation"), "{reason}");
-    assert_eq!(
-        (fixture.inventory.record().members.len(), fixture.inventory.tasks().len()),
-        (3, 0),
-        "nobody was given up"
-    );
+    assert_eq!((fixture.inventory.record().members.len(), fixture.inventory.tasks().len()), (3, 0));
     fixture.apply_action(&operation, OperationAction::Undo).await;
     fixture.wait_for_state(&operation, OperationState::RolledBack).await;
     let first = fixture.lab.hosts()[0].clone();

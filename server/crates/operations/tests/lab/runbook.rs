@@ -41,7 +41,6 @@ fn no_quorum_plan(fixture: &LabFixture) -> Plan {
     }
 }
 
-/// Runs the plan's runbook. Returns whether it succeeded, and its standard error.
 async fn run(fixture: &LabFixture, plan: &Plan) -> (bool, String) {
     let options = format!("-F {}/ssh_config", fixture.lab.dir().display());
     let script = runbook::render(plan);

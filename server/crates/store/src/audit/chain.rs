@@ -26,7 +26,6 @@ pub(super) fn hash(previous_hash: &str, row: &AuditEvent) -> String {
     hex::encode(hash.finalize())
 }
 
-/// Formats an entry's sequence number and hash as an anchor for external storage.
 pub(super) fn anchor(seq: i64, hash: &str) -> String {
     format!("v{HASH_FORMAT}:{seq}:{hash}")
 }

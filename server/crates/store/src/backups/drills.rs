@@ -62,7 +62,6 @@ pub(crate) async fn newest_per_cluster(db: &mut impl Db, successful_only: bool) 
 }
 
 impl Store {
-    /// Whether a drill was interrupted by a console restart and then started again.
     pub async fn drill_was_restarted(&self, id: &DrillId) -> Result<bool> {
         let query = sqlx::query("SELECT 1 FROM drills WHERE restarted AND id = ?").bind(id.as_str());
         Ok(self.reader().optional(query, READING).await?.is_some())

@@ -92,7 +92,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Encrypts and stores the value that a change is about to overwrite or delete.
     pub async fn insert_key_undo(&mut self, cluster: &ClusterId, new: &KeyUndo, value: &[u8]) -> Result<()> {
         let encrypted =
             self.encrypt(encryption_context(&new.id), &SecretString::from(BASE64_STANDARD.encode(value)))?;

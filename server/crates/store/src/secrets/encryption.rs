@@ -9,7 +9,6 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroize;
 
-/// The first byte of every encrypted value, which identifies the encryption scheme.
 const SCHEME: u8 = 1;
 const NONCE_BYTES: usize = 24;
 

@@ -70,7 +70,6 @@ pub async fn rotate_master_key(
     Ok(RotationReport { values, resumed, old_key_path: old_key_path(&path), key_path: path })
 }
 
-/// Writes the new key next to the old one, and re-encrypts all values with it.
 async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Result<u64> {
     let cipher = Cipher::new(&MasterKey::generate(&new_key_path(path), path)?);
     // Otherwise the old ciphertext would stay in the file, readable with the old key.
@@ -117,7 +116,6 @@ fn remove_if_exists(path: &Path) -> Result<()> {
     }
 }
 
-/// A table with encrypted values, and the queries that read and update them.
 struct EncryptedTable {
     name: &'static str,
     read: fn() -> Query,

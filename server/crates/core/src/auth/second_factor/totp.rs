@@ -49,7 +49,6 @@ pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment,
     Ok(TotpEnrolment { key: format_in_groups(plain), uri, qr_path: picture, width })
 }
 
-/// Renders the dark modules as an SVG path, with one rectangle per horizontal run.
 fn svg_path(code: &QrCode) -> String {
     let (colors, width) = (code.to_colors(), code.width());
     let mut path = String::new();
@@ -121,11 +120,7 @@ mod tests {
             let matched = matching_step(&rfc_key(), code, at(seconds)).expect("a key");
             assert_eq!(matched, accepted.then_some(step), "{} s from its step", seconds - step_start);
         }
-        assert_eq!(
-            matching_step(&rfc_key(), " 081 804 ", at(step_start)).expect("a key"),
-            Some(step),
-            "as it is typed"
-        );
+        assert_eq!(matching_step(&rfc_key(), " 081 804 ", at(step_start)).expect("a key"), Some(step));
         for wrong in ["", "08180", "0818044", "081805", "abcdef"] {
             assert_eq!(matching_step(&rfc_key(), wrong, at(step_start)).expect("a key"), None, "{wrong:?}");
         }

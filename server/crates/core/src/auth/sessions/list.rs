@@ -26,7 +26,6 @@ impl Auth {
         self.end_session_by_id(actor, &actor.user, id).await
     }
 
-    /// Ends all of the actor's sessions except `current`, and returns how many were ended.
     pub async fn end_other_sessions(&self, actor: &Actor, current: Option<&SessionId>) -> Result<u64, CoreError> {
         let mut tx = self.store.begin().await?;
         let ended = tx.delete_other_sessions(&actor.user, current).await?;

@@ -42,7 +42,6 @@ impl KnownBrowser {
 }
 
 impl Auth {
-    /// Returns the known-browser cookie value for a user who has just logged in.
     pub async fn remember_browser(&self, login: &LoggedIn) -> Result<String, CoreError> {
         let (id, at) = (URL_SAFE_NO_PAD.encode(random::bytes::<12>()), self.clock.now());
         self.sign_cookie(
@@ -52,7 +51,6 @@ impl Auth {
         .await
     }
 
-    /// Parses a known-browser cookie. Returns `None` if it is invalid or has expired.
     pub async fn known_browser(&self, text: &str) -> Result<Option<KnownBrowser>, CoreError> {
         let known: Option<KnownBrowser> = self.verify_cookie(KNOWN_BROWSER_PURPOSE, text).await?;
         Ok(known.filter(|known| self.clock.now() < known.at.plus_millis(KNOWN_BROWSER_TTL_SECONDS * 1000)))

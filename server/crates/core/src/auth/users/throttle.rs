@@ -322,8 +322,8 @@ mod tests {
         assert_eq!(throttled_count(5), 1);
         assert_eq!(throttle.count(Attempt::Code { name: "otto" }, Timestamp(5)), Ok(()));
         assert!(throttle.reset_before(anna, Timestamp(7)) && !throttle.reset_before(anna, Timestamp(7)));
-        assert_eq!(throttled_count(8), 1, "and then it counts anew");
-        assert!(!throttle.reset_before(anna, Timestamp(7)), "what came later is not forgiven");
+        assert_eq!(throttled_count(8), 1, "the count restarts");
+        assert!(!throttle.reset_before(anna, Timestamp(7)), "later attempts still count");
         throttle.succeeded(anna);
         assert_eq!(throttle.count(anna, Timestamp(8)), Ok(()));
     }
@@ -351,9 +351,6 @@ mod tests {
             let _ = throttle.count(unauthenticated(&n.to_string(), "a"), now);
         }
         assert!(throttle.0.lock().expect("lock").len() <= MAX_ENTRIES);
-        assert!(
-            throttle.count(unauthenticated("anna", "a"), now).is_err(),
-            "a flood of names wins no tries of this one"
-        );
+        assert!(throttle.count(unauthenticated("anna", "a"), now).is_err(), "the counter survives a flood");
     }
 }

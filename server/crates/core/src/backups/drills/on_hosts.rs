@@ -103,7 +103,6 @@ impl Backups {
         Ok(DrillHost { scratch_dir, arch })
     }
 
-    /// Waits for the temporary etcd slot, runs the drill on a host and removes its files.
     pub(super) async fn run_drill_on_host(
         &self,
         snapshot: &Snapshot,

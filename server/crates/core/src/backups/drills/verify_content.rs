@@ -128,7 +128,6 @@ impl Backups {
         }
     }
 
-    /// Stores the result of a content check in the snapshot's record and in its manifest.
     pub(super) async fn record_content(
         &self,
         snapshot: &Snapshot,

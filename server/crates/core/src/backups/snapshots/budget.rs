@@ -8,7 +8,6 @@ use quorate_domain::backups::snapshots::{Manifest, Snapshot, SnapshotOrigin, Sna
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{Problem, ProblemKind, SnapshotId, Timestamp};
 
-/// The number of consecutive seconds that are tried to find an unused snapshot name.
 const MAX_NAME_ATTEMPTS: i64 = 60;
 
 pub(super) fn check_budget(vault: &Vault, bytes: u64) -> Result<(), CoreError> {

@@ -13,7 +13,6 @@ use tokio::time::timeout;
 const DEADLINE: Duration = Duration::from_secs(15);
 
 impl Backups {
-    /// Reads the configuration files of all members. A failure is recorded per member.
     pub(super) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
             let read = timeout(DEADLINE, self.files_of(member)).await;

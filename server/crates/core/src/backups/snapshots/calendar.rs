@@ -25,12 +25,10 @@ pub(super) fn validate_schedule(settings: &NewSchedule) -> Vec<FieldError> {
     errors
 }
 
-/// Validates a time zone and one cron expression, whose field is named `cron`.
 pub(crate) fn validate_cron(cron: &str, time_zone: &str) -> Vec<FieldError> {
     validate_expressions(&[("cron", cron)], time_zone)
 }
 
-/// Validates a time zone and cron expressions, each paired with the name of its field.
 fn validate_expressions(expressions: &[(&str, &str)], time_zone: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut add_error = |field: &str, message: String| errors.push(FieldError { field: field.into(), message });

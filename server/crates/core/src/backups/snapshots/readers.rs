@@ -118,6 +118,6 @@ mod tests {
         readers.end_delete(&id);
         assert_eq!(readers.start_delete(&id, false), Ok(()));
         readers.end_delete(&id);
-        assert!(readers.start_read(&id), "a deletion that came to nothing");
+        assert!(readers.start_read(&id), "an unapplied deletion");
     }
 }

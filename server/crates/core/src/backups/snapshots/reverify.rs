@@ -118,7 +118,6 @@ impl Backups {
     }
 }
 
-/// Verifies the file's checksum, and returns the snapshot in the state `Good`.
 async fn verify_file(row: &Snapshot, storage: &Storage) -> Result<Snapshot, VaultError> {
     let manifest = budget::own_manifest(storage, &row.id, &row.name).await?.map(|manifest| manifest.snapshot);
     let expected = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));

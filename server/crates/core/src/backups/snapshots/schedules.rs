@@ -314,12 +314,10 @@ impl Backups {
     }
 }
 
-/// Returns the schedule's next run after `now`, or `None` if it is disabled.
 pub(crate) fn next_run(settings: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
     calendar::next_occurrence(&settings.cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }
 
-/// Returns the schedule's next drill after `now`, or `None` if it has no drills.
 pub(crate) fn next_drill(settings: &NewSchedule, now: Timestamp) -> Option<Timestamp> {
     calendar::next_occurrence(&settings.drill_cron, &settings.time_zone, now).filter(|_| settings.enabled)
 }

@@ -145,7 +145,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Marks an interrupted snapshot as failed. `reason` adds details and may be empty.
     async fn fail_interrupted(&self, row: &Snapshot, reason: &str) {
         let message = if reason.is_empty() {
             INTERRUPTED_MESSAGE.to_owned()

@@ -13,7 +13,6 @@ use quorate_store::{SnapshotFilter, Tx};
 /// The number of recent good snapshots whose manifests are checked if the marker file is missing.
 const MAX_MANIFESTS_CHECKED: u32 = 20;
 
-/// Returns the key of the setting which records that a vault has a marker file.
 fn marker_setting(vault: &VaultId) -> String {
     format!("vault_marked:{vault}")
 }
@@ -114,7 +113,6 @@ impl Backups {
         self.require_vault(vault, storage).await
     }
 
-    /// The error for a vault whose startup cleanup has not finished or whose disk hangs.
     pub(super) fn vault_suspended_error(&self, vault: &Vault) -> CoreError {
         let title = format!("Backup storage {} is not responding", vault.name);
         Problem::new(ProblemKind::Unavailable, title)

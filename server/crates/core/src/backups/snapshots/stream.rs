@@ -34,7 +34,6 @@ impl SnapshotSource {
         self.first.remaining.saturating_add(self.first.bytes.len() as u64)
     }
 
-    /// Copies the member's details and the expected size into the snapshot record.
     pub(super) fn fill_in(&self, snapshot: &mut Snapshot) {
         snapshot.member.clone_from(&self.member);
         snapshot.etcd_cluster.clone_from(&self.etcd_cluster);
@@ -99,7 +98,6 @@ impl Backups {
         })
     }
 
-    /// Writes the entire stream to the vault under the snapshot's name and verifies it.
     pub(super) async fn write_snapshot(
         &self,
         source: SnapshotSource,

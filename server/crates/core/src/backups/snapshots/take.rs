@@ -382,7 +382,6 @@ impl Backups {
         *last_report = Instant::now();
     }
 
-    /// Queues the content check and applies retention after a successful snapshot.
     pub(super) async fn after_success(&self, good: &Snapshot) {
         self.check_content_soon(&good.id);
         self.apply_retention_after(good).await;

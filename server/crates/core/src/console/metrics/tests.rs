@@ -1,5 +1,3 @@
-//! Tests for the Prometheus output.
-
 use super::*;
 use crate::live::fixtures;
 use quorate_domain::clusters::fleet::{ClusterNotes, Maintenance};
@@ -51,7 +49,7 @@ fn renders_cluster_metrics_and_omits_unknown_values() {
     ] {
         assert_line(&text, line);
     }
-    assert!(!text.contains("quorate_cluster_drill_age_seconds{"), "what is not known has no line");
+    assert!(!text.contains("quorate_cluster_drill_age_seconds{"), "unknown values are omitted");
     assert!(!text.contains("quorate_cluster_peer_rtt_p99_seconds{"), "nor has this");
 }
 

@@ -18,7 +18,6 @@ use quorate_store::StoreError;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long to try to determine the outcome of a change whose response was lost.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a leader election, after which a pending change is either applied or lost.
 const OUTCOME_POLL_INTERVAL: Duration = Duration::from_millis(1500);
@@ -228,7 +227,6 @@ impl Keys {
         }
     }
 
-    /// Determines the outcome of a change whose response was lost, by reading its keys.
     async fn determine_outcome(&self, edit: &Edit, send_error: &EtcdError) -> SendOutcome {
         let deadline = Instant::now() + OUTCOME_TIMEOUT;
         let mut was_unchanged = false;

@@ -156,15 +156,9 @@ mod tests {
         ));
         assert!(matches!(key_rollback(&put, None, Some(&pair("new"))), KeyRollback::Write(Write::Delete { .. }, 7)));
         assert!(matches!(key_rollback(&put, Some(&record("old")), Some(&pair("old"))), KeyRollback::Unchanged));
-        assert!(
-            matches!(key_rollback(&put, Some(&record("new")), Some(&pair("new"))), KeyRollback::Unchanged),
-            "it was so before"
-        );
+        assert!(matches!(key_rollback(&put, Some(&record("new")), Some(&pair("new"))), KeyRollback::Unchanged));
         assert!(matches!(key_rollback(&put, Some(&record("old")), Some(&pair("third"))), KeyRollback::Skipped));
-        assert!(
-            matches!(key_rollback(&put, Some(&record("old")), None), KeyRollback::Skipped),
-            "somebody deleted it since"
-        );
+        assert!(matches!(key_rollback(&put, Some(&record("old")), None), KeyRollback::Skipped), "deleted since");
         assert!(matches!(key_rollback(&put, None, None), KeyRollback::Unchanged));
     }
 

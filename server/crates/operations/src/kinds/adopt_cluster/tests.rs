@@ -164,9 +164,7 @@ fn lists_the_operations_unavailable_for_a_container() {
     let message =
         |start: &str| &plan.checks.iter().find(|check| check.message.starts_with(start)).expect(start).message;
     let refused = message("Not available");
-    assert!(
-        refused.contains("Restore a snapshot") && refused.contains("m3: its etcd runs in a container"),
-        "{refused}"
-    );
+    assert!(refused.contains("Restore a snapshot"), "{refused}");
+    assert!(refused.contains("m3: its etcd runs in a container"), "{refused}");
     assert!(plan.can_start() && message("Available").contains("Transfer leadership"));
 }

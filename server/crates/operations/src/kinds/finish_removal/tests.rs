@@ -64,12 +64,12 @@ fn rejects_an_etcd_that_may_belong_to_another_cluster() {
     for conf in [&other_name, &other_url, &other_dir] {
         assert!(!plan_for(&leftover(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
     }
-    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "data of nobody knows whom");
-    assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a host that was set up anew");
+    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "data of an unknown member");
+    assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a reinstalled host");
     assert!(!plan_for(&Err("no route to the host".into()), &MembershipStatus::NotMember).can_start());
     let mut serving = leftover(Some(CONF), true).expect("seen");
     serving.serving = true;
-    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "whoever serves was not removed");
+    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "a serving member was not removed");
     let state = leftover(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
     let (params, task_with_token) =
         (FinishRemovalParams { task: task().id }, |token: &str| HostTask { cluster_token: token.into(), ..task() });
@@ -104,7 +104,7 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
         plan_for_task(&params, &fence, &state, &MembershipStatus::NotMember)
     };
     assert!(plan("second").can_start() && plan("first").can_start(), "of an earlier rescue of this cluster");
-    assert!(!plan("another").can_start(), "a cluster that somebody made anew there");
+    assert!(!plan("another").can_start(), "another cluster on the same host");
 }
 
 #[test]

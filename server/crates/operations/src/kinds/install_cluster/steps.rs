@@ -167,7 +167,6 @@ fn set_state_existing(
     ReversibleActions { actions: vec![put.into()], undo: Vec::new() }
 }
 
-/// Tests a write through every member, and verifies that the units start at boot.
 pub(in crate::kinds) fn verify_step(
     member_hosts: &[ProvisionHost<'_>],
     params: &InstallParams,

@@ -194,7 +194,6 @@ impl RecoveryPlanBuilder<'_> {
             .ok_or_else(|| "member not found".into())
     }
 
-    /// The source host, the path of the database on it, and an upper bound for its size.
     fn source_database(&self) -> Option<(&HostId, String, u64)> {
         let (host, path) = match &self.source {
             DataSource::Vault { .. } => return None,
@@ -242,7 +241,6 @@ impl RecoveryPlanBuilder<'_> {
         .into()
     }
 
-    /// Records the new token, removes temporary files and retires the excluded members.
     fn finish_step(&self) -> Step {
         let snapshot = match &self.source {
             DataSource::Vault { snapshot, .. } => Some(snapshot),

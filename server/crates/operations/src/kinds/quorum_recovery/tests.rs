@@ -1,5 +1,3 @@
-//! Tests for the steps and checks of a quorum recovery.
-
 use super::*;
 use crate::effect::{Action, Condition, Effect, LaneLocation};
 use crate::kinds::install_cluster::tests::host;
@@ -148,7 +146,6 @@ fn rescue_copies_data_first_and_opens_only_after_confirmation() {
     assert!(prepare.contains(".rescue-20261125-ab12cd34/saved.db"), "{prepare}");
 }
 
-/// The path and content of every file in the plan that sets `force-new-cluster`.
 fn force_new_cluster_files(plan: &Plan) -> Vec<(String, String)> {
     let undo = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.undo);
     let actions = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions);
@@ -231,10 +228,8 @@ fn database_and_snapshot_sources_need_no_temporary_etcd() {
     let database = plan_from(RecoverySource::Database { host: host(1).id });
     assert!(!keys(&database).contains(&"take"));
     let prepare = to_json(&step(&database, "prepare").lanes);
-    assert!(
-        prepare.contains("copy-20261125-ab12cd34/member/snap/db") && prepare.contains("--skip-hash-check"),
-        "{prepare}"
-    );
+    assert!(prepare.contains("copy-20261125-ab12cd34/member/snap/db"), "{prepare}");
+    assert!(prepare.contains("--skip-hash-check"), "{prepare}");
     let snapshot = plan_from(RecoverySource::Snapshot { snapshot: report.snapshots[0].id.clone() });
     assert!(keys(&snapshot).starts_with(&["fetch", "hold", "stop", "copy", "prepare"]));
     assert!(keys(&snapshot).contains(&"content"));
@@ -380,10 +375,8 @@ fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
     let (verdict, message) = check("survivor", "lab2");
     assert!(verdict == Verdict::Warn && message.contains("cannot read its data: Input/output error"), "{message}");
     let data_loss = check("way", "").1;
-    assert!(
-        data_loss.contains("The data of lab2 could not be read") && !data_loss.contains("No entries"),
-        "{data_loss}"
-    );
+    assert!(data_loss.contains("The data of lab2 could not be read"), "{data_loss}");
+    assert!(!data_loss.contains("No entries"), "{data_loss}");
     let lane_count = |key: &str| {
         step(&plan, key).lanes.iter().filter(|lane| lane.location == LaneLocation::for_host(&host(2))).count()
     };

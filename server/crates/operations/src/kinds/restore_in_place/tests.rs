@@ -1,5 +1,3 @@
-//! Tests for the steps and checks of an in-place restore.
-
 use super::settings::{on_loopback, open_and_closed_configs, wal_dir};
 use super::*;
 use crate::config::MemberConfig;

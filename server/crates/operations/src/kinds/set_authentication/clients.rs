@@ -78,16 +78,7 @@ mod tests {
 
     #[test]
     fn only_old_patroni_nodes_are_named_as_too_old() {
-        let scope = PatroniScope {
-            scope: "pg".into(),
-            namespace: "/service/".into(),
-            group: None,
-            ttl: 30,
-            retry_timeout: 10,
-            failsafe_mode: false,
-            leader: None,
-            initialized: true,
-        };
+        let scope = crate::patroni::sample_scope();
         let node = |name: &str, version: &str| PatroniNode { name: name.into(), version: version.parse().ok() };
         let nodes = [node("pg1", "3.0.2"), node("pg2", "4.1.5")];
         let message = |nodes: &[PatroniNode], patch| {

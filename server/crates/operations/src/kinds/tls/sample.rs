@@ -1,5 +1,3 @@
-//! Surveys for tests of the TLS plans.
-
 use super::{Node, TlsSurvey};
 use crate::certificates::{KeyPairFiles, Side, TlsFiles, TrustFile, credentials_id};
 use crate::config::MemberConfig;

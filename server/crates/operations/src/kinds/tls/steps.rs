@@ -1,5 +1,3 @@
-//! The steps and actions of the TLS operations.
-
 use super::{Node, TlsSurvey};
 use crate::certificates::KeyPairFiles;
 use crate::effect::{Action, ClusterTarget, Condition, Effect, Issuer, LaneLocation, PkiWork};

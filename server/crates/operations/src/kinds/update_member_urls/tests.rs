@@ -1,5 +1,3 @@
-//! Tests for the plans that change a member's URLs.
-
 use super::*;
 use crate::membership::sample;
 use quorate_domain::MemberId;

@@ -108,7 +108,6 @@ impl Node<'_> {
         (V2_CHECK_VERSIONS.contains(&self.running) && *next >= V2_CHECK_VERSIONS.end && !usable).then_some(self.running)
     }
 
-    /// Whether the host can stage this many releases and restore the running one.
     pub fn checks(&self, releases: usize) -> Vec<Check> {
         let (name, binary) = (self.member.name(), &self.config.binary);
         let (free, needed) = (self.facts.free, RELEASE_BYTES * releases as u64);

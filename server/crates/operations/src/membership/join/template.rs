@@ -124,7 +124,6 @@ impl Template {
         if self.shared_values.iter().any(|value| value == path) { path.to_owned() } else { translation.rename(path) }
     }
 
-    /// The certificates, keys, trusted CAs and log files that the configuration names.
     pub fn named_files(&self) -> Vec<String> {
         let logs = self.config.get("log-outputs").unwrap_or_default().split(',');
         let logs =

@@ -30,7 +30,6 @@ fn translation(template: &Template, host: &HostSummary) -> Translation {
     Translation { from: template.identity.clone(), to, dns: BTreeMap::new() }
 }
 
-/// The plan for the hosts with these numbers to join after `leaving` were removed.
 pub(crate) fn join_plan(context: &PlanningContext, numbers: &[u8], leaving: &[&ClusterMember]) -> JoinPlan {
     let hosts: Vec<HostSummary> = numbers.iter().map(|n| host(*n)).collect();
     let install_member =

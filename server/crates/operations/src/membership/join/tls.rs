@@ -88,7 +88,6 @@ impl Template {
     }
 }
 
-/// The requirements that other members and clients place on a new member's certificate.
 struct CertificateRequirements<'a> {
     member: &'a str,
     /// The subject alternative names that it must have.

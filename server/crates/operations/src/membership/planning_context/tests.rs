@@ -20,11 +20,7 @@ fn same_name_on_another_machine_does_not_match_the_record() {
     assert_eq!(find(&hosts, third), expected);
     assert_eq!(find(&hosts, &listed_at("10.77.0.13")), expected, "it moved to another port");
     assert_eq!(find(&hosts, &listed_at("10.77.0.99")), None, "its old host is not touched for it");
-    assert_eq!(
-        find(&[None, None, None], &listed_at("10.77.0.99")),
-        Some(("lab3".to_owned(), false)),
-        "there is none to touch"
-    );
+    assert_eq!(find(&[None, None, None], &listed_at("10.77.0.99")), Some(("lab3".to_owned(), false)), "no host");
 }
 
 #[test]
@@ -32,7 +28,7 @@ fn externally_added_member_is_included_in_the_health_check() {
     let mut context = sample::context(3, &[]);
     context.members[2].record = None;
     assert_eq!(sample::names(&context.target()), ["lab1", "lab2", "lab3"]);
-    assert_eq!(context.records_without(&[]).len(), 2, "what is on its host nobody knows");
+    assert_eq!(context.records_without(&[]).len(), 2, "the host's state is unknown");
     assert!(context.checks().iter().any(|check| check.message == "added outside the console: lab3"));
     context.members[2].listed.client_urls.clear();
     assert_eq!(sample::names(&context.target()), ["lab1", "lab2"]);

@@ -5,17 +5,7 @@ use quorate_domain::SnapshotId;
 use quorate_domain::json_u64::JsonU64;
 
 fn spec(wal_dir: Option<&'static str>, bump: Option<u64>) -> RestoreSpec<'static> {
-    RestoreSpec {
-        data_dir: "/var/lib/etcd",
-        wal_dir,
-        owner: "etcd:etcd",
-        etcdutl: "/usr/bin/etcdutl",
-        name: "lab1",
-        peer_url: "http://10.77.0.11:2380",
-        initial_cluster: "lab1=http://10.77.0.11:2380",
-        token: "tok",
-        bump,
-    }
+    RestoreSpec { wal_dir, bump, ..crate::steps::rescue::tests::spec() }
 }
 
 fn snapshot() -> SnapshotRef {
@@ -53,10 +43,7 @@ fn restore_sets_old_data_aside_and_rollback_returns_it() {
         assert!(!json.contains("\"rm\"") && json.contains("/var/lib/etcd/aside-tok/member"), "{json}");
         let undo = to_json(&spec.set_aside().then(spec.move_into_place()).undo);
         let (restored_moved, old_returned) = (undo.find("aside-tok/restored"), undo.rfind("aside-tok/member"));
-        assert!(
-            restored_moved < old_returned && restored_moved.is_some(),
-            "what was restored makes room first: {undo}"
-        );
+        assert!(restored_moved < old_returned && restored_moved.is_some(), "{undo}");
         assert_eq!(json.contains("*.wal"), wal.is_some());
     }
 }
@@ -155,7 +142,7 @@ fn directory_moves_are_idempotent_and_reversible() {
     assert_eq!(read(&format!("{wal}/0.wal")).as_deref(), Some("new"));
     write(spec.database_path(), "left by a console that died");
     run(&spec.clean_up());
-    assert!(!std::path::Path::new(&spec.database_path()).exists(), "nothing is left of what was brought");
+    assert!(!std::path::Path::new(&spec.database_path()).exists(), "the upload is removed");
     for work in [spec.move_into_place(), spec.set_aside()] {
         run(&work.undo);
         run(&work.undo);

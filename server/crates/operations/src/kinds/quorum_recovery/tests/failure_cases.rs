@@ -4,7 +4,6 @@
 use super::*;
 use quorate_domain::operations::{LogKind, OperationAction, Progress, available_actions};
 
-/// The members that a step's guard requires to have no quorum, and the guard's message.
 fn no_quorum_guard(step: &Step) -> (Vec<&str>, &str) {
     let Effect::Guard { condition: Condition::NoQuorum { cluster, .. }, otherwise } = &step.lanes[0].actions[0].effect
     else {
@@ -69,10 +68,7 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
     second.unmounted = "/var/lib/etcd".into();
     let refused = |left_out: Vec<HostId>| -> Vec<(String, String)> {
         let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 3), left_out, ..Request::default() });
-        assert!(
-            !to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""),
-            "nothing is restored over the bare directory"
-        );
+        assert!(!to_json(&step(&plan, "prepare").lanes).contains("\"lab2\""), "lab2 is not restored");
         let failed = plan.checks.iter().filter(|check| check.verdict == Verdict::Fail);
         failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
     };
