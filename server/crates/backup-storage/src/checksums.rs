@@ -6,7 +6,6 @@ use quorate_bolt::{self as bolt, StreamMetadata, StreamScanner};
 use quorate_domain::etcd::version::Version;
 use sha2::{Digest, Sha256};
 
-/// The length of the SHA-256 that etcd appends to a snapshot.
 const CHECKSUM_BYTES: usize = 32;
 /// A bbolt file's size is a multiple of this many bytes. Like etcd, this module detects a trailing checksum from the
 /// remainder.
@@ -19,11 +18,9 @@ pub enum ContentKind {
     Snapshot,
     /// An uploaded, complete database. etcd's checksum is verified if present; a copy of `member/snap/db` has none.
     Database,
-    /// Any content.
     Other,
 }
 
-/// The size, checksums and metadata of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamSummary {
     /// The size, including etcd's checksum.
@@ -41,7 +38,6 @@ pub struct StreamSummary {
 }
 
 impl StreamSummary {
-    /// Fails if the content of the file `name` does not have this SHA-256.
     pub(crate) fn verify_sha256(&self, name: &str, sha256: &str) -> Result<(), VaultError> {
         if self.sha256.eq_ignore_ascii_case(sha256) {
             return Ok(());
@@ -52,7 +48,6 @@ impl StreamSummary {
     }
 }
 
-/// Why a stream is not a valid database.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidDatabase {
     #[error("the file is empty; take or upload the snapshot again")]
@@ -82,19 +77,16 @@ pub enum InvalidDatabase {
          the snapshot again"
     )]
     ChecksumMismatch,
-    /// etcd's trailing checksum is missing.
     #[error("the snapshot is incomplete: etcd's trailing SHA-256 checksum is missing; take the snapshot again")]
     MissingChecksum,
 }
 
 impl InvalidDatabase {
-    /// Converts this to the error for the file `name`.
     pub(crate) fn for_file(&self, name: &str) -> VaultError {
         VaultError::Corrupt { name: name.to_owned(), reason: self.to_string() }
     }
 }
 
-/// Verifies a stream. Call `update` with each chunk in order, then `finish`.
 #[derive(Clone)]
 pub struct StreamVerifier {
     kind: ContentKind,
@@ -139,7 +131,6 @@ impl StreamVerifier {
         self.hash.update(self.tail.drain(..excess).as_slice());
     }
 
-    /// The number of bytes received so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -218,15 +209,8 @@ mod tests {
             alarms: None,
         };
         assert_eq!(summarize(ContentKind::Snapshot, &snapshot, 1000), Ok(expected.clone()));
-        assert_eq!(summarize(ContentKind::Database, &snapshot, 1000), Ok(expected));
-        let copied = StreamSummary {
-            bytes: 3 * 4096,
-            sha256: sha256(&plain),
-            etcd_checksum_valid: None,
-            revision: None,
-            storage_version: None,
-            alarms: None,
-        };
+        assert_eq!(summarize(ContentKind::Database, &snapshot, 1000), Ok(expected.clone()));
+        let copied = StreamSummary { bytes: 3 * 4096, sha256: sha256(&plain), etcd_checksum_valid: None, ..expected };
         assert_eq!(summarize(ContentKind::Database, &plain, 1000), Ok(copied));
         assert_eq!(summarize(ContentKind::Snapshot, &plain, 1000), Err(InvalidDatabase::MissingChecksum));
     }

@@ -22,10 +22,8 @@ use std::sync::Arc;
 
 /// The maximum number of records per page. A full page is a few megabytes of JSON.
 pub const MAX_PAGE_SIZE: u32 = 10_000;
-/// Client-supplied text is truncated to this many characters.
 const MAX_TEXT_CHARS: usize = 400;
 
-/// The actor name for actions that the console starts itself.
 pub(crate) const CONSOLE_ACTOR: &str = "console";
 
 /// An audit record that has not been written yet.
@@ -45,7 +43,6 @@ impl AuditDraft {
         Self::by_name(&actor.label(), &actor.source, action, object)
     }
 
-    /// Creates a record for an action that the console started itself.
     pub fn by_console(action: &str, object: &str) -> Self {
         Self::by_name(CONSOLE_ACTOR, "", action, object)
     }
@@ -62,7 +59,6 @@ impl AuditDraft {
         }
     }
 
-    /// Creates another record with the same actor and source.
     pub(crate) fn same_actor(&self, action: &str, object: &str) -> Self {
         Self::by_name(&self.actor, &self.source, action, object)
     }
@@ -174,7 +170,6 @@ fn redaction_for(actor: &Actor) -> Option<AuditRedaction> {
     })
 }
 
-/// Returns patterns for the actions whose records contain key names or prefixes.
 fn actions_that_name_keys() -> Vec<String> {
     let denials = Action::ALL.into_iter().filter(|action| is_key_action(*action)).map(action_name);
     ["key.*", "lease.*", "user.key_rules"].into_iter().map(str::to_owned).chain(denials).collect()

@@ -57,7 +57,6 @@ impl Pki {
         Ok(pki)
     }
 
-    /// The CAs and certificates that are stored for the permit's cluster, without keys.
     pub async fn cluster_pki(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterPki, CoreError> {
         self.stored(&self.clusters.record_of(permit.cluster()?).await?.id).await
     }
@@ -133,7 +132,6 @@ impl Pki {
         self.commit(tx, draft(permit.actor(), "member_certificate.delete", &record).detail(member), &record).await
     }
 
-    /// Switches the automatic renewal of the permit's cluster on or off.
     pub async fn set_auto_renew(
         &self,
         permit: &Permit<act::RunDangerous>,

@@ -12,7 +12,6 @@ use tower::{Service, ServiceExt};
 /// The header in which etcd expects the token (`TokenFieldNameGRPC`).
 const TOKEN_HEADER: &str = "token";
 
-/// The channel to one member, and the auth token if the client has logged in.
 #[derive(Clone)]
 pub struct Connection {
     pub channel: Channel,
@@ -20,7 +19,6 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Converts the connection to etcd-client's channel type.
     pub fn into_client_channel(self) -> AnyChannel {
         match self.token {
             None => AnyChannel::Tonic(self.channel),

@@ -18,12 +18,10 @@ const LONG_GAP: u32 = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     bits: usize,
-    /// The number of consecutive empty windows.
     empty_streak: u32,
 }
 
 impl Window {
-    /// A window that covers all keys.
     pub const ALL: Self = Self { bits: 0, empty_streak: 0 };
 
     /// The narrowest window that contains the keys from `first` to `last`.
@@ -112,8 +110,8 @@ mod tests {
         let before = |key: &[u8]| RangeEnd::Before(key.to_vec());
         assert_eq!(window_end(16, b"abc"), before(b"ac"));
         assert_eq!(window_end(12, b"ab"), before(b"ap"), "0x6. becomes 0x70");
-        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "a short key is padded with zeros");
-        assert_eq!(window_end(12, b"a\xff"), before(b"b"), "the increment carries into the previous byte");
+        assert_eq!(window_end(24, b"a"), before(b"a\0\x01"), "missing fields are zero");
+        assert_eq!(window_end(12, b"a\xff"), before(b"b"), "carried over");
         assert_eq!(window_end(4, b"\xff\x01"), RangeEnd::Last);
         assert_eq!(window_end(0, b"abc"), RangeEnd::Last);
     }

@@ -11,7 +11,6 @@ use prost::Message;
 use quorate_domain::keys::{Key, KubernetesObject};
 use serde::Deserialize;
 
-/// kube-apiserver's prefix for protobuf values.
 const PROTOBUF_PREFIX: &[u8] = b"k8s\0";
 /// kube-apiserver's prefix for encrypted values: `k8s:enc:<provider>:v1:<key>:`.
 const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
@@ -95,7 +94,6 @@ fn protobuf(envelope: &[u8]) -> Option<KubernetesObject> {
     Some(sanitized_object("protobuf", &type_meta.api_version, &type_meta.kind, &meta.namespace, &meta.name))
 }
 
-/// Builds the result with fields that are truncated and escaped for display.
 fn sanitized_object(
     encoding: &str,
     api_version: &[u8],

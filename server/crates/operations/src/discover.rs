@@ -32,7 +32,6 @@ const TOOL_PATHS: [(&str, &str); 8] = [
 ];
 /// The tool name for files that a Quorate console wrote. That console may be this console.
 const QUORATE: &str = "another Quorate console";
-/// Phrases that tools write into the files that they manage, each with the tool's name.
 const TOOL_MARKERS: [(&str, &str); 6] = [
     ("ansible managed", "Ansible"),
     ("managed by ansible", "Ansible"),
@@ -46,7 +45,7 @@ const TOOL_MARKERS: [(&str, &str); 6] = [
 const LIST_UNITS_SCRIPT: &str = r#"grep -ls '^ExecStart=.*etcd' /etc/systemd/system/*.service /usr/lib/systemd/system/*.service \
   /lib/systemd/system/*.service | sed 's|.*/||' | sort -u"#;
 
-/// Lists the etcd servers that run on a host.
+/// Every etcd server that runs on a host.
 pub(crate) async fn processes(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
     let mut servers = Vec::new();
     for running in ProcessInfo::parse(&command_output(host, Command::script(LIST_PROCESSES_SCRIPT, &[])).await?) {

@@ -23,7 +23,6 @@ use std::slice::from_ref;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The timeout for one request to a member.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// The timeout for connecting to one member, so that an unreachable host does not delay the other members' results.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,15 +30,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The listen address of a member that is closed to clients.
 pub(crate) const LOOPBACK: &str = "127.0.0.1";
 
-/// A cluster's state as its members report it at one moment.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    /// The confirmed member list.
     pub list: MemberList,
-    /// The status of each member that responded.
     pub statuses: BTreeMap<MemberId, StatusReply>,
     pub roster: Roster,
-    /// The error of each member that did not respond.
     pub errors: BTreeMap<MemberId, String>,
     /// The address at which each responding member was reached.
     pub targets: BTreeMap<MemberId, MemberTarget>,
@@ -80,7 +75,6 @@ struct MemberResponse {
 }
 
 impl Planner {
-    /// Creates a client for one member, using the cluster's connection mode.
     pub async fn client(&self, cluster: &ClusterTarget, member: &MemberTarget) -> Result<MemberClient, CallError> {
         // Records from release 0.1.0 can contain a wildcard address, which `client_url` replaces.
         let url = client_url(from_ref(&member.client_url), from_ref(&member.peer_url), None).unwrap_or_default();
@@ -130,7 +124,6 @@ impl Planner {
         Ok(self.try_observe(cluster).await.map_err(|unconfirmed| unconfirmed.message)?)
     }
 
-    /// Like [`Self::observe`], with a typed error.
     pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observation, UnconfirmedMembership> {
         let responses = join_all(cluster.members.iter().map(|member| self.query(cluster, member))).await;
         let list = agreed_member_list(cluster, &responses)?;
@@ -219,7 +212,6 @@ impl Planner {
     }
 }
 
-/// Why there is no confirmed member list.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct UnconfirmedMembership {
     pub message: String,
@@ -328,6 +320,7 @@ fn build_observation(list: MemberList, responses: Vec<(ListedMember, MemberRespo
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::sample::{cluster_target, member_target};
     use quorate_domain::clusters::MemberStatus;
     use quorate_domain::json_u64::JsonU64;
 
@@ -384,28 +377,13 @@ mod tests {
         let member_ref =
             |id, url: &str| MemberRef { name: String::new(), id, peer_url: url.into(), client_url: String::new() };
         assert_eq!(observation.find(&member_ref(None, "http://10.0.0.4:2380")).map(|m| m.id), Some(MemberId(4)));
-        assert_eq!(
-            observation.find(&member_ref(Some(MemberId(9)), "http://10.0.0.4:2380")),
-            None,
-            "the ID takes precedence over the URL"
-        );
+        assert_eq!(observation.find(&member_ref(Some(MemberId(9)), "http://10.0.0.4:2380")), None, "the ID wins");
     }
 
     #[test]
     fn differing_or_missing_member_lists_are_errors() {
-        let member = |n: u8| MemberTarget {
-            name: format!("m{n}"),
-            host: Some(HostId::from_random([n; 10])),
-            client_url: String::new(),
-            peer_url: format!("http://10.0.0.{n}:2380"),
-            loopback: false,
-        };
-        let cluster = ClusterTarget {
-            name: "demo".into(),
-            reach: ConnectionMode::Direct,
-            access: None,
-            members: vec![member(1), member(2)],
-        };
+        let member = |n: u8| member_target(n, &format!("http://10.0.0.{n}:2380"), "");
+        let cluster = cluster_target(vec![member(1), member(2)]);
         let response = |list: Result<MemberList, &str>| MemberResponse {
             wrong_password: false,
             status: Err(String::new().into()),
@@ -424,19 +402,11 @@ mod tests {
 
     #[test]
     fn responses_are_matched_by_member_id_or_else_by_peer_url() {
-        let member = |peer: &str, client: &str| MemberTarget {
-            name: "m1".into(),
-            host: Some(HostId::from_random([1; 10])),
-            client_url: client.into(),
-            peer_url: peer.into(),
-            loopback: false,
-        };
+        let member = |peer: &str, client: &str| member_target(1, peer, client);
         let (old, new) = (member("http://10.0.0.1:2380", "old"), member("http://10.0.0.1:2390", "new"));
         let cluster = |members: [&MemberTarget; 2]| ClusterTarget {
-            name: "demo".into(),
             reach: ConnectionMode::Ssh,
-            access: None,
-            members: members.into_iter().cloned().collect(),
+            ..cluster_target(members.into_iter().cloned().collect())
         };
         let list = list(vec![listed(1, false), listed(2, false)]);
         let up = || MemberResponse { wrong_password: false, status: Ok(status(1, 1, 5, 9)), list: Ok(list.clone()) };

@@ -43,7 +43,6 @@ impl Planner {
         timeout(DEADLINE, query).await.unwrap_or_else(|_| Err(format!("request to {} timed out", member.name).into()))
     }
 
-    /// Adds warnings about the plan's impact on Patroni.
     pub(crate) async fn add_patroni_warnings(&self, kind: OperationKind, plan: &mut Plan) {
         let Some(cluster) = &plan.cluster else { return };
         match self.patroni_scopes(cluster).await {
@@ -52,5 +51,19 @@ impl Planner {
             }
             Err(error) => tracing::debug!(%cluster, %error, "cannot determine whether Patroni uses the cluster"),
         }
+    }
+}
+
+#[cfg(test)]
+pub(crate) fn sample_scope() -> PatroniScope {
+    PatroniScope {
+        scope: "pg".into(),
+        namespace: "/service/".into(),
+        group: None,
+        ttl: 30,
+        retry_timeout: 10,
+        failsafe_mode: false,
+        leader: None,
+        initialized: true,
     }
 }

@@ -10,7 +10,6 @@ use quorate_domain::hosts::Elevation;
 use quorate_domain::names::url_host;
 use std::time::Duration;
 
-/// Determines from ssh's log why the login failed.
 pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Duration) -> RemoteError {
     let host = target.name.clone();
     let address = target.endpoint();
@@ -45,7 +44,6 @@ pub(crate) fn connect_failure(target: &Target, log: &str, connect_timeout: Durat
     RemoteError::NotSsh { host, address, detail: last_line(log) }
 }
 
-/// Explains why ssh rejected a host certificate.
 fn certificate_error_message(target: &Target, message: &str) -> String {
     match message {
         message if message.ends_with("expired") => {
@@ -100,7 +98,6 @@ pub(crate) fn password_failure(log: &str, error: RemoteError) -> RemoteError {
     RemoteError::PasswordAuthDisabled { host, user, methods: methods.to_owned() }
 }
 
-/// Why a session with this `elevation` ended before its command started.
 pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Output) -> RemoteError {
     let (host, user, stderr) = (target.name.clone(), target.user.clone(), output.error_text());
     if elevation != Elevation::Root {
@@ -117,7 +114,6 @@ pub(crate) fn start_failure(target: &Target, elevation: Elevation, output: &Outp
     shell_failure(target, output.status, &output.text(), &stderr)
 }
 
-/// Returns the error for a known sudo message.
 fn sudo_failure(target: &Target, status: i32, stderr: &str) -> Option<RemoteError> {
     let host = target.name.clone();
     let user = target.user.clone();
@@ -198,24 +194,8 @@ fn tail(text: &str, max_bytes: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::target::Login;
+    use crate::target::sample_target as target;
     use proptest::prelude::*;
-    use quorate_domain::HostId;
-
-    fn target() -> Target {
-        Target {
-            id: HostId::from_random([7; 10]),
-            name: "db1".into(),
-            address: "10.0.0.1".into(),
-            port: 22,
-            user: "ops".into(),
-            elevation: Elevation::Sudo,
-            pinned: vec![],
-            login: Login::Console,
-            sudo_password: None,
-            via: None,
-        }
-    }
 
     fn connect(log: &str) -> RemoteError {
         connect_failure(&target(), log, Duration::from_secs(10))
@@ -252,10 +232,8 @@ mod tests {
         ] {
             let error = connect(&format!("{message}\r\n{after}"));
             assert!(matches!(&error, RemoteError::Certificate { .. }) && !error.is_host_key_changed(), "{error}");
-            assert!(
-                error.to_string().starts_with("db1: the host certificate") && error.to_string().contains(expected),
-                "{error}"
-            );
+            assert!(error.to_string().starts_with("db1: the host certificate"), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
         assert!(connect(after).is_host_key_changed(), "no certificate of a known authority");
     }

@@ -23,7 +23,6 @@ use tempfile::TempDir;
 use tokio::process;
 use tokio::time::timeout;
 
-/// The directories, agent sockets and keyrings that all connections of a pool share.
 #[derive(Clone)]
 pub(crate) struct SshRuntime {
     pub control: PathBuf,
@@ -144,7 +143,6 @@ impl Connection {
         JumpProxy { config: self.directory.join("config"), master: self.directory.join("master"), log }
     }
 
-    /// The size of ssh's log in bytes.
     pub fn log_length(&self) -> u64 {
         fs::metadata(self.directory.join("log")).map_or(0, |log| log.len())
     }
@@ -164,7 +162,6 @@ impl Connection {
         reasons
     }
 
-    /// Returns the last log line that contains `needle`.
     pub fn last_log_line_with(&self, needle: &str) -> Option<String> {
         let log = fs::read_to_string(self.directory.join("log")).ok()?;
         log.lines().rev().find(|line| line.contains(needle)).map(|line| line.trim().to_owned())
@@ -178,7 +175,6 @@ pub(crate) fn ssh_command(config: &Path, log: &Path) -> process::Command {
     configure_ssh(ssh, config, log)
 }
 
-/// As [`ssh_command`], for an `ssh` that may ask for a password.
 pub(crate) fn configure_ssh(mut ssh: process::Command, config: &Path, log: &Path) -> process::Command {
     ssh.arg("-F").arg(config).arg("-E").arg(log);
     ssh.env("LC_ALL", "C").env_remove("SSH_AUTH_SOCK");
@@ -217,7 +213,6 @@ pub(crate) fn connect_error(
     }
 }
 
-/// Writes a file that only the console's user can read.
 pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), RemoteError> {
     let write = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -231,8 +226,7 @@ mod tests {
     use super::*;
     use crate::key::ConsoleKey;
     use crate::pool::HostPool;
-    use quorate_domain::HostId;
-    use quorate_domain::hosts::Elevation;
+    use crate::target::sample_target;
 
     #[tokio::test]
     async fn logins_with_the_same_key_use_separate_key_files() {
@@ -240,18 +234,7 @@ mod tests {
         let own = ConsoleKey::generate("own").expect("a key");
         let pool = HostPool::new(&dir.path().join("run"), &own).await.expect("a pool");
         let shared = ConsoleKey::generate("shared").expect("a key");
-        let target = Target {
-            id: HostId::from_random([7; 10]),
-            name: "db1".into(),
-            address: "10.0.0.1".into(),
-            port: 22,
-            user: "ops".into(),
-            elevation: Elevation::Sudo,
-            pinned: vec![],
-            login: Login::Key(shared.clone()),
-            sudo_password: None,
-            via: None,
-        };
+        let target = Target { login: Login::Key(shared.clone()), ..sample_target() };
         let runtime = pool.runtime();
         for _ in 0..2 {
             let dir = runtime.temp_dir("m").expect("a directory");

@@ -39,7 +39,6 @@ pub enum KeyImportError {
     PassphraseMissing,
     #[error("Incorrect passphrase for this key")]
     PassphraseWrong,
-    /// The text is not a private key that ssh can read.
     #[error("{detail}")]
     Unreadable { detail: String },
     /// An error on the console's own machine.
@@ -47,7 +46,6 @@ pub enum KeyImportError {
     Local(#[from] RemoteError),
 }
 
-/// An agent session that captures one added key.
 #[derive(Clone, Default)]
 struct KeyReceiver(Arc<Mutex<Option<KeypairData>>>);
 
@@ -133,7 +131,6 @@ async fn run_ssh_add(mut program: process::Command, text: &SecretString) -> Resu
     }
 }
 
-/// Lists the public keys of the agent at `socket`. The error is a user-facing message.
 pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String> {
     let request = async {
         let stream = UnixStream::connect(socket).await.map_err(|error| error.to_string())?;
@@ -151,7 +148,6 @@ pub async fn list_agent_keys(socket: &Path) -> Result<Vec<SshPublicKey>, String>
 }
 
 impl ConsoleKey {
-    /// Wraps decrypted key data, if its algorithm is supported.
     fn from_data(data: KeypairData, comment: &str) -> Result<Self, RemoteError> {
         let refused = |detail: &str| RemoteError::Key { detail: detail.into() };
         match data {

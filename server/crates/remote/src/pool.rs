@@ -142,7 +142,6 @@ impl HostPool {
         &self.0.runtime.keyring
     }
 
-    /// Returns the pooled host for `target` without connecting, and adds it if necessary.
     pub(crate) async fn pooled_host(&self, target: &Target) -> Arc<Host> {
         let mut replaced = Vec::new();
         let host = {
@@ -160,7 +159,6 @@ impl HostPool {
         close_all(removed).await;
     }
 
-    /// Closes all connections.
     pub async fn close(&self) {
         let hosts = std::mem::take(&mut *self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner));
         close_all(hosts.into_values().collect()).await;

@@ -42,12 +42,10 @@ fn channel_not_found(id: &ChannelId) -> StoreError {
 }
 
 impl Store {
-    /// All channels, sorted by name.
     pub async fn channels(&self) -> Result<Vec<Channel>> {
         self.reader().all(select!("ORDER BY name"), READING).await?.iter().map(channel_from_row).collect()
     }
 
-    /// A channel with its decrypted secrets.
     pub async fn channel(&self, id: &ChannelId) -> Result<(Channel, SecretString)> {
         let row = self.reader().optional(select!("WHERE id = ?").bind(id.as_str()), READING).await?;
         let row = row.ok_or_else(|| channel_not_found(id))?;
@@ -105,7 +103,6 @@ impl Tx {
         self.execute(query.bind(id.as_str()), "deleting a secret").await.map(drop)
     }
 
-    /// Queues the alert's current state for every channel whose filters accept it.
     pub async fn enqueue_notifications(&mut self, alert: &Alert, now: Timestamp) -> Result<()> {
         for row in self.all(sqlx::query("SELECT id, settings FROM notification_channels"), READING).await? {
             if row.json::<ChannelSettings>("settings")?.accepts(alert) {

@@ -9,7 +9,6 @@ use quorate_domain::Timestamp;
 use std::sync::{Mutex, PoisonError};
 
 const BURST: u32 = 100;
-/// The token bucket gains budget for one record per interval.
 const REFILL_INTERVAL_MILLIS: i64 = 60_000;
 
 /// A token bucket for audit records caused by unauthenticated clients.
@@ -50,7 +49,6 @@ impl RecordLimit {
 }
 
 impl Audit {
-    /// Records an attempt by an unauthenticated client, unless the rate limit is exceeded.
     pub(crate) async fn record_unauthenticated(&self, mut draft: AuditDraft) -> Result<(), CoreError> {
         let Some(dropped) = self.unauthenticated.take(self.clock.now()) else { return Ok(()) };
         if dropped > 0 {
@@ -73,10 +71,6 @@ mod tests {
         assert_eq!(limit.take(now.plus_millis(REFILL_INTERVAL_MILLIS)), Some(50));
         assert_eq!(limit.take(now.plus_millis(REFILL_INTERVAL_MILLIS)), None);
         let later = now.plus_millis(1000 * REFILL_INTERVAL_MILLIS);
-        assert_eq!(
-            (0..150).filter(|_| limit.take(later).is_some()).count(),
-            100,
-            "the budget refills only up to the burst size"
-        );
+        assert_eq!((0..150).filter(|_| limit.take(later).is_some()).count(), 100, "the budget is capped");
     }
 }

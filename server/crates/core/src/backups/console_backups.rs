@@ -25,11 +25,9 @@ use tokio_util::io::ReaderStream;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LISTED: u32 = 50;
-/// The object name in all audit records about console backups.
 const AUDIT_OBJECT: &str = "console";
 /// The age after which an unfinished CLI backup counts as interrupted.
 const MAX_CLI_BACKUP_MILLIS: u64 = 24 * 3_600_000;
-/// The error stored for a backup that was interrupted by a console stop.
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the backup";
 
 #[derive(Clone, Copy)]
@@ -48,7 +46,6 @@ impl Backups {
         );
     }
 
-    /// Returns the schedule, health and recent history of console backups.
     pub async fn console_backups(&self, _permit: &Permit<act::ViewSnapshots>) -> Result<ConsoleBackups, CoreError> {
         let store = &self.store;
         let (schedule, backups) = (store.console_schedule().await?, store.console_backups(MAX_LISTED).await?);
@@ -133,7 +130,6 @@ impl Backups {
         })
     }
 
-    /// Records that the CLI wrote a backup to `target`.
     pub async fn record_cli_backup(&self, copy: &DatabaseBackup, target: &str) -> Result<(), CoreError> {
         let (actor, now) = (Actor::cli(), self.clock.now());
         let backup = ConsoleBackup {
@@ -156,7 +152,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Stores the backup record, runs the backup in a separate task and waits for it.
     async fn run_console_backup(
         &self,
         vault: VaultRow,
@@ -219,7 +214,6 @@ impl Backups {
         Ok(backup)
     }
 
-    /// Copies the database and uploads it to the vault.
     async fn upload_console_backup(&self, backup: &mut ConsoleBackup, vault: &VaultRow) -> Result<(), CoreError> {
         let storage = self.open_storage(vault).await?;
         // If the storage is not mounted, the backup would land on the console's own disk, and retention would then
@@ -256,7 +250,6 @@ impl Backups {
         }
     }
 
-    /// Deletes the oldest backups in the schedule's vault that exceed the retention count.
     async fn prune_console_backups(&self, vault: &VaultRow) {
         let deletion = async {
             let schedule = self.store.console_schedule().await?;

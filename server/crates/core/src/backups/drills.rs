@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 const MAX_LISTED: u32 = 200;
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// The error stored for a drill that was interrupted by a console stop and then restarted.
 const RESTARTED_MESSAGE: &str = "The console stopped during the drill; the drill was restarted";
 const INTERRUPTED_MESSAGE: &str = "The console stopped during the drill; run the drill again";
 
@@ -35,7 +34,6 @@ struct DrillSpec {
     actor: String,
 }
 
-/// The result of restoring a snapshot into a temporary etcd and reading all its keys.
 struct RestoredContent {
     content_at: ContentAt,
     /// The time from fetching the snapshot until etcd responded.

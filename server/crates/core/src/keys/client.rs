@@ -17,11 +17,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a member has to respond to the status request that precedes its selection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader election before trying another member.
 pub(super) const ELECTION_WAIT: Duration = Duration::from_millis(600);
-/// The maximum number of members to try for one request.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The client of one member for key requests. Clones share their state.
@@ -51,7 +49,6 @@ impl KeyClient {
     }
 }
 
-/// The cached connections and the selected member of each cluster.
 #[derive(Default)]
 pub(super) struct KeyClientCache(Mutex<BTreeMap<ClusterId, ClusterConnections>>);
 
@@ -116,7 +113,6 @@ fn candidates(view: &ClusterView, avoid: Option<MemberId>) -> Vec<&MemberView> {
 }
 
 impl Keys {
-    /// Returns the display name of a cluster or opened snapshot.
     pub(super) async fn key_source_name(&self, cluster: &ClusterId) -> Result<String, CoreError> {
         match self.opened.source(cluster) {
             Some((name, _)) => Ok(name),
@@ -160,7 +156,6 @@ impl Keys {
             .into())
     }
 
-    /// Returns the cached client of a member, or connects to the member.
     pub(super) async fn member_key_client(
         &self,
         record: &ClusterRecord,
@@ -222,7 +217,6 @@ impl Keys {
     }
 }
 
-/// Converts the error of a key request to a user-facing problem.
 pub(crate) fn key_problem(error: EtcdError) -> CoreError {
     use ProblemKind::{Conflict, Forbidden, Invalid, Unreachable};
     let message = error.to_string();
@@ -307,7 +301,7 @@ mod tests {
             member(4, Learner, true),
         ]);
         assert_eq!(order(&cluster, None), [3, 1, 2]);
-        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "the member that just failed comes last");
+        assert_eq!(order(&cluster, Some(3)), [1, 2, 3], "unresponsive members come last");
     }
 
     #[tokio::test]

@@ -23,9 +23,7 @@ use quorate_keys::VisibleKeys;
 const DEFAULT_PAGE_SIZE: u32 = 100;
 const MAX_PAGE_SIZE: u32 = 500;
 const CONCURRENT_REQUESTS: usize = 16;
-/// How many keys are returned per lease in the list.
 const MAX_KEYS_IN_LIST: usize = 20;
-/// How many keys are returned for a single lease.
 const MAX_KEYS_IN_DETAIL: usize = 1000;
 /// The maximum TTL that etcd accepts (`lease.MaxLeaseTTL`), in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
@@ -177,13 +175,11 @@ impl Keys {
         Ok((Some(file), detail))
     }
 
-    /// Audits a failed request and returns the user-facing error.
     async fn record_failure(&self, draft: AuditDraft, error: EtcdError) -> Result<CoreError, CoreError> {
         self.audit.record(draft.outcome(AuditOutcome::Failed)).await?;
         Ok(key_problem(error))
     }
 
-    /// Reads a lease with its keys. Returns `None` if it has expired or was revoked.
     async fn read_lease(&self, cluster: &ClusterId, id: LeaseId) -> Result<Option<LeaseReply>, CoreError> {
         let id = id.0.cast_signed();
         let reply =
@@ -198,7 +194,6 @@ fn attached_keys_changed(previous: &LeaseReply, mut current: LeaseReply) -> bool
     current.keys != previous.keys
 }
 
-/// Returns the reason if `actor` may not perform `action` on every attached key.
 fn denial_reason(actor: &Actor, action: Action, cluster: &ClusterId, lease: &LeaseReply) -> Option<String> {
     let forbidden = lease.keys.iter().filter(|key| !may_access_key(actor, action, cluster, key)).count();
     let verb = if action == Action::DeleteKeys { "delete" } else { "write" };

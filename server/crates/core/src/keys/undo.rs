@@ -132,10 +132,8 @@ impl Keys {
     }
 }
 
-/// The current state of a key relative to the change that is being undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UndoStatus {
-    /// The key is unchanged since the change.
     Undoable,
     /// The key is still in its state from before the change.
     NeverApplied,
@@ -189,7 +187,7 @@ mod tests {
     fn only_an_unmodified_key_can_be_undone() {
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(9))), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(false, 9), Some(&meta(10))), UndoStatus::ModifiedSince);
-        assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "the key was deleted later");
+        assert_eq!(undo_status(&undo(false, 9), None), UndoStatus::ModifiedSince, "deleted since");
         assert_eq!(undo_status(&undo(true, 9), None), UndoStatus::Undoable);
         assert_eq!(undo_status(&undo(true, 9), Some(&meta(10))), UndoStatus::ModifiedSince, "the key was recreated");
     }

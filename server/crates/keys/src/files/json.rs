@@ -125,7 +125,6 @@ impl<R: BufRead> Stream<R> {
         }
     }
 
-    /// Skips the byte that `peek` returned.
     fn skip(&mut self) {
         self.input.consume(1);
         self.position.column += 1;
@@ -202,7 +201,6 @@ impl<'de> Visitor<'de> for Object {
     }
 }
 
-/// Finds the end of a value that arrives in chunks.
 #[derive(Default)]
 struct ValueEndFinder {
     depth: usize,

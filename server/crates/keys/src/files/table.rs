@@ -18,7 +18,6 @@ const ROW_MAX: u64 = 16 << 20;
 /// unclosed quote, and then reads the sentinel as part of the quoted cell.
 const END_MARKER: u8 = 0;
 
-/// The delimiter, header row, and key and value columns of a table.
 pub(super) struct Layout {
     delimiter: u8,
     /// The index of the header among the rows that are not blank.

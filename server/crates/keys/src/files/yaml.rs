@@ -15,7 +15,6 @@ use std::rc::Rc;
 /// The size that each node adds to the size of its text, so that aliases of empty nodes also count toward the limit.
 const NODE_SIZE: u64 = 8;
 
-/// A complete node with its size and height after alias expansion.
 #[derive(Clone)]
 struct MeasuredNode<'a> {
     node: Rc<Node<'a>>,
@@ -23,7 +22,6 @@ struct MeasuredNode<'a> {
     height: usize,
 }
 
-/// A collection whose end has not been read.
 struct OpenCollection<'a> {
     line: u64,
     anchor: usize,
@@ -33,7 +31,6 @@ struct OpenCollection<'a> {
     height: usize,
 }
 
-/// Reads all documents in `text`.
 pub(super) fn read(text: &str, sink: &mut Sink<'_>) -> Result<(), ImportError> {
     sink.bytes_left = tree::size_limit(text);
     let mut alias_budget = sink.bytes_left;

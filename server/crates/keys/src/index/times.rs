@@ -17,10 +17,8 @@ const MIN_MARK_GAP_MILLIS: u64 = 1000;
 /// mark per minute.
 const MAX_NORMAL_GAP_MILLIS: u64 = 120_000;
 
-/// The filter for keys that changed since a given time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedSince {
-    /// The first revision that matches.
     pub first_revision: u64,
     /// A caveat for the user, or empty.
     pub note: String,
@@ -92,7 +90,6 @@ impl RevisionTimes {
         self.marks.get(self.marks.partition_point(|(last, _)| *last < revision)).map(|(_, at)| *at)
     }
 
-    /// Returns the filter for keys that changed at or after `moment`.
     pub fn changed_since(&self, moment: Timestamp) -> ChangedSince {
         let Some(since) = self.since else {
             return ChangedSince { first_revision: u64::MAX, note: "Modification times are not available.".to_owned() };
@@ -164,10 +161,8 @@ mod tests {
             (None, Some(minute(12)), Some(minute(61)))
         );
         let coarse = changed(30);
-        assert!(
-            coarse.first_revision == 131 && coarse.note.contains("00:12:00 UTC and 1970-01-01 01:00:00 UTC"),
-            "{coarse:?}"
-        );
+        assert!(coarse.first_revision == 131, "{coarse:?}");
+        assert!(coarse.note.contains("00:12:00 UTC and 1970-01-01 01:00:00 UTC"), "{coarse:?}");
         let before = changed(5);
         assert!(before.first_revision == 101 && before.note.contains("since 1970-01-01 00:10:00 UTC"), "{before:?}");
     }

@@ -46,18 +46,15 @@ impl<'a> RangeClient<'a> {
         self.soft_deadline
     }
 
-    /// Returns a note for the user if the revision changed, otherwise an empty string.
     pub fn note(&self) -> String {
         let describe = |reason| format!("{reason}. This and later pages show revision {}.", self.revision);
         self.switch_reason.map(describe).unwrap_or_default()
     }
 
-    /// Reads at most `limit` keys of a range, without values.
     pub async fn keys(&mut self, range: &KeyRange, limit: usize) -> Result<RangeReply, EtcdError> {
         self.range(range, limit, true).await
     }
 
-    /// Reads at most `limit` keys of a range.
     pub async fn range(&mut self, range: &KeyRange, limit: usize, keys_only: bool) -> Result<RangeReply, EtcdError> {
         let mut request = Range {
             from: range.0.clone(),
@@ -94,7 +91,6 @@ impl<'a> RangeClient<'a> {
     }
 }
 
-/// Returns the user-facing reason if the error means that the revision is unavailable.
 fn revision_unavailable_reason(error: &EtcdError) -> Option<&'static str> {
     if error.is_compacted() {
         return Some("etcd has compacted the revision of the first page");

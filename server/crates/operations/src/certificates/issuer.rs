@@ -7,11 +7,8 @@ use quorate_domain::names::is_loopback;
 use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::pki::{CaSlot, CertificateInfo, ClusterPki, Validity};
 
-/// Chooses the source of a certificate for `member`. `names` are the hosts in the member's URLs, and `files` are the
-/// TLS files of a running member. An uploaded certificate takes precedence over the CA until that certificate is about
-/// to expire.
-///
-/// The error is a failed check that tells the user what to import.
+/// The source of a certificate for `member`. `names` are the hosts in its URLs, and `files` are the TLS files of a
+/// running member. An uploaded certificate takes precedence over the CA until it is about to expire.
 pub fn issuer(
     pki: &ClusterPki,
     member: &str,

@@ -35,7 +35,6 @@ fn try_member(files: &[(&str, &str)]) -> Result<MemberConfig, String> {
     resolve::resolve("etcd.service", files.iter().map(file).collect(), context).map_err(|error| error.to_string())
 }
 
-/// A member on the host `db1` with these files.
 pub(super) fn member(files: &[(&str, &str)]) -> MemberConfig {
     try_member(files).expect("a valid configuration")
 }
@@ -194,8 +193,6 @@ fn write_follows_symlinks_and_only_unit_changes_need_a_daemon_reload() {
     let packaged = member(&[(PACKAGED, FLAGS)]);
     assert_eq!(packaged.write(&packaged, "tok"), crate::steps::ReversibleActions::default());
     let revert = format!("{:?}", packaged.overwrite(&renamed(&packaged)));
-    assert!(
-        revert.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")) && revert.contains("daemon-reload"),
-        "{revert}"
-    );
+    assert!(revert.contains(&format!("\"rm\", \"-f\", \"{OVERRIDE}\"")), "{revert}");
+    assert!(revert.contains("daemon-reload"), "{revert}");
 }

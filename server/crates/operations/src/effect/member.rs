@@ -32,7 +32,6 @@ pub enum MemberCall {
     AddLearner(MemberRef),
     Promote(MemberRef),
     Remove(MemberRef),
-    /// Transfers leadership to this voter.
     MoveLeader(MemberRef),
     /// Transfers leadership to another healthy voter if this member is the leader.
     #[serde(rename = "step_aside")]
@@ -102,7 +101,6 @@ impl MemberCall {
         })
     }
 
-    /// The equivalent etcdctl arguments.
     pub fn etcdctl_args(&self) -> String {
         let id = |m: &MemberRef| m.id.map_or_else(|| format!("<id of {}>", m.name), |id| id.to_string());
         match self {
@@ -136,11 +134,7 @@ mod tests {
         let call = update(&observation, 1, "http://10.77.0.12:2390");
         assert_eq!(call.change(&observation), Ok(Some(MembershipChange::Restart(MemberId(2)))));
         observation.list.members[1].peer_urls.push("http://10.77.0.12:2390".into());
-        assert_eq!(
-            call.change(&observation),
-            Ok(Some(MembershipChange::Restart(MemberId(2)))),
-            "the old URL is still listed"
-        );
+        assert_eq!(call.change(&observation), Ok(Some(MembershipChange::Restart(MemberId(2)))));
         observation.list.members[1].peer_urls.remove(0);
         assert_eq!(call.change(&observation), Ok(None), "the member is matched by ID");
         observation.list.members.remove(1);

@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 pub(super) enum StepError {
     Failed(String),
-    /// A user cancelled the operation, and the step stopped midway.
     Cancelled,
 }
 
@@ -114,7 +113,6 @@ impl Engine {
     }
 }
 
-/// Prefixes the error message with the location's name, unless the message already starts with that name.
 fn with_location(location: &LaneLocation, error: &OperationError) -> String {
     let text = error.to_string();
     if text.starts_with(location.name()) { text } else { format!("{}: {text}", location.name()) }

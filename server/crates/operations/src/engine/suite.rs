@@ -31,7 +31,6 @@ struct AppliedLanes {
     lanes: Mutex<BTreeSet<(usize, String)>>,
 }
 
-/// A fault that the executor injects at the given step.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     None,
@@ -238,12 +237,10 @@ fn test_host(id: &HostId, n: usize) -> HostSummary {
     }
 }
 
-/// Whether the plan can be rolled back after `step` has started.
 fn can_roll_back(plan: &Plan, step: usize) -> bool {
     plan.point_of_no_return.is_none_or(|p| step < p as usize)
 }
 
-/// A sample plan of every kind.
 fn plans() -> Vec<Plan> {
     use crate::kinds::{
         add_member, adopt_cluster, copy_keys, delete_keys, edit_settings, finish_removal, import_keys, install_cluster,
@@ -355,7 +352,7 @@ async fn failed_step_can_be_retried_or_rolled_back() {
                 continue;
             }
             assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "all lanes were rolled back");
+            assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was rolled back");
         }
     }
 }
@@ -403,12 +400,12 @@ async fn confirmation_step_survives_a_restart_and_can_be_rolled_back() {
         assert_eq!(
             fixture.run_until_idle(&fixture.engine(Fault::None, None)).await,
             OperationState::Done,
-            "the confirmation is not requested again"
+            "confirmed once"
         );
         let fixture = Fixture::new(fixture.plan.clone()).await;
         fixture.run_until_idle(&fixture.engine(Fault::None, None)).await;
         assert_eq!(fixture.apply_and_run(OperationAction::Undo, Fault::None).await, OperationState::RolledBack);
-        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "all lanes were rolled back");
+        assert_eq!(fixture.applied_lanes(), BTreeSet::new(), "everything was rolled back");
     }
     assert!(tested > 0, "no plan has a confirmation step");
 }

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 /// The timeout for one request. Adding and removing a member wait for a majority.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The delay after a transient rejection.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl StepExecutor {
@@ -154,7 +153,6 @@ fn target_of(cluster: &ClusterTarget, listed: &ListedMember) -> MemberTarget {
     planned.cloned().unwrap_or_else(|| advertised_target(listed))
 }
 
-/// Adds advice to the etcd errors that need user action.
 fn explain(call: &MemberCall, error: &EtcdError) -> String {
     let text = error.to_string();
     let name = &call.member().name;
@@ -175,24 +173,12 @@ fn explain(call: &MemberCall, error: &EtcdError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_domain::HostId;
-    use quorate_domain::clusters::ConnectionMode;
+    use crate::membership::sample::{cluster_target, member_target};
 
     #[test]
     fn uses_the_planned_address_or_else_the_advertised_one() {
-        let planned = MemberTarget {
-            name: "m1".into(),
-            host: Some(HostId::from_random([1; 10])),
-            client_url: "http://planned:2379".into(),
-            peer_url: "http://10.0.0.1:2380".into(),
-            loopback: false,
-        };
-        let cluster = ClusterTarget {
-            name: "demo".into(),
-            reach: ConnectionMode::Direct,
-            access: None,
-            members: vec![planned.clone()],
-        };
+        let planned = member_target(1, "http://10.0.0.1:2380", "http://planned:2379");
+        let cluster = cluster_target(vec![planned.clone()]);
         let listed = |peer: &str| ListedMember {
             id: MemberId(1),
             name: "x".into(),

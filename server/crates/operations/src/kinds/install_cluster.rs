@@ -44,7 +44,6 @@ pub(super) async fn plan(planner: &Planner, params: InstallParams) -> Result<Pla
     })
 }
 
-/// The inspected hosts and the completed parameters.
 pub(super) struct InstallInspection {
     pub params: InstallParams,
     pub hosts: Vec<HostSummary>,
@@ -52,7 +51,6 @@ pub(super) struct InstallInspection {
     pub release: ResolvedRelease,
 }
 
-/// Inspects the hosts and completes the parameters.
 pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<InstallInspection, PlanError> {
     let errors = params.validate();
     if !errors.is_empty() {
@@ -70,7 +68,6 @@ pub(super) async fn inspect(planner: &Planner, params: InstallParams) -> Result<
     Ok(InstallInspection { params, hosts, survey, release })
 }
 
-/// A warning if a daily backup is requested and no backup storage is usable.
 pub(super) async fn backup_check(planner: &Planner, params: &InstallParams) -> Option<Check> {
     if !params.daily_backup {
         return None;
@@ -88,7 +85,6 @@ fn title(params: &InstallParams) -> String {
     format!("Install {}: {members}, etcd {}", params.name, params.version)
 }
 
-/// Fills in defaults and generated values, then validates the parameters again.
 fn complete_params(
     planner: &Planner,
     mut params: InstallParams,
@@ -201,12 +197,10 @@ pub(crate) mod tests {
         }
     }
 
-    /// A plan that installs a cluster on three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_from(Scheme::Http, BinarySource::Download, None)
     }
 
-    /// Like `sample_plan`, but installs from Debian packages.
     pub(crate) fn packaged_plan() -> Plan {
         let package =
             |name: &str| Package { name: name.into(), installed: None, held: false, offered: vec!["3.5.16-4".into()] };
@@ -283,10 +277,8 @@ pub(crate) mod tests {
         assert_eq!(keys[..3], ["user_and_directories", "install_packages", "write_files"]);
         assert!(!keys.contains(&"remove_archive"));
         let files = serde_json::to_string(&plan.steps[2]).expect("json");
-        assert!(
-            files.contains("\"/etc/systemd/system/etcd.service\"") && !files.contains("/usr/lib/systemd"),
-            "{files}"
-        );
+        assert!(files.contains("\"/etc/systemd/system/etcd.service\""), "{files}");
+        assert!(!files.contains("/usr/lib/systemd"), "{files}");
     }
 
     #[test]

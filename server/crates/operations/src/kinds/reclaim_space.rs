@@ -69,7 +69,6 @@ pub(crate) mod tests {
         build_plan(&context, &params, &sample::disks(50 << 20)).expect("a plan")
     }
 
-    /// A plan for three members with a NOSPACE alarm.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(3, &[])
     }

@@ -155,7 +155,6 @@ fn join_settings(
     changes
 }
 
-/// Adds the steps that rebuild one member.
 fn rebuild(
     plan: &mut Plan,
     context: &PlanningContext,

@@ -174,7 +174,6 @@ pub(crate) mod tests {
         build_plan(context, &params, member, &leaving, &joining).expect("a plan")
     }
 
-    /// A plan that replaces the dead third member with a member on a fourth host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(3, &[3]), 2, 4)
     }
@@ -185,10 +184,7 @@ pub(crate) mod tests {
         assert!(plan.can_start(), "{:?}", plan.checks);
         let position = |key: &str| plan.steps.iter().position(|s| s.key == key).expect("step");
         assert!(position("remove_lab3") < position("add_lab4") && position("add_lab4") < position("promote_lab4"));
-        assert!(
-            position("leave_task") < position("add_lab4"),
-            "the host cleanup is scheduled before the new member is added"
-        );
+        assert!(position("leave_task") < position("add_lab4"), "the cleanup task comes first");
         assert_eq!(plan.point_of_no_return, Some(0));
     }
 

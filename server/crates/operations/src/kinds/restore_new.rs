@@ -59,7 +59,6 @@ async fn staging_check(host: &HostSummary, surveyed: &SurveyedHost, snapshot: &S
     Some(restoring::staging_check(&host.name, snapshot.bytes.0, free))
 }
 
-/// Prefixes the field names of validation errors.
 fn prefix_fields(prefix: &str, error: PlanError) -> PlanError {
     match error {
         PlanError::Invalid(mut fields) => {
@@ -264,7 +263,6 @@ pub(crate) mod tests {
         build_plan(&params, &hosts, &survey, &release, &snapshot, others, None).expect("a plan")
     }
 
-    /// A plan that restores a snapshot on three new hosts.
     pub(crate) fn sample_plan() -> Plan {
         plan_with(&[])
     }

@@ -30,7 +30,6 @@ const FINISH_LATER_ADVICE: &str =
 
 const KIND: OperationKind = OperationKind::RotateSshKey;
 
-/// The result of a test login on a host that uses one of the console's keys.
 struct LoginProbe {
     host: HostSummary,
     error: Option<String>,
@@ -173,7 +172,6 @@ pub(crate) mod tests {
         super::build_plan(&RotateSshKeyParams { finish }, &previous_keys, probes, &[]).expect("a plan")
     }
 
-    /// A plan for two reachable hosts and one unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(false, 0, vec![probe(1, None), probe(2, None), probe(3, Some("lab3: no answer"))])
     }

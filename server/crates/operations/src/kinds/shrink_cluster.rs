@@ -72,7 +72,6 @@ pub(crate) mod tests {
         build_plan(context, &params, &leaving, &[])
     }
 
-    /// A plan that shrinks a cluster from five voters to three.
     pub(crate) fn sample_plan() -> Plan {
         plan_for(&sample::context(5, &[]), 3).expect("a plan")
     }
@@ -90,8 +89,8 @@ pub(crate) mod tests {
         assert!(plan.can_start(), "{:?}", plan.checks);
         let down = plan_for(&sample::context(5, &[2]), 3).expect("a plan");
         assert_eq!(keys(&down)[..2], ["remove_lab2", "remove_lab5"]);
-        let task_step = down.steps.iter().find(|s| s.key == "leave_task").expect("a cleanup task for the unreachable host");
-        assert_eq!(task_step.lanes[0].actions.len(), 1, "lab5's host is cleaned up immediately");
+        let task_step = down.steps.iter().find(|s| s.key == "leave_task").expect("the host that is down");
+        assert_eq!(task_step.lanes[0].actions.len(), 1, "lab5 is retired at once");
         assert!(down.can_start(), "{:?}", down.checks);
     }
 

@@ -33,7 +33,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const KIND: OperationKind = OperationKind::UninstallCluster;
 
-/// A recorded member and the state of its host.
 struct UninstallHost {
     member: ClusterMemberRecord,
     host: HostSummary,
@@ -202,7 +201,6 @@ fn contact_check(record: &ClusterRecord, member_host: &UninstallHost, member_hos
     Check::new("contact", &member_host.host.name, verdict, message, advice)
 }
 
-/// The cluster to register again on rollback.
 fn to_new_cluster(record: &ClusterRecord) -> NewCluster {
     NewCluster {
         name: record.name.clone(),
@@ -224,7 +222,6 @@ pub(crate) mod tests {
     use crate::kinds::install_cluster::tests::host;
     use crate::membership::sample;
 
-    /// A plan that uninstalls three members, one of them on an unreachable host.
     pub(crate) fn sample_plan() -> Plan {
         plan_for([None, None, None])
     }
@@ -252,7 +249,7 @@ pub(crate) mod tests {
     fn uninstall_deletes_no_data_and_can_be_rolled_back() {
         let plan = sample_plan();
         assert!(plan.can_start() && plan.confirm.as_deref() == Some("demo"));
-        assert_eq!(plan.steps[0].lanes.len(), 2, "the unreachable host is skipped");
+        assert_eq!(plan.steps[0].lanes.len(), 2, "unreachable hosts are skipped");
         let json = serde_json::to_string(&plan.steps[0].lanes[0].actions).expect("json");
         assert!(!json.contains("\"rm\"") && json.contains("aside-20261125-ab12cd34"), "{json}");
         let undo = serde_json::to_string(&plan.steps[0].lanes[0].undo).expect("json");
@@ -297,7 +294,7 @@ pub(crate) mod tests {
         let own_list = || Some(full_list.clone());
         assert_eq!(stopped([own_list(), own_list(), None]), ["lab1", "lab2"]);
         let partly_restored = Some(MemberList { cluster_id: 8, ..full_list.clone() });
-        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "an incomplete restore");
+        assert_eq!(stopped([own_list(), partly_restored, None]), ["lab1", "lab2"], "an unfinished restore");
         assert_eq!(stopped([own_list(), moved(0), None]), ["lab1"]);
         assert_eq!(stopped([None, moved(2), None]), ["lab1"], "no other member responds");
         assert_eq!(stopped([None, moved(0), None]), ["lab1", "lab2"], "lab2 may be this cluster's last member");

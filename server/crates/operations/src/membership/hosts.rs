@@ -5,7 +5,6 @@ use quorate_domain::clusters::is_local_url;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::names::{is_loopback, split_url};
 
-/// Whether `url` is reachable only from its own host.
 pub(crate) fn is_loopback_url(url: &str) -> bool {
     split_url(url).is_ok_and(|(host, _)| is_loopback(&host))
 }
@@ -65,6 +64,6 @@ mod tests {
         assert!(is_free(&context, &cluster_id));
         assert!(!is_free(&context, &ClusterId::from_random([8; 10])), "the host belongs to another cluster");
         context.observation = Err("no quorum".into());
-        assert!(!is_free(&context, &cluster_id), "the member list is unknown");
+        assert!(!is_free(&context, &cluster_id), "no member list");
     }
 }

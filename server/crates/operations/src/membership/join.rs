@@ -40,7 +40,6 @@ pub(crate) struct JoinRequest<'a> {
     pub leaving: &'a [&'a ClusterMember],
 }
 
-/// The new members and their hosts.
 pub(crate) struct JoinPlan {
     params: InstallParams,
     hosts: Vec<HostSummary>,
@@ -131,7 +130,6 @@ impl JoinPlan {
         Ok(blueprints)
     }
 
-    /// The hosts of the new members.
     pub fn hosts(&self) -> &[HostSummary] {
         &self.hosts
     }
@@ -147,7 +145,6 @@ impl JoinPlan {
         target
     }
 
-    /// The client URLs of the new members.
     pub fn client_urls(&self) -> Vec<String> {
         self.new_members.iter().map(|new| new.record.client_url.clone()).collect()
     }
@@ -215,7 +212,6 @@ impl JoinPlan {
         provision.write_files(member_host, systemd::with_daemon_reload(actions))
     }
 
-    /// Adds the members that joined later to each new member's `initial-cluster`.
     fn update_initial_cluster_step(&self, provision: &Provision<'_>) -> Option<Step> {
         let lane = |member_host: &ProvisionHost<'_>| {
             let new = &self.new_members[member_host.index];

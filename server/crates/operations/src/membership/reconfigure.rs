@@ -24,8 +24,8 @@ pub(crate) fn while_running(guard: &[Action], member: &ClusterMember) -> Vec<Act
     guard.iter().map(|action| action.clone().unless(down.clone())).collect()
 }
 
-/// A step that writes `files` and restarts the member. The rollback, which also runs automatically after a failure,
-/// restarts the member with the old files. Fails if the member's host is unreachable.
+/// A step that writes `files` and restarts the member. Its rollback, which also follows a failure, restarts it with the
+/// old files.
 pub(crate) fn write_and_restart(
     context: &PlanningContext,
     member: &ClusterMember,

@@ -10,8 +10,10 @@ use crate::membership::is_loopback_url;
 use crate::observe::Observation;
 use crate::restoring;
 use crate::service::{self, PriorState};
+use crate::steps::restore::RestoreSpec;
 use futures::future::join_all;
 use quorate_domain::HostId;
+use quorate_domain::backups::snapshots::RevisionBump;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::HostSummary;
@@ -28,17 +30,36 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// The timeout for connecting to a member and reading its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member and its host.
 pub(crate) struct MemberHost {
     pub member: ClusterMemberRecord,
     pub host: HostSummary,
     pub inspection: Result<HostInspection, CallError>,
 }
 
-/// The etcd installation and data on a host.
+impl MemberHost {
+    pub fn restore_spec<'a>(
+        &'a self,
+        inspection: &'a HostInspection,
+        initial_cluster: &'a str,
+        token: &'a str,
+        bump: RevisionBump,
+    ) -> RestoreSpec<'a> {
+        RestoreSpec {
+            data_dir: &self.member.data_dir,
+            wal_dir: inspection.wal_dir.as_deref(),
+            owner: &inspection.owner,
+            etcdutl: &inspection.etcdutl,
+            name: &self.member.name,
+            peer_url: &self.member.peer_url,
+            initial_cluster,
+            token,
+            bump: bump.number().map(|number| number.0),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostInspection {
-    /// The unit is running or starting.
     pub running: bool,
     pub etcd_version: Option<Version>,
     /// Path of etcdutl, or of an etcdctl that can restore snapshots; empty if there is neither.
@@ -49,16 +70,13 @@ pub(crate) struct HostInspection {
     pub staging_free_bytes: Option<u64>,
     /// `owner:group` of the data; empty if the data directory is missing.
     pub owner: String,
-    /// An earlier operation used this token on the host.
     pub token_used: bool,
     /// The data that this token's operation moved aside still exists.
     pub has_aside_data: bool,
-    /// An unfinished operation blocks the unit from starting.
     pub held: bool,
     pub config: MemberConfig,
     /// The configuration before an unfinished operation restricted the listeners to loopback.
     pub config_before: Option<MemberConfig>,
-    /// The WAL directory, if it is separate.
     pub wal_dir: Option<String>,
 }
 
@@ -67,7 +85,6 @@ impl HostInspection {
         PriorState::new(self.held, self.running)
     }
 
-    /// A warning if the member serves the v2 API.
     pub fn v2_check(&self, host: &str) -> Option<Check> {
         let enabled = self.config.get("enable-v2") == Some("true");
         enabled.then(|| restoring::v2_check(host, "enable-v2 is set; all v2 keys will be lost"))
@@ -89,7 +106,6 @@ pub(crate) struct LiveStatus {
     pub observation: Result<Observation, CallError>,
 }
 
-/// Queries each member's status and the member list.
 pub(crate) async fn live_status(planner: &Planner, record: &ClusterRecord) -> LiveStatus {
     let target = ClusterTarget::from(record);
     let query = async |member: &MemberTarget| {
@@ -213,8 +229,6 @@ fn is_closed_to_clients(member: &ClusterMemberRecord, config: &MemberConfig) -> 
     !listeners.is_empty() && local && !is_loopback_url(member.client_url.trim())
 }
 
-/// The configuration before an unfinished operation replaced it with the loopback-only configuration `closed`. The
-/// operation is identified by the `initial-cluster-token` in `closed`.
 async fn config_before(host: &Host, closed: &MemberConfig) -> Result<Option<MemberConfig>, CallError> {
     match closed.get("initial-cluster-token").filter(|token| check_name(token).is_ok()) {
         Some(token) => closed.before_operation(host, token).await,

@@ -48,7 +48,6 @@ pub fn daemon_reload() -> Action {
     Run::new(["systemctl", "daemon-reload"]).into()
 }
 
-/// Reloads systemd after the unit files are written, and again after their rollback.
 pub fn with_daemon_reload(mut files: ReversibleActions) -> ReversibleActions {
     files.actions.push(daemon_reload());
     files.undo.push(daemon_reload());
@@ -232,7 +231,6 @@ impl ServiceManager for Systemd {
     }
 }
 
-/// The value of a `name=value` line; empty if there is none.
 fn property<'a>(text: &'a str, name: &str) -> &'a str {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
 }

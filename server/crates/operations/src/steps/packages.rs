@@ -65,7 +65,6 @@ pub fn hold(packages: &Packages) -> ReversibleActions {
     }
 }
 
-/// Downloads packages into `dir` without installing them.
 pub fn download(manager: PackageManager, pins: &[PinnedPackage], dir: &str) -> Run {
     let chdir = format!("--chdir={dir}");
     let args: &[&str] = match manager {
@@ -272,13 +271,8 @@ mod tests {
             |text: &str| undo.iter().position(|line| line.contains(text)).unwrap_or_else(|| panic!("{text}: {undo:?}"));
         let removed = position("apt-get");
         assert!(removed < position("etc%systemd%system%etcd.service"), "{undo:?}");
-        assert!(
-            removed < position("usr%lib%systemd%system%etcd.service") && removed < position("usr%bin%etcd"),
-            "{undo:?}"
-        );
-        assert!(
-            position("rm -f") < position("etc%systemd%system%etcd.service"),
-            "the mask is removed before the unit file is restored"
-        );
+        assert!(removed < position("usr%lib%systemd%system%etcd.service"), "{undo:?}");
+        assert!(removed < position("usr%bin%etcd"), "{undo:?}");
+        assert!(position("rm -f") < position("etc%systemd%system%etcd.service"), "the mask is removed first");
     }
 }

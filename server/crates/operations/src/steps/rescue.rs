@@ -101,7 +101,6 @@ rm -rf -- data bin etcd.tar.gz
 ls -l -- saved.db
 "#;
 
-/// The path of a data directory's cold copy.
 pub fn copy_path(data_dir: &str, token: &str) -> String {
     format!("{data_dir}/copy-{token}")
 }
@@ -109,7 +108,6 @@ pub fn copy_path(data_dir: &str, token: &str) -> String {
 /// The path of the database, relative to a data directory or its copy.
 pub const DATABASE: &str = "member/snap/db";
 
-/// The part of a cold copy that the recovery depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequiredData {
     All,
@@ -156,7 +154,6 @@ pub struct RecoveryEtcd<'a> {
     /// The member whose data is opened.
     pub spec: RestoreSpec<'a>,
     pub installed_binary: &'a str,
-    /// The release to run; `None` uses the installed etcd.
     pub release: Option<Release>,
     pub timeout_seconds: u32,
 }
@@ -236,7 +233,6 @@ impl RecoveryEtcd<'_> {
         Ok(ReversibleActions { actions, undo: self.clean_up() })
     }
 
-    /// Stops the temporary etcd and removes its directory.
     pub fn clean_up(&self) -> Vec<Action> {
         vec![
             // systemctl exits with 5 if the unit does not exist.
@@ -421,11 +417,8 @@ pub(crate) mod tests {
         let path = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
         std::fs::write(path("saved.db"), "whole").expect("written");
         let action = copy_for_restore(&path("saved.db"), &path("ready.db"), 60);
-        assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a running restore may be reading the file");
-        assert!(
-            matches!(&action.effect, Effect::Run(run) if run.job),
-            "a job is not started twice after a console crash"
-        );
+        assert_eq!(action.unless, Some(Condition::exists(&path("ready.db"))), "a restore may read it");
+        assert!(matches!(&action.effect, Effect::Run(run) if run.job), "a job outlives the console");
         assert!(!run(&action, "echo half >\"$5\"; exit 1").0);
         assert!(!dir.path().join("ready.db").exists(), "a partial copy is not renamed");
         assert!(run(&action, "exec /bin/cp \"$@\"").0);

@@ -27,7 +27,6 @@ mv root/usr/bin/etcd* .; rm -r root packages"#;
 /// Syncs the directory `$1` and renames it to `$2`.
 const PUBLISH_SCRIPT: &str = r#"set -eu; chmod 0755 "$1"/*; sync "$1"/* "$1"; mv -T "$1" "$2"; sync "${2%/*}""#;
 
-/// The staging directory of one operation on one host.
 pub struct StagingDir {
     binary: String,
     root: String,
@@ -57,17 +56,14 @@ impl StagingDir {
         }
     }
 
-    /// Removes the staging directory.
     pub fn remove(&self) -> Action {
         Run::new(["rm", "-rf", &self.root]).into()
     }
 
-    /// The path of a staged release's etcdutl.
     pub fn etcdutl(&self, version: Version) -> String {
         format!("{}/etcdutl", self.directory(Some(version)))
     }
 
-    /// The condition that `version` is staged.
     pub fn has(&self, version: Version) -> Condition {
         Condition::exists(&self.directory(Some(version)))
     }

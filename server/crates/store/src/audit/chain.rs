@@ -9,7 +9,6 @@ use quorate_domain::audit::{AuditEvent, AuditFinding, AuditVerdict};
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
 
-/// The current hash format.
 pub(super) const HASH_FORMAT: i64 = 1;
 const HASH_PREFIX: &[u8] = b"quorate audit row 1\0";
 
@@ -27,7 +26,6 @@ pub(super) fn hash(previous_hash: &str, row: &AuditEvent) -> String {
     hex::encode(hash.finalize())
 }
 
-/// Formats an entry's sequence number and hash as an anchor for external storage.
 pub(super) fn anchor(seq: i64, hash: &str) -> String {
     format!("v{HASH_FORMAT}:{seq}:{hash}")
 }
@@ -59,13 +57,11 @@ impl std::str::FromStr for AuditAnchor {
     }
 }
 
-/// Verifies the entries one by one, oldest first.
 pub(super) struct ChainVerifier {
     previous_hash: String,
     last_seq: i64,
     rows: i64,
     anchor: Option<AuditAnchor>,
-    /// The sequence number of the entry that matched the anchor.
     anchor_seq: Option<i64>,
 }
 
@@ -74,7 +70,6 @@ impl ChainVerifier {
         Self { previous_hash: String::new(), last_seq: 0, rows: 0, anchor, anchor_seq: None }
     }
 
-    /// The sequence number of the last verified entry.
     pub(super) fn last_seq(&self) -> i64 {
         self.last_seq
     }

@@ -35,7 +35,6 @@ pub struct UndoRecord {
     pub value: PreviousValue,
 }
 
-/// The maximum total size of one cluster's undo records.
 pub(crate) const UNDO_QUOTA_BYTES: i64 = 256 << 20;
 /// The value size from which an insert enforces the undo quota immediately. For smaller values, `prune` enforces it
 /// later, because enforcement scans all rows.
@@ -93,7 +92,6 @@ impl Store {
 }
 
 impl Tx {
-    /// Encrypts and stores the value that a change is about to overwrite or delete.
     pub async fn insert_key_undo(&mut self, cluster: &ClusterId, new: &KeyUndo, value: &[u8]) -> Result<()> {
         let encrypted =
             self.encrypt(encryption_context(&new.id), &SecretString::from(BASE64_STANDARD.encode(value)))?;

@@ -9,11 +9,9 @@ use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroize;
 
-/// The first byte of every encrypted value, which identifies the encryption scheme.
 const SCHEME: u8 = 1;
 const NONCE_BYTES: usize = 24;
 
-/// The location that an encrypted value is bound to.
 #[derive(Clone, Copy)]
 pub(crate) struct EncryptionContext<'a> {
     pub table: &'a str,
@@ -27,13 +25,11 @@ impl EncryptionContext<'_> {
     }
 }
 
-/// An encrypted value as it is stored.
 pub(crate) struct EncryptedValue {
     pub key_id: String,
     pub bytes: Vec<u8>,
 }
 
-/// Encrypts and decrypts with one master key.
 pub(crate) struct Cipher {
     aead: XChaCha20Poly1305,
     key_id: String,
@@ -52,12 +48,10 @@ impl Cipher {
         }
     }
 
-    /// A fingerprint of the key.
     pub(crate) fn key_id(&self) -> &str {
         &self.key_id
     }
 
-    /// The file that the key was read from.
     pub(crate) fn key_path(&self) -> &Path {
         &self.path
     }

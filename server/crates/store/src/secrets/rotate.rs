@@ -22,10 +22,8 @@ use sqlx::sqlite::SqliteRow;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The result of a key rotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotationReport {
-    /// The number of re-encrypted values.
     pub values: u64,
     /// Whether this run only completed an interrupted rotation.
     pub resumed: bool,
@@ -34,7 +32,6 @@ pub struct RotationReport {
     pub old_key_path: PathBuf,
 }
 
-/// The path of the new key during a rotation.
 pub(crate) fn new_key_path(key: &Path) -> PathBuf {
     data_dir::with_suffix(key, ".new")
 }
@@ -73,7 +70,6 @@ pub async fn rotate_master_key(
     Ok(RotationReport { values, resumed, old_key_path: old_key_path(&path), key_path: path })
 }
 
-/// Writes the new key next to the old one, and re-encrypts all values with it.
 async fn reencrypt(store: &Store, path: &Path, actor: &str, now: Timestamp) -> Result<u64> {
     let cipher = Cipher::new(&MasterKey::generate(&new_key_path(path), path)?);
     // Enable `secure_delete`. Otherwise the old ciphertext would stay in the file, readable with the old key.
@@ -120,7 +116,6 @@ fn remove_if_exists(path: &Path) -> Result<()> {
     }
 }
 
-/// A table with encrypted values, and the queries that read and update them.
 struct EncryptedTable {
     name: &'static str,
     read: fn() -> Query,

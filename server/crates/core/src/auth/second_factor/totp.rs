@@ -16,7 +16,6 @@ const SKEW_STEPS: i64 = 1;
 const DIGITS: usize = 6;
 /// The blank border of the QR code, in modules. ISO/IEC 18004 requires four.
 const QUIET_ZONE: usize = 4;
-/// The issuer name that the authenticator app shows.
 const ISSUER: &str = "Quorate";
 
 /// Generates a base32 key of 160 bits, as RFC 4226 recommends.
@@ -50,7 +49,6 @@ pub(super) fn enrolment(key: &SecretString, name: &str) -> Result<TotpEnrolment,
     Ok(TotpEnrolment { key: format_in_groups(plain), uri, qr_path: picture, width })
 }
 
-/// Renders the dark modules as an SVG path, with one rectangle per horizontal run.
 fn svg_path(code: &QrCode) -> String {
     let (colors, width) = (code.to_colors(), code.width());
     let mut path = String::new();
@@ -80,7 +78,6 @@ fn totp(key: &SecretString) -> Result<TOTP, CoreError> {
     TOTP::new(Algorithm::SHA1, DIGITS, 0, step, bytes).map_err(|error| invalid_key(&error))
 }
 
-/// Compares two byte strings in constant time.
 fn constant_time_eq(left: &[u8], right: &[u8]) -> bool {
     left.len() == right.len() && left.iter().zip(right).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }
@@ -123,11 +120,7 @@ mod tests {
             let matched = matching_step(&rfc_key(), code, at(seconds)).expect("a key");
             assert_eq!(matched, accepted.then_some(step), "{} s from its step", seconds - step_start);
         }
-        assert_eq!(
-            matching_step(&rfc_key(), " 081 804 ", at(step_start)).expect("a key"),
-            Some(step),
-            "spaces are ignored"
-        );
+        assert_eq!(matching_step(&rfc_key(), " 081 804 ", at(step_start)).expect("a key"), Some(step));
         for wrong in ["", "08180", "0818044", "081805", "abcdef"] {
             assert_eq!(matching_step(&rfc_key(), wrong, at(step_start)).expect("a key"), None, "{wrong:?}");
         }

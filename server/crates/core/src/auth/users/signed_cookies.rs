@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
 const KEY_SETTING: &str = "browsers_key";
-/// The signature purpose of the known-browser cookie.
 const KNOWN_BROWSER_PURPOSE: &str = "known";
 /// How long a browser stays known after its last login: 180 days.
 pub const KNOWN_BROWSER_TTL_SECONDS: i64 = 180 * 24 * 3600;
@@ -31,7 +30,6 @@ pub struct KnownBrowser {
     user: UserId,
     /// The cookie becomes invalid when the user's `auth_epoch` changes. A cookie without this field is also invalid.
     auth_epoch: i64,
-    /// The key for rate limiting.
     pub(crate) id: String,
     at: Timestamp,
 }
@@ -44,7 +42,6 @@ impl KnownBrowser {
 }
 
 impl Auth {
-    /// Returns the known-browser cookie value for a user who has just logged in.
     pub async fn remember_browser(&self, login: &LoggedIn) -> Result<String, CoreError> {
         let (id, at) = (URL_SAFE_NO_PAD.encode(random::bytes::<12>()), self.clock.now());
         self.sign_cookie(
@@ -54,7 +51,6 @@ impl Auth {
         .await
     }
 
-    /// Parses a known-browser cookie. Returns `None` if it is invalid or has expired.
     pub async fn known_browser(&self, text: &str) -> Result<Option<KnownBrowser>, CoreError> {
         let known: Option<KnownBrowser> = self.verify_cookie(KNOWN_BROWSER_PURPOSE, text).await?;
         Ok(known.filter(|known| self.clock.now() < known.at.plus_millis(KNOWN_BROWSER_TTL_SECONDS * 1000)))

@@ -20,16 +20,13 @@ const HOUR_MILLIS: i64 = 60 * 60 * 1000;
 /// The maximum number of counters. When the table is full, the entry with the fewest attempts is evicted.
 const MAX_ENTRIES: usize = 10_000;
 
-/// Defines when a counter starts to cause delays and when it expires.
 #[derive(Clone, Copy, Debug)]
 struct ThrottleRule {
-    /// The number of attempts before the first delay.
     free_attempts: u32,
     ttl_millis: i64,
     ttl_from: TtlFrom,
 }
 
-/// The attempt from which a counter's TTL is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TtlFrom {
     /// The counter does not expire while attempts continue.
@@ -104,7 +101,6 @@ impl Attempt<'_> {
     }
 }
 
-/// Counters of failed attempts.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle(Mutex<HashMap<CounterKey, Entry>>);
 
@@ -326,8 +322,8 @@ mod tests {
         assert_eq!(throttled_count(5), 1);
         assert_eq!(throttle.count(Attempt::Code { name: "otto" }, Timestamp(5)), Ok(()));
         assert!(throttle.reset_before(anna, Timestamp(7)) && !throttle.reset_before(anna, Timestamp(7)));
-        assert_eq!(throttled_count(8), 1, "counting restarts after the reset");
-        assert!(!throttle.reset_before(anna, Timestamp(7)), "attempts after the cutoff are not reset");
+        assert_eq!(throttled_count(8), 1, "the count restarts");
+        assert!(!throttle.reset_before(anna, Timestamp(7)), "later attempts still count");
         throttle.succeeded(anna);
         assert_eq!(throttle.count(anna, Timestamp(8)), Ok(()));
     }
@@ -355,9 +351,6 @@ mod tests {
             let _ = throttle.count(unauthenticated(&n.to_string(), "a"), now);
         }
         assert!(throttle.0.lock().expect("lock").len() <= MAX_ENTRIES);
-        assert!(
-            throttle.count(unauthenticated("anna", "a"), now).is_err(),
-            "attempts on other names do not evict the throttled name"
-        );
+        assert!(throttle.count(unauthenticated("anna", "a"), now).is_err(), "the counter survives a flood");
     }
 }

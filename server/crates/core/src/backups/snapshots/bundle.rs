@@ -10,11 +10,9 @@ use quorate_operations::config::MemberConfig;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The timeout for reading all files from one host.
 const DEADLINE: Duration = Duration::from_secs(15);
 
 impl Backups {
-    /// Reads the configuration files of all members. A failure is recorded per member.
     pub(super) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
             let read = timeout(DEADLINE, self.files_of(member)).await;

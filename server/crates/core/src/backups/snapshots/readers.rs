@@ -119,6 +119,6 @@ mod tests {
         readers.end_delete(&id);
         assert_eq!(readers.start_delete(&id, false), Ok(()));
         readers.end_delete(&id);
-        assert!(readers.start_read(&id), "reads are allowed after an aborted deletion");
+        assert!(readers.start_read(&id), "an unapplied deletion");
     }
 }

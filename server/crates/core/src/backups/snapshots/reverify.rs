@@ -13,10 +13,8 @@ use quorate_domain::clusters::live::LiveMessage;
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::{Problem, ProblemKind, SnapshotId};
 
-/// The status message of a snapshot while it is being verified.
 const BEING_CHECKED: &str = "Verification in progress; if this status persists, verify the snapshot again";
 
-/// Marks a snapshot as being verified until dropped.
 struct VerificationGuard(Backups, SnapshotId);
 
 impl Drop for VerificationGuard {
@@ -112,7 +110,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Rewrites the manifest to match the snapshot's record.
     async fn rewrite_manifest(&self, snapshot: &Snapshot, storage: &Storage) -> Result<(), CoreError> {
         let existing = budget::own_manifest(storage, &snapshot.id, &snapshot.name).await.map_err(vault_problem)?;
         let configurations = existing.and_then(|manifest| manifest.configurations);
@@ -121,7 +118,6 @@ impl Backups {
     }
 }
 
-/// Verifies the file's checksum, and returns the snapshot in the state `Good`.
 async fn verify_file(row: &Snapshot, storage: &Storage) -> Result<Snapshot, VaultError> {
     let manifest = budget::own_manifest(storage, &row.id, &row.name).await?.map(|manifest| manifest.snapshot);
     let expected = manifest.filter(Snapshot::is_good).or_else(|| (!row.sha256.is_empty()).then(|| row.clone()));

@@ -17,7 +17,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long startup waits for a local disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED_MESSAGE: &str = "The console stopped while taking the snapshot";
 
@@ -146,7 +145,6 @@ impl Backups {
         Ok(())
     }
 
-    /// Marks an interrupted snapshot as failed. `reason` adds details and may be empty.
     async fn fail_interrupted(&self, row: &Snapshot, reason: &str) {
         let message = if reason.is_empty() {
             INTERRUPTED_MESSAGE.to_owned()

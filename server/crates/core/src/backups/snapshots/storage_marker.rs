@@ -14,12 +14,10 @@ use quorate_store::{SnapshotFilter, Tx};
 /// The number of recent good snapshots whose manifests are checked if the marker file is missing.
 const MAX_MANIFESTS_CHECKED: u32 = 20;
 
-/// Returns the key of the setting which records that a vault has a marker file.
 fn marker_setting(vault: &VaultId) -> String {
     format!("vault_marked:{vault}")
 }
 
-/// The error for a location that does not contain the vault.
 fn vault_missing_problem(vault: &Vault) -> Problem {
     let advice = match &vault.location {
         VaultLocation::Local { .. } => "Check that the disk is mounted.",
@@ -66,7 +64,6 @@ impl Backups {
         self.store_marker_setting(&vault.id).await
     }
 
-    /// Deletes the record of the marker file when a vault is removed.
     pub(crate) async fn delete_marker_setting(tx: &mut Tx, vault: &VaultId) -> Result<(), CoreError> {
         tx.delete_setting(&marker_setting(vault)).await?;
         Ok(())
@@ -117,7 +114,6 @@ impl Backups {
         self.require_vault(vault, storage).await
     }
 
-    /// The error for a vault whose startup cleanup has not finished or whose disk hangs.
     pub(super) fn vault_suspended_error(&self, vault: &Vault) -> CoreError {
         let title = format!("Backup storage {} is not responding", vault.name);
         Problem::new(ProblemKind::Unavailable, title)

@@ -37,7 +37,6 @@ fn plan_for_task(
     super::build_plan(params, task, HostCleanup::from(task), &host(3), state, membership).expect("a plan")
 }
 
-/// A plan that cleans up the host of the removed member lab3.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(&leftover(Some(CONF), true), &MembershipStatus::NotMember)
 }
@@ -65,12 +64,12 @@ fn rejects_an_etcd_that_may_belong_to_another_cluster() {
     for conf in [&other_name, &other_url, &other_dir] {
         assert!(!plan_for(&leftover(Some(conf), true), &MembershipStatus::NotMember).can_start(), "{conf}");
     }
-    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "unidentified data");
+    assert!(!plan_for(&leftover(None, true), &MembershipStatus::NotMember).can_start(), "data of an unknown member");
     assert!(plan_for(&leftover(None, false), &MembershipStatus::NotMember).can_start(), "a reinstalled host");
     assert!(!plan_for(&Err("no route to the host".into()), &MembershipStatus::NotMember).can_start());
     let mut serving = leftover(Some(CONF), true).expect("a host state");
     serving.serving = true;
-    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "a removed member cannot serve");
+    assert!(!plan_for(&Ok(serving), &MembershipStatus::NotMember).can_start(), "a serving member was not removed");
     let state = leftover(Some(&format!("{CONF}initial-cluster-token: 'new'\n")), true);
     let (params, task_with_token) =
         (FinishRemovalParams { task: task().id }, |token: &str| HostTask { cluster_token: token.into(), ..task() });
@@ -104,8 +103,8 @@ fn fencing_accepts_only_the_clusters_earlier_tokens() {
         let state = state.map(|state| LeftoverState { earlier_tokens: vec!["first".into()], ..state });
         plan_for_task(&params, &fence, &state, &MembershipStatus::NotMember)
     };
-    assert!(plan("second").can_start() && plan("first").can_start(), "token of an earlier recovery");
-    assert!(!plan("another").can_start(), "token of an unrelated cluster");
+    assert!(plan("second").can_start() && plan("first").can_start(), "of an earlier rescue of this cluster");
+    assert!(!plan("another").can_start(), "another cluster on the same host");
 }
 
 #[test]

@@ -1,5 +1,3 @@
-//! Tests for the steps and checks of an in-place restore.
-
 use super::settings::{on_loopback, open_and_closed_configs, wal_dir};
 use super::*;
 use crate::config::MemberConfig;
@@ -53,7 +51,6 @@ fn plan_with(change: impl FnOnce(&mut Vec<MemberHost>, &mut LiveStatus, &mut Sna
     build_plan(&record, &params, &snapshot, &live, &member_hosts, &[]).expect("a plan")
 }
 
-/// A plan that restores three responding members.
 pub(crate) fn sample_plan() -> Plan {
     plan_with(|_, _, _| {})
 }

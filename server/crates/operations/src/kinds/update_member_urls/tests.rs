@@ -1,5 +1,3 @@
-//! Tests for the plans that change a member's URLs.
-
 use super::*;
 use crate::membership::sample;
 use quorate_domain::MemberId;
@@ -36,7 +34,6 @@ fn plan_for(context: PlanningContext, n: u8, peer: u16, client: u16) -> Result<P
     build_plan(&context, &params, UrlPreflight::default())
 }
 
-/// A plan that changes both ports of the second member in a three-member cluster.
 pub(crate) fn sample_plan() -> Plan {
     plan_for(sample::context(3, &[]), 2, 2390, 2389).expect("a plan")
 }

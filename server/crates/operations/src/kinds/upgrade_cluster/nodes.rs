@@ -13,7 +13,6 @@ use quorate_remote::{Command, Host, RemoteError, packages};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The disk space that one staged release needs.
 const RELEASE_BYTES: u64 = 100 << 20;
 
 /// The releases whose etcdutl checks both the v2 store and the WAL.
@@ -31,16 +30,13 @@ case $1 in /usr/bin/* | /bin/*)
 esac
 true"#;
 
-/// The facts about a member's host.
 #[derive(Default)]
 pub(super) struct Facts {
     pub arch: Option<Arch>,
     /// Free bytes in the directory of the etcd binary.
     pub free: u64,
     pub has_tar: bool,
-    /// The version of the binary on disk.
     pub installed: Option<Version>,
-    /// The version of the etcdutl in the same directory.
     pub etcdutl: Option<Version>,
     /// The host's etcd packages; `None` unless the binary belongs to a package.
     pub packages: Option<Packages>,
@@ -113,8 +109,6 @@ impl Node<'_> {
         (V2_CHECK_VERSIONS.contains(&self.running) && *next >= V2_CHECK_VERSIONS.end && !usable).then_some(self.running)
     }
 
-    /// Checks that the host has space to stage this many releases, and that a rollback would restore the running
-    /// version.
     pub fn checks(&self, releases: usize) -> Vec<Check> {
         let (name, binary) = (self.member.name(), &self.config.binary);
         let (free, needed) = (self.facts.free, RELEASE_BYTES * releases as u64);

@@ -14,7 +14,6 @@ use quorate_domain::operations::upgrade::{self, UpgradeParams};
 use quorate_remote::releases::newest_available;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The releases that the members run one after another.
 pub(super) struct Releases {
     /// The intermediate releases in order, followed by the target release.
     pub path: Vec<Version>,
@@ -25,8 +24,7 @@ pub(super) struct Releases {
     pub warnings: Vec<String>,
 }
 
-/// Finds the releases, and completes `via` and `source` in `params`. Fails if the given `via` is not a valid upgrade
-/// path.
+/// Finds the releases, and completes `via` and `source` in `params`.
 pub(super) async fn find(nodes: &[Node<'_>], from: Version, params: &mut UpgradeParams) -> Result<Releases, PlanError> {
     let to = params.version;
     let stops = upgrade::intermediate_releases(from, to).map_err(|reason| PlanError::field("version", reason))?;
@@ -77,7 +75,6 @@ fn offered_packages(node: &Node) -> Option<Packages> {
     Some(packages)
 }
 
-/// The offered packages of a release.
 pub(super) fn pins(node: &Node, version: Version) -> Option<(PackageManager, Vec<PinnedPackage>)> {
     let packages = offered_packages(node)?;
     Some((packages.manager, packages.for_release(version)?))
