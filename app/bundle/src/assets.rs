@@ -185,7 +185,9 @@ mod tests {
 
         fs::write(root.join("pkg/old.js"), "left over").expect("writes");
         let mut second = site(&root);
-        second.build_part("text", &[&input], || anyhow::bail!("rebuilt although the input is unchanged")).expect("cached build");
+        second
+            .build_part("text", &[&input], || anyhow::bail!("rebuilt although the input is unchanged"))
+            .expect("cached build");
         second.finish(Instant::now()).expect("finished");
         assert!(root.join("pkg/a.txt").exists() && !root.join("pkg/old.js").exists());
 
@@ -198,11 +200,13 @@ mod tests {
     fn compressed_variants_decompress_to_the_original() {
         let text = b"quorum ".repeat(500);
         let mut plain = Vec::new();
-        brotli::BrotliDecompress(&mut &brotli(&text, false).expect("compresses")[..], &mut plain).expect("decompresses");
+        brotli::BrotliDecompress(&mut &brotli(&text, false).expect("compresses")[..], &mut plain)
+            .expect("decompresses");
         assert_eq!(plain, text);
         let mut plain = Vec::new();
         let compressed = gzip(&text).expect("compresses");
-        std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&compressed[..]), &mut plain).expect("decompresses");
+        std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&compressed[..]), &mut plain)
+            .expect("decompresses");
         assert_eq!(plain, text);
     }
 }

@@ -224,7 +224,8 @@ mod tests {
             Payload::CustomSection(section) if section.name() == RELOC_SECTION => Some(section.data().to_vec()),
             _ => None,
         });
-        let reader = RelocSectionReader::new(BinaryReader::new(section.as_deref().expect("relocation section"), 0)).expect("reads");
+        let reader = RelocSectionReader::new(BinaryReader::new(section.as_deref().expect("relocation section"), 0))
+            .expect("reads");
         reader.entries().into_iter().map(|entry| entry.expect("reads").offset).collect()
     }
 

@@ -183,8 +183,13 @@ mod tests {
             belongs_in_list(&existing, &other, None) && belongs_in_list(&existing, &unassigned, None),
             "the unfiltered list accepts every operation"
         );
-        assert!(!belongs_in_list(&[], &other, Some(&cluster(1))) && !belongs_in_list(&[], &unassigned, Some(&cluster(1))));
-        assert!(belongs_in_list(&[], &other, Some(&cluster(2))) && belongs_in_list(&existing, &in_cluster(1, None), Some(&cluster(1))));
+        assert!(
+            !belongs_in_list(&[], &other, Some(&cluster(1))) && !belongs_in_list(&[], &unassigned, Some(&cluster(1)))
+        );
+        assert!(
+            belongs_in_list(&[], &other, Some(&cluster(2)))
+                && belongs_in_list(&existing, &in_cluster(1, None), Some(&cluster(1)))
+        );
     }
 
     #[test]

@@ -41,7 +41,11 @@ pub(crate) async fn login_options() -> Result<SsoLoginOptions, AppError> {
     let context = request()?;
     let offer = context.console.auth.sso_login_options().await?;
     let admins_only = offer.as_ref().is_some_and(|offer| offer.1 == PasswordLoginPolicy::Admins);
-    Ok(SsoLoginOptions { button: offer.map(|offer| offer.0), admins_only, sso_error: context.session.sso_error().await? })
+    Ok(SsoLoginOptions {
+        button: offer.map(|offer| offer.0),
+        admins_only,
+        sso_error: context.session.sso_error().await?,
+    })
 }
 
 /// Creates the first admin with the one-time setup code and logs that user in.

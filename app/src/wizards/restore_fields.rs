@@ -254,7 +254,10 @@ mod tests {
         assert!(data_loss_message(&snapshot, Some(1001)).ends_with("is lost: 1 revision."));
         assert!(data_loss_message(&snapshot, Some(1000)).starts_with("Nothing"));
         assert!(data_loss_message(&snapshot, None).ends_with("lost revisions is unknown."));
-        assert!(data_loss_message(&snapshot, Some(900)).contains("is unknown"), "the live revision is older than the snapshot");
+        assert!(
+            data_loss_message(&snapshot, Some(900)).contains("is unknown"),
+            "the live revision is older than the snapshot"
+        );
     }
 
     #[test]

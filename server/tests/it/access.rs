@@ -353,8 +353,10 @@ async fn cluster_role_applies_to_its_cluster_and_console_role_elsewhere() {
         // Skip `take_keys_of_snapshot`, which needs permissions on both an opened snapshot and a cluster.
         for row in access_table().into_iter().filter(|row| row.id != "take_keys_of_snapshot") {
             let status = row.status(&client, &app, Some(token.expose_secret())).await;
-            let (caller, is_cluster_path) =
-                (format!("{} as {role}, cluster role {cluster_role}", row.id), row.path.starts_with("/clusters/c-none"));
+            let (caller, is_cluster_path) = (
+                format!("{} as {role}, cluster role {cluster_role}", row.id),
+                row.path.starts_with("/clusters/c-none"),
+            );
             let effective_role = if is_cluster_path { cluster_role.role() } else { Some(role) };
             match effective_role {
                 None if role < row.min_role => assert_eq!(status, StatusCode::FORBIDDEN, "{caller}"),

@@ -197,7 +197,11 @@ async fn assets_are_revalidated_with_one_etag_per_encoding() {
         seen_tags.push(tag);
     }
     let precompressed = get("/favicon.svg.br", &[]).await;
-    assert_ne!(header(&precompressed, "content-type").as_deref(), Some("image/svg+xml"), "a precompressed file must not be served by its own path");
+    assert_ne!(
+        header(&precompressed, "content-type").as_deref(),
+        Some("image/svg+xml"),
+        "a precompressed file must not be served by its own path"
+    );
     let posted = Client::new().post(app.url(icon)).send().await.expect("response");
     assert_eq!(posted.status(), StatusCode::METHOD_NOT_ALLOWED);
 }

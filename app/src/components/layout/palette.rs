@@ -227,8 +227,9 @@ mod tests {
 
     #[test]
     fn offers_settings_pages_according_to_role() {
-        let offered =
-            |role, query| matching_entries(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next();
+        let offered = |role, query| {
+            matching_entries(&page_entries(&Rights::from_role(role)), query).into_iter().map(|p| p.href).next()
+        };
         assert_eq!(offered(Role::Admin, "single sign").as_deref(), Some(routes::SIGN_ON));
         assert_eq!(offered(Role::Viewer, "single sign"), None);
         let entries = page_entries(&Rights::from_role(Role::Admin));

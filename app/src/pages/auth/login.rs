@@ -80,15 +80,15 @@ fn sso_option(login_options: rpc::access::SsoLoginOptions, next: Memo<String>) -
 pub(crate) fn Reauthentication() -> AnyView {
     let login_options = PageData::new(rpc::access::login_options);
     let show_error = use_query_map().with_untracked(|query| query.get_str("refused").is_some());
-    let content = move |login_options: rpc::access::SsoLoginOptions| match login_options.sso_error.filter(|_| show_error) {
-        Some(problem) => {
-            let retry_link = view! { <p><a href=routes::SSO_REAUTH rel="external">"Retry"</a></p> };
-            view! { {problem_view(&problem)} {retry_link.boxed()} }.into_any()
-        }
-        None => {
-            view! { <p role="status">"You can close this tab. The original tab continues automatically."</p> }.boxed()
-        }
-    };
+    let content =
+        move |login_options: rpc::access::SsoLoginOptions| match login_options.sso_error.filter(|_| show_error) {
+            Some(problem) => {
+                let retry_link = view! { <p><a href=routes::SSO_REAUTH rel="external">"Retry"</a></p> };
+                view! { {problem_view(&problem)} {retry_link.boxed()} }.into_any()
+            }
+            None => view! { <p role="status">"You can close this tab. The original tab continues automatically."</p> }
+                .boxed(),
+        };
     plain_card("Reauthentication", load(login_options, content))
 }
 

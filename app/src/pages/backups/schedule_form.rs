@@ -272,9 +272,10 @@ pub(super) fn cron_field(
     error: Signal<Option<String>>,
 ) -> AnyView {
     let is_preset = |expression: &str| presets.iter().any(|(preset, _)| *preset == expression.trim());
-    let choice = RwSignal::new(
-        value.with_untracked(|expression| if is_preset(expression) { expression.trim() } else { CUSTOM_CRON }.to_owned()),
-    );
+    let choice =
+        RwSignal::new(value.with_untracked(|expression| {
+            if is_preset(expression) { expression.trim() } else { CUSTOM_CRON }.to_owned()
+        }));
     let mut options: Vec<(String, String)> =
         presets.iter().map(|(expression, description)| ((*expression).to_owned(), (*description).to_owned())).collect();
     options.push((CUSTOM_CRON.to_owned(), "Custom cron expression".to_owned()));

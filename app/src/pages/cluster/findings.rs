@@ -200,7 +200,8 @@ impl FindingActions {
             OperationKind::FinishRemoval => "Fence the host",
             kind => kind.label(),
         };
-        let button_variant = if finding.code == FindingCode::NoQuorum { ButtonVariant::Danger } else { ButtonVariant::Plain };
+        let button_variant =
+            if finding.code == FindingCode::NoQuorum { ButtonVariant::Danger } else { ButtonVariant::Plain };
         Some(view! { <a class=button_variant.class() href=href>{format!("{label}…")}</a> }.boxed())
     }
 

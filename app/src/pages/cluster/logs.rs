@@ -284,7 +284,11 @@ mod tests {
         assert_eq!(timestamps(&buffer), [40, 30, 30, 20, 10]);
         assert_eq!(buffer.count, 5);
         buffer.merge(sample::journal("lab3", &(1000..4000).collect::<Vec<_>>()));
-        assert_eq!((buffer.lines.len(), timestamps(&buffer)[0]), (MAX_BUFFERED_LINES, 3999), "the oldest lines are dropped");
+        assert_eq!(
+            (buffer.lines.len(), timestamps(&buffer)[0]),
+            (MAX_BUFFERED_LINES, 3999),
+            "the oldest lines are dropped"
+        );
     }
 
     #[test]

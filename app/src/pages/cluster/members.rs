@@ -181,7 +181,9 @@ mod tests {
     #[test]
     fn stale_unit_state_of_an_unreachable_member_is_not_shown_as_healthy() {
         let mut member = sample::view("demo", 3, 2).members.remove(2);
-        let Reachability::Unreachable { since, .. } = member.reachability.clone() else { panic!("an unreachable member") };
+        let Reachability::Unreachable { since, .. } = member.reachability.clone() else {
+            panic!("an unreachable member")
+        };
         let active = |taken_at| Some(UnitState { active: "active".into(), enabled: true, taken_at });
         member.unit = active(since);
         assert_eq!(unit_cell(&member), Cell::Muted("was active".into()));

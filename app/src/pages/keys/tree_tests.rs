@@ -72,7 +72,11 @@ fn distinguishes_a_key_from_a_folder_with_the_same_name() {
     let mut tree = Tree::from_root_page(page(vec![folder("/b/", 1)], None));
     tree.open(&Key::raw("/b/"));
     tree.add_page(&Key::raw("/b/"), page(vec![key("/b/")], None), false);
-    assert_eq!(tree.row(1).map(|row| row.label).as_deref(), Some("/b/"), "a key equal to its folder prefix shows its full name");
+    assert_eq!(
+        tree.row(1).map(|row| row.label).as_deref(),
+        Some("/b/"),
+        "a key equal to its folder prefix shows its full name"
+    );
 }
 
 #[test]

@@ -256,7 +256,11 @@ mod tests {
         Some(FileCursor { skip, ..FileCursor::default() })
     }
 
-    fn preview_chunk(names: &[&str], first_unlisted_key: Option<FileCursor>, next: Option<FileCursor>) -> ImportPreview {
+    fn preview_chunk(
+        names: &[&str],
+        first_unlisted_key: Option<FileCursor>,
+        next: Option<FileCursor>,
+    ) -> ImportPreview {
         let change = |name: &&str| ImportChange { key: Key::raw(name), action: ImportAction::Add, line: JsonU64(1) };
         let sample = names.iter().map(change).collect();
         let (checked, total) = (JsonU64(1000), JsonU64(3000));

@@ -277,7 +277,11 @@ mod tests {
             requested: requested.as_ref().map(source_value),
         };
         assert_eq!(update(None, &[]).next_selection(""), Some(source_value(&host(2))));
-        assert_eq!(update(None, &options).next_selection(&source_value(&snapshot(3))), None, "a valid selection is kept");
+        assert_eq!(
+            update(None, &options).next_selection(&source_value(&snapshot(3))),
+            None,
+            "a valid selection is kept"
+        );
         assert_eq!(
             update(None, &options).next_selection(&source_value(&host(1))),
             Some(source_value(&host(2))),

@@ -44,7 +44,9 @@ impl MemberClient {
         let mut scopes = Vec::new();
         for directory in keys.iter().filter_map(|key| key.strip_suffix("/config")) {
             let initialized = keys.contains(&format!("{directory}/initialize"));
-            let Some((namespace, scope, group)) = split_scope_directory(directory, &known_prefixes, initialized) else { continue };
+            let Some((namespace, scope, group)) = split_scope_directory(directory, &known_prefixes, initialized) else {
+                continue;
+            };
             let value = async |name: &str| {
                 let range = Range { serializable: true, ..Range::single(format!("{directory}/{name}")) };
                 self.range(&range, deadline).await.map(|mut reply| reply.pairs.pop().map(|pair| pair.value))

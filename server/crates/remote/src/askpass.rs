@@ -88,8 +88,9 @@ mod tests {
         let dir = tempfile::Builder::new().prefix("q").tempdir_in("/tmp").expect("a directory");
         let askpass = Askpass::offer(dir.path(), &SecretString::from("it's $(secret)")).await.expect("offered");
         assert!(!askpass.was_prompted());
-        let prompt =
-            || Command::new(dir.path().join("askpass")).arg("ops@10.0.0.1's password: ").output().expect("askpass runs");
+        let prompt = || {
+            Command::new(dir.path().join("askpass")).arg("ops@10.0.0.1's password: ").output().expect("askpass runs")
+        };
         assert_eq!(prompt().stdout, b"it's $(secret)\n");
         assert!(askpass.was_prompted() && !prompt().status.success(), "a second prompt fails");
         let script = fs::read_to_string(dir.path().join("askpass")).expect("script");

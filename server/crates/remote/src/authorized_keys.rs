@@ -245,7 +245,11 @@ mod tests {
             assert_eq!(read(), format!("{user_line}{new}"));
         }
         let mode = file.metadata().expect("the file exists").permissions().mode() & 0o777;
-        assert_eq!((mode, fs::read_dir(&dir).expect("read").count()), (0o600, 1), "the mode is kept and no temporary file remains");
+        assert_eq!(
+            (mode, fs::read_dir(&dir).expect("read").count()),
+            (0o600, 1),
+            "the mode is kept and no temporary file remains"
+        );
         run(home.path(), REMOVE_KEYS_SCRIPT, &["ssh-rsa CCCC", "ssh-ed25519 BBBB"]);
         assert_eq!(read(), "");
         fs::remove_file(&file).expect("removed");

@@ -318,7 +318,11 @@ mod tests {
         let after = |seconds| sent_at + Duration::from_secs(seconds);
         assert_eq!(unreachable_since(None, sent_at, after(250)), after(250), "the job was followed until then");
         assert_eq!(unreachable_since(Some(after(250)), after(251), after(266)), after(250), "the login failed");
-        assert_eq!(unreachable_since(Some(after(250)), after(270), after(400)), after(400), "the host was reachable in between");
+        assert_eq!(
+            unreachable_since(Some(after(250)), after(270), after(400)),
+            after(400),
+            "the host was reachable in between"
+        );
     }
 
     #[test]

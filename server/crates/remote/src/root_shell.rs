@@ -334,7 +334,11 @@ mod tests {
             let output = shell.run(&with_input).await.expect("cat");
             assert_eq!((output.status, &*output.text(), &*output.error_text()), (round, "fed\n\n", "\nno line end"));
         }
-        assert_eq!(shell.run(&Command::new(["cat"])).await.expect("cat").text(), "", "a command without input reads nothing");
+        assert_eq!(
+            shell.run(&Command::new(["cat"])).await.expect("cat").text(),
+            "",
+            "a command without input reads nothing"
+        );
     }
 
     #[tokio::test]

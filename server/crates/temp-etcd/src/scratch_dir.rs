@@ -174,8 +174,10 @@ mod tests {
     #[tokio::test]
     async fn scratch_dirs_are_private_and_cleanup_spares_other_files() {
         let parent = tempfile::tempdir().expect("a directory");
-        let (first, second) =
-            (ScratchDir::new(parent.path()).expect("a directory"), ScratchDir::new(parent.path()).expect("a directory"));
+        let (first, second) = (
+            ScratchDir::new(parent.path()).expect("a directory"),
+            ScratchDir::new(parent.path()).expect("a directory"),
+        );
         assert_ne!(first.name(), second.name());
         assert_eq!(first.path().metadata().expect("the directory exists").permissions().mode() & 0o777, 0o700);
         fs::write(first.database(), "x").expect("write");

@@ -63,7 +63,10 @@ async fn hidden_cluster_appears_in_no_response() {
         let (status, rows) = fixture.get_as(Role::Operator, list).await;
         assert_eq!((status, &rows), (StatusCode::OK, &json!([])), "{list}");
         let visible = fixture.admin.get(list).await;
-        assert!(list == "/drills" || !visible.as_array().expect("rows").is_empty(), "{list} is empty for the admin too");
+        assert!(
+            list == "/drills" || !visible.as_array().expect("rows").is_empty(),
+            "{list} is empty for the admin too"
+        );
     }
     let cluster_path = |path: &str| format!("/clusters/{}{path}", fixture.cluster);
     let cluster_paths = ["", "/status", "/members", "/trend", "/metrics", "/events", "/patroni", "/configurations"];

@@ -301,7 +301,8 @@ mod tests {
             prefix: prefix.into(),
             ..RuleInput::default()
         };
-        let problem = parse_rules(&[input("", "/a/"), input("", "\\q"), input("lab", "/b/")]).expect_err("invalid rules");
+        let problem =
+            parse_rules(&[input("", "/a/"), input("", "\\q"), input("lab", "/b/")]).expect_err("invalid rules");
         let fields: Vec<&str> = problem.fields.iter().map(|error| error.field.as_str()).collect();
         assert_eq!(fields, ["rules.1.prefix", "rules.2.cluster"]);
         assert!(

@@ -22,13 +22,15 @@ pub(super) fn panel(policy: LoginPolicy) -> AnyView {
     let value = RwSignal::new(value_of(policy.second_factor).to_owned());
     let (task, toasts) = (Task::new(), Toasts::get());
     let save = task.callback(move || async move {
-        let selected = value.with_untracked(|value| REQUIREMENT_OPTIONS.iter().find(|choice| choice.1 == *value).map(|c| c.0));
+        let selected =
+            value.with_untracked(|value| REQUIREMENT_OPTIONS.iter().find(|choice| choice.1 == *value).map(|c| c.0));
         let policy = LoginPolicy { second_factor: selected.unwrap_or_default() };
         rpc::users::set_login_policy(policy).await?;
         toasts.show("Saved. Applies from each user's next login.");
         Ok(())
     });
-    let options = REQUIREMENT_OPTIONS.iter().map(|choice| (choice.1.to_owned(), choice.2.to_owned())).collect::<Vec<_>>();
+    let options =
+        REQUIREMENT_OPTIONS.iter().map(|choice| (choice.1.to_owned(), choice.2.to_owned())).collect::<Vec<_>>();
     view! {
         <section class="panel panel-narrow" aria-label="Login policy">
             <h2>"Login policy"</h2>

@@ -26,7 +26,8 @@ const COLUMNS: [Column; 6] = [
 pub(super) fn panel(view: ClusterSignal, served: Fetched<Vec<CertificateStatus>>, admin: bool) -> AnyView {
     let id = served.cluster;
     let ports = memo(move || view.with(plain_ports));
-    let link = move |kind, button_variant, label| link_button(button_variant, kinds::path(&id.get_value(), kind, None), label);
+    let link =
+        move |kind, button_variant, label| link_button(button_variant, kinds::path(&id.get_value(), kind, None), label);
     let actions = move || {
         let (clients, peers) = ports.get();
         view! {

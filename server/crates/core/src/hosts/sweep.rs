@@ -194,7 +194,11 @@ mod tests {
         let (run, first) = sweep.next().expect("a host");
         assert_eq!(sweep.add((0..4).map(host)), progress(0, 4, 0, true));
         assert_eq!(sweep.finish_host(run, &first, false), Some(progress(1, 4, 0, true)));
-        assert_eq!(sweep.add([first].into_iter()), progress(1, 5, 0, true), "a host that was already checked is queued again");
+        assert_eq!(
+            sweep.add([first].into_iter()),
+            progress(1, 5, 0, true),
+            "a host that was already checked is queued again"
+        );
     }
 
     #[test]

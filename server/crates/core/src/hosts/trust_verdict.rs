@@ -221,15 +221,24 @@ mod tests {
     fn expired_certificate_keeps_trust_but_missing_certificate_resets_trust() {
         let none = PastedKeys::default();
         let certified = Trust::Trusted { keys: vec![key("a")], ca: Some(ca(1)) };
-        let expired =
-            evaluate_trust(&certified, &none, &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())));
+        let expired = evaluate_trust(
+            &certified,
+            &none,
+            &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())),
+        );
         assert_eq!((&expired.trust, expired.warning.as_deref()), (&certified, Some("it has expired")));
-        assert_eq!(evaluate_trust(&certified, &none, &presented_keys(&["a"], CertificateStatus::Unknown)).trust, certified);
+        assert_eq!(
+            evaluate_trust(&certified, &none, &presented_keys(&["a"], CertificateStatus::Unknown)).trust,
+            certified
+        );
         let missing = evaluate_trust(&certified, &none, &without_certificate(&["a"]));
         assert_eq!(missing.trust, waiting("a"), "the host key was never pinned");
         assert!(missing.warning.is_some_and(|reason| reason.contains("certificate")));
-        let never_trusted =
-            evaluate_trust(&NEW_HOST_TRUST, &none, &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())));
+        let never_trusted = evaluate_trust(
+            &NEW_HOST_TRUST,
+            &none,
+            &presented_keys(&["a"], CertificateStatus::Invalid("it has expired".into())),
+        );
         assert_eq!((&never_trusted.trust, never_trusted.warning.as_deref()), (&waiting("a"), Some("it has expired")));
     }
 }

@@ -260,7 +260,11 @@ mod tests {
     fn missing_key_error_names_the_revision() {
         let title = |error| match error {
             CoreError::Problem(problem) => {
-                assert_eq!(problem.message_for("key"), Some(problem.title.as_str()), "the error is attached to the key field");
+                assert_eq!(
+                    problem.message_for("key"),
+                    Some(problem.title.as_str()),
+                    "the error is attached to the key field"
+                );
                 (problem.kind, problem.title)
             }
             other => panic!("{other:?}"),

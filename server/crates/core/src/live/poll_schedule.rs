@@ -129,7 +129,11 @@ mod tests {
                 assert!((started + 500..=started + 1500).contains(&next), "{started} {next}");
                 started = next;
             }
-            assert_eq!(next_aligned_time(offset_permille, started, 1000), started + 1000, "aligned polls are one tick apart");
+            assert_eq!(
+                next_aligned_time(offset_permille, started, 1000),
+                started + 1000,
+                "aligned polls are one tick apart"
+            );
         }
     }
 

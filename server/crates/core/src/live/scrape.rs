@@ -149,7 +149,11 @@ mod tests {
     fn sums_all_peers_and_caps_at_the_highest_bound() {
         let before = MetricsReading::default();
         let now = MetricsReading::parse(&text([0, 0, 50], [10, 10]));
-        assert_eq!(now.latencies(&before), [Some(2000), None, Some(100)], "half of the round trips exceed the highest bound");
+        assert_eq!(
+            now.latencies(&before),
+            [Some(2000), None, Some(100)],
+            "half of the round trips exceed the highest bound"
+        );
     }
 
     #[tokio::test]

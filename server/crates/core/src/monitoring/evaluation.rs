@@ -122,7 +122,8 @@ impl Monitoring {
         let is_watched = |cluster: &Option<ClusterId>| cluster.as_ref().is_some_and(|id| watched.contains(id));
         // An installation, for example, can pause before its cluster is registered.
         let others = operations.iter().filter(|operation| !is_watched(&operation.cluster));
-        let mut findings: Vec<Finding> = others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
+        let mut findings: Vec<Finding> =
+            others.filter_map(|operation| paused_operation_console_finding(operation, now)).collect();
         findings.extend(self.jobs.stopped().into_iter().map(stopped_job));
         add(None, &defaults, Evaluation { findings, undecided: Vec::new() });
 

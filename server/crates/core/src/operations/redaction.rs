@@ -109,10 +109,7 @@ mod tests {
         let mut from_hidden = plan("copy_keys", copy("/pay/", "/pay/"));
         redact(&Rights { clusters: vec![hidden], ..Rights::from_role(Role::Admin) }, &mut from_hidden);
         let json = serde_json::to_string(&from_hidden).expect("json");
-        assert!(
-            !json.contains(source.as_str()) && !json.contains("/pay/"),
-            "the source cluster is hidden: {json}"
-        );
+        assert!(!json.contains(source.as_str()) && !json.contains("/pay/"), "the source cluster is hidden: {json}");
         assert!(is_unredacted("rolling_restart", json!({"cluster": target})), "other operation kinds name no keys");
     }
 }

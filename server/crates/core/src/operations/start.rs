@@ -286,7 +286,11 @@ mod tests {
         tx.append_log(&other.id, 0, LogKind::Started, "", Timestamp(1)).await.expect("log entry appended");
         tx.commit().await.expect("commits");
         let rescue = plan("rescue_cluster", &cluster);
-        assert_eq!(console.operations.superseded_operations(&rescue).await.expect("read"), [], "a running operation is not superseded");
+        assert_eq!(
+            console.operations.superseded_operations(&rescue).await.expect("read"),
+            [],
+            "a running operation is not superseded"
+        );
         assert_eq!(console.operations.conflicting_operation(&rescue, &[]).await.expect("read"), Some(other.id.clone()));
         let mut tx = store.begin().await.expect("begins");
         tx.append_log(&other.id, 0, LogKind::Failed, "why", Timestamp(2)).await.expect("log entry appended");
@@ -342,7 +346,10 @@ mod tests {
             .apply_action(&ada, &row.id, OperationAction::FinishManually)
             .await
             .expect("finishing manually is allowed");
-        assert!(console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(), "the window's owner is not blocked");
+        assert!(
+            console.clusters.check_maintenance(&cluster, "demo", &bea).await.is_ok(),
+            "the window's owner is not blocked"
+        );
     }
 
     #[tokio::test]
@@ -391,10 +398,6 @@ mod tests {
             .await
             .expect_err("the two-person rule was enabled after planning");
         assert!(error.to_string().contains("two-person rule"), "{error}");
-        console
-            .operations
-            .start_by_console(&plan, "console", draft)
-            .await
-            .expect("the console needs no approval");
+        console.operations.start_by_console(&plan, "console", draft).await.expect("the console needs no approval");
     }
 }

@@ -82,7 +82,11 @@ fn hidden_and_missing_clusters_are_indistinguishable() {
             "{action:?}"
         );
         if hidden_cluster_error(&anna, action, &scope).is_none() {
-            assert_eq!(Some(reason), denial_reason(&anna, action, &missing_cluster), "the denial messages are identical");
+            assert_eq!(
+                Some(reason),
+                denial_reason(&anna, action, &missing_cluster),
+                "the denial messages are identical"
+            );
         }
     }
     let reason = denial_reason(&anna, Action::RunGuarded, &Scope::Cluster(viewer_cluster.clone())).expect("refused");
@@ -105,5 +109,9 @@ fn key_rule_denial_lists_allowed_prefixes_but_not_the_key() {
         denial_reason(&anna, Action::WriteKeys, &Scope::Keys(cluster.clone(), b"/app/x".to_vec())).expect("refused");
     assert_eq!(reason, "Key rules do not allow anna to write keys in this cluster");
     assert_eq!(denial_reason(&anna, Action::ReadValues, &Scope::Keys(cluster.clone(), b"/app/x".to_vec())), None);
-    assert_eq!(denial_reason(&anna, Action::ReadValues, &Scope::Cluster(cluster)), None, "some keys in the cluster are readable");
+    assert_eq!(
+        denial_reason(&anna, Action::ReadValues, &Scope::Cluster(cluster)),
+        None,
+        "some keys in the cluster are readable"
+    );
 }

@@ -101,7 +101,10 @@ async fn settings_are_validated_and_survive_a_restart() {
     let fixture = fixture.restart().await;
     let view = fixture.permit::<act::ViewClusters>().await;
     assert_eq!(fixture.console.monitoring.settings(&view).await.unwrap(), saved);
-    until(SETTLE_TIMEOUT, "the NoBackup finding is listed", async || has_finding(&fixture, FindingCode::NoBackup).await).await;
+    until(SETTLE_TIMEOUT, "the NoBackup finding is listed", async || {
+        has_finding(&fixture, FindingCode::NoBackup).await
+    })
+    .await;
     let findings = fixture.console.monitoring.cluster_findings(&view).unwrap();
     assert!(
         findings.iter().all(|status| status.dismissed == (status.finding.code == FindingCode::NoBackup)),

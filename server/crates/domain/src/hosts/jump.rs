@@ -105,7 +105,10 @@ mod tests {
         assert!(error(1, 1).contains("its own jump host"));
         assert!(error(1, 4).starts_with("lab4 is itself reached through lab1"));
         assert!(error(5, 4).starts_with("lab5 would be reached through more than 3 jump hosts"));
-        assert!(error(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"), "the chains of dependent hosts also get longer");
+        assert!(
+            error(1, 5).starts_with("lab4 would be reached through more than 3 jump hosts"),
+            "the chains of dependent hosts also get longer"
+        );
         assert!(error(5, 9).contains("no longer registered"));
         for (n, jump) in [(5, Some(3)), (4, Some(5)), (4, None), (6, Some(3))] {
             assert_eq!(check_jump_host(&hosts, &host(n, jump)), Ok(()), "{n} {jump:?}");

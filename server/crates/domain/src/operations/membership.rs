@@ -399,7 +399,11 @@ mod tests {
             (error_field(&times(None, Some(2000)), slow), error_field(&times(Some(1000), None), slow)),
             (election_field, None)
         );
-        assert_eq!(error_field(&times(Some(1000), Some(5000)), &[]), None, "the current values are ignored if both settings change");
+        assert_eq!(
+            error_field(&times(Some(1000), Some(5000)), &[]),
+            None,
+            "the current values are ignored if both settings change"
+        );
     }
 
     #[test]

@@ -208,7 +208,10 @@ mod tests {
             available_actions(&progress, &[true; 3], None),
             [OperationAction::Retry, OperationAction::Undo, OperationAction::FinishManually]
         );
-        assert!(!available_actions(&progress, &[true; 3], Some(1)).contains(&OperationAction::Undo), "the irreversible step has started");
+        assert!(
+            !available_actions(&progress, &[true; 3], Some(1)).contains(&OperationAction::Undo),
+            "the irreversible step has started"
+        );
         let retried = [&stopped[..], &[(1, K::Retried), (1, K::Started), (1, K::Succeeded)]].concat();
         assert_eq!(replay(3, &retried).expect("legal").state, O::Running);
         let rolled_back = [&stopped[..], &[(1, K::UndoRequested), (1, K::UndoStarted)]].concat();
@@ -268,7 +271,11 @@ mod tests {
     fn console_restore_pauses_an_operation_and_retry_resumes_its_rollback() {
         let waiting =
             replay(2, &[(0, K::Started), (0, K::Succeeded), (1, K::Paused), (1, K::Restored)]).expect("legal");
-        assert_eq!((waiting.state, waiting.steps[1]), (O::Stuck, StepState::Waiting), "a retry still requires the confirmation");
+        assert_eq!(
+            (waiting.state, waiting.steps[1]),
+            (O::Stuck, StepState::Waiting),
+            "a retry still requires the confirmation"
+        );
         let interrupted = replay(2, &[(0, K::Started), (0, K::Restored)]).expect("legal");
         assert_eq!((interrupted.state, interrupted.steps[0]), (O::Stuck, StepState::Stopped));
         assert_eq!(

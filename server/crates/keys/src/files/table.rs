@@ -40,7 +40,8 @@ impl Layout {
             })
             .collect();
         let layout_with_header = samples.iter().find_map(|(delimiter, rows)| Self::with_header(*delimiter, rows));
-        layout_with_header.or_else(|| samples.iter().find_map(|(delimiter, rows)| Self::with_two_columns(*delimiter, rows)))
+        layout_with_header
+            .or_else(|| samples.iter().find_map(|(delimiter, rows)| Self::with_two_columns(*delimiter, rows)))
     }
 
     fn with_header(delimiter: u8, rows: &[ByteRecord]) -> Option<Self> {

@@ -154,7 +154,11 @@ mod tests {
         times.record(220, minute(70));
         assert_eq!(times.since(), Some(minute(10)));
         let changed = |at: i64| times.changed_since(minute(at));
-        assert_eq!(changed(11), ChangedSince { first_revision: 101, note: String::new() }, "includes at most one extra minute");
+        assert_eq!(
+            changed(11),
+            ChangedSince { first_revision: 101, note: String::new() },
+            "includes at most one extra minute"
+        );
         assert_eq!(changed(65), ChangedSince { first_revision: 211, note: String::new() });
         assert_eq!(
             (times.time_of(100), times.time_of(120), times.time_of(205)),
@@ -173,7 +177,11 @@ mod tests {
         let times = RevisionTimes::new(&history, 70, Timestamp(4000));
         assert_eq!((times.since(), first_revision(&times, 3000)), (Some(Timestamp(2000)), 51));
         let times = RevisionTimes::new(&history, 55, Timestamp(4000));
-        assert_eq!((times.since(), first_revision(&times, 0)), (Some(Timestamp(4000)), 56), "the cluster was restored after the last mark");
+        assert_eq!(
+            (times.since(), first_revision(&times, 0)),
+            (Some(Timestamp(4000)), 56),
+            "the cluster was restored after the last mark"
+        );
     }
 
     #[test]

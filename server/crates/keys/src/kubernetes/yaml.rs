@@ -202,7 +202,9 @@ mod tests {
         };
         assert_eq!(forms(SERVICE, Some(ValueFormat::Yaml)), (ValueFormat::Yaml, true, false));
         assert_eq!(forms(SERVICE, None), (ValueFormat::Hex, true, false), "the API's default");
-        for other in [encode_object("networking.example.com/v1", "Ingress", b""), encode_object("v1", "Pod", &[0xff; 9])] {
+        for other in
+            [encode_object("networking.example.com/v1", "Ingress", b""), encode_object("v1", "Pod", &[0xff; 9])]
+        {
             assert_eq!(forms(&other, Some(ValueFormat::Yaml)), (ValueFormat::Hex, false, false));
         }
     }

@@ -82,7 +82,8 @@ mod tests {
         let pair = ca.issue_member("m1", &["10.0.0.1".into()], NOW).expect("issued");
         let supplied = [("m1".to_owned(), inspect(&pair.certificate).expect("readable"))].into();
         let pki = ClusterPki { current: inspect(&ca.pair().certificate).ok(), supplied, ..ClusterPki::default() };
-        let choose = |name: &str, now| issuer(&pki, "m1", &[name.into(), "localhost".into()], &tls_files_trusting(&ca), now);
+        let choose =
+            |name: &str, now| issuer(&pki, "m1", &[name.into(), "localhost".into()], &tls_files_trusting(&ca), now);
         assert_eq!(choose("10.0.0.1", NOW), Ok(Issuer::Supplied { member: "m1".into() }));
         assert!(choose("10.0.0.2", NOW).expect_err("refused").message.ends_with("names 10.0.0.2"));
         assert_eq!(choose("10.0.0.1", NOW.plus_millis(YEAR)), Ok(Issuer::Ca(CaSlot::Current)));

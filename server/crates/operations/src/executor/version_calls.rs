@@ -153,7 +153,10 @@ mod tests {
         assert_eq!(check_reversible(&[new, new], false, OLD), Ok(()), "the last member did not start");
         assert_eq!(check_reversible(&[], false, OLD), Ok(()), "the only member did not start");
         assert!(check_reversible(&[new, new, new], true, OLD).is_err());
-        assert!(check_reversible(&[member(NEW, NEW), new], false, OLD).is_err(), "the last member started and then exited");
+        assert!(
+            check_reversible(&[member(NEW, NEW), new], false, OLD).is_err(),
+            "the last member started and then exited"
+        );
     }
 
     #[test]

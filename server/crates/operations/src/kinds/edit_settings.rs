@@ -177,7 +177,9 @@ pub(crate) mod tests {
         let params = SettingsParams { cluster: context.record.id.clone(), settings, token: "20261125-ab12cd34".into() };
         assert!(build_plan(&context, &params).expect("a plan").can_start());
         sample::append(&mut context.members[1], "heartbeat-interval: 500\n");
-        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else { panic!("expected a validation error") };
+        let Err(PlanError::Invalid(errors)) = build_plan(&context, &params) else {
+            panic!("expected a validation error")
+        };
         let actual = (errors[0].field.as_str(), errors[0].message.contains("lab2 has a heartbeat interval of 500 ms"));
         assert_eq!(actual, ("election_millis", true), "{errors:?}");
     }

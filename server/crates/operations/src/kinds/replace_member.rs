@@ -199,7 +199,10 @@ pub(crate) mod tests {
         }
         let plan = plan_for(&context, 2, 4);
         assert!(plan.can_start(), "{:?}", plan.checks);
-        assert!(!plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })), "etcd rejects writes during the alarm");
+        assert!(
+            !plan.effects().any(|effect| matches!(effect, Effect::Canary { .. })),
+            "etcd rejects writes during the alarm"
+        );
         assert!(plan.warnings.iter().any(|warning| warning.ends_with("alarm disarm")), "{:?}", plan.warnings);
         let other = plan_for(&context, 1, 4);
         let alarm = other.checks.iter().find(|check| check.name == "alarms").expect("a check");

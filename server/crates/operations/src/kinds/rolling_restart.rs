@@ -66,6 +66,9 @@ pub(crate) mod tests {
         assert!(!build_plan(&context, &params).expect("a plan").can_start(), "a restart would lose quorum");
         let context = sample::context(2, &[]);
         let outage = build_plan(&context, &params).expect("a plan");
-        assert!(outage.can_start() && outage.confirm.as_deref() == Some("demo"), "an outage needs a typed confirmation");
+        assert!(
+            outage.can_start() && outage.confirm.as_deref() == Some("demo"),
+            "an outage needs a typed confirmation"
+        );
     }
 }

@@ -262,7 +262,8 @@ mod tests {
     fn learners_are_not_counted_as_responding_voters() {
         let context = crate::membership::sample::with_learner(3, "3.5.16");
         let target = ClusterTarget::from(&context.record);
-        let mut statuses: Vec<_> = context.observation.expect("an observation").statuses.into_values().map(Some).collect();
+        let mut statuses: Vec<_> =
+            context.observation.expect("an observation").statuses.into_values().map(Some).collect();
         assert_eq!(responding_voters(&target.members, &statuses), ["lab1", "lab2"]);
         statuses[0] = None;
         assert_eq!(responding_voters(&target.members, &statuses), ["lab2"]);

@@ -20,7 +20,8 @@ pub fn call(login: &Login, cluster: &ClusterTarget, call: &SpaceCall) -> String 
     match call {
         SpaceCall::Compact { revision } => {
             let current = || format!("$({} | tail -n 1)", field(&all_endpoints, "Revision"));
-            let mut lines = vec![format!("revision={}", revision.map_or_else(current, |revision| revision.to_string()))];
+            let mut lines =
+                vec![format!("revision={}", revision.map_or_else(current, |revision| revision.to_string()))];
             lines.extend(cluster.members.iter().map(|member| {
                 format!(
                     "out=$({}\" $revision\" 2>&1) || grep -q 'has been compacted' <<<\"$out\" || {{ echo \"$out\" >&2; exit 1; }}",

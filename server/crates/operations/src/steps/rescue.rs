@@ -282,7 +282,10 @@ pub(crate) mod tests {
         });
         let scripts: Vec<String> = scripts.collect();
         let [started] = scripts.as_slice() else { panic!("expected one start command: {scripts:?}") };
-        assert!(started.contains("--property=PrivateNetwork=yes"), "the temporary etcd must not reach the old peers: {started}");
+        assert!(
+            started.contains("--property=PrivateNetwork=yes"),
+            "the temporary etcd must not reach the old peers: {started}"
+        );
     }
 
     #[test]
@@ -303,7 +306,11 @@ pub(crate) mod tests {
         assert!(status.success() && run.job && work.undo.is_empty());
         assert_eq!(std::fs::read_to_string(path("data/copy-tok/member/snap/db")).expect("copied"), "db");
         assert_eq!(std::fs::read_to_string(path("data/copy-tok/wal/0.wal")).expect("copied"), "log");
-        assert_eq!(std::fs::read_to_string(path("data/member/snap/db")).expect("exists"), "db", "the original is unchanged");
+        assert_eq!(
+            std::fs::read_to_string(path("data/member/snap/db")).expect("exists"),
+            "db",
+            "the original is unchanged"
+        );
     }
 
     #[test]

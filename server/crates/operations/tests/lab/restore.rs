@@ -63,10 +63,8 @@ async fn restore_recovers_deleted_keys_and_rollback_recovers_later_writes() {
     let operation = fixture.start("restore_in_place", params(&fixture)).await;
     fixture.wait_for_step(&operation, "content").await;
     // The content check must compare the restored revision, even if the data has changed since.
-    until(OPERATION_TIMEOUT, "the session's lease expires", async || {
-        fixture.etcdctl("get session").await.is_empty()
-    })
-    .await;
+    until(OPERATION_TIMEOUT, "the session's lease expires", async || fixture.etcdctl("get session").await.is_empty())
+        .await;
     fixture.inventory.allow_content_checks(true);
     fixture.wait_for_state(&operation, OperationState::Waiting).await;
     for host in fixture.lab.hosts() {

@@ -20,7 +20,10 @@ async fn restore_completes_although_a_host_loses_power_in_every_step() {
         })
         .await;
         fixture.lab.kill(&victim).await;
-        until(OPERATION_TIMEOUT, "the operation pauses or ends", async || !fixture.state(&operation).await.0.is_active()).await;
+        until(OPERATION_TIMEOUT, "the operation pauses or ends", async || {
+            !fixture.state(&operation).await.0.is_active()
+        })
+        .await;
         fixture.lab.start(&victim).await;
         let (state, steps, reason) = fixture.state(&operation).await;
         match state {
@@ -30,7 +33,8 @@ async fn restore_completes_although_a_host_loses_power_in_every_step() {
             other => panic!("{key}: {other:?} {reason} {steps:?}"),
         }
     }
-    until(OPERATION_TIMEOUT, "the operation pauses or ends", async || !fixture.state(&operation).await.0.is_active()).await;
+    until(OPERATION_TIMEOUT, "the operation pauses or ends", async || !fixture.state(&operation).await.0.is_active())
+        .await;
     if fixture.state(&operation).await.0 == OperationState::Waiting {
         fixture.apply_action(&operation, OperationAction::Proceed).await;
     }

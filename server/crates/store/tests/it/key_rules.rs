@@ -45,7 +45,11 @@ async fn key_rules_are_deleted_with_their_user_or_cluster() {
 
     let mut tx = f.store.begin().await.unwrap();
     tx.delete_cluster(&cluster_id("demo")).await.unwrap();
-    assert_eq!(tx.key_rules(&anna.id).await.unwrap(), [all.clone(), other.clone()], "rules are deleted in the same transaction");
+    assert_eq!(
+        tx.key_rules(&anna.id).await.unwrap(),
+        [all.clone(), other.clone()],
+        "rules are deleted in the same transaction"
+    );
     tx.commit().await.unwrap();
     assert_eq!(f.store.key_rules(&anna.id).await.unwrap(), [all, other]);
 

@@ -68,14 +68,22 @@ mod tests {
         let (_dir, console) = test_console().await;
         let anna = Actor { auth_method: AuthMethod::Session, reauthenticated_until: None, ..Actor::cli() };
         let permit = console.auth.permit::<act::ManageUsers>(&anna, Scope::Global).await.expect("a permit");
-        let denied = console.auth.add_service_account(&permit, "bot", Role::Admin).await.expect_err("admin requires re-authentication");
+        let denied = console
+            .auth
+            .add_service_account(&permit, "bot", Role::Admin)
+            .await
+            .expect_err("admin requires re-authentication");
         assert_eq!(Problem::from(denied).kind, ProblemKind::Reauthenticate);
         let bot = console.auth.add_service_account(&permit, "bot", Role::Operator).await.expect("an operator").id;
         let cluster_role = |role| [RoleAssignment { cluster: ClusterId::from_random([1; 10]), role }];
         let denied = console.auth.set_cluster_roles(&permit, &bot, &cluster_role(ClusterRole::Admin)).await;
         assert_eq!(Problem::from(denied.expect_err("cluster admin is denied")).kind, ProblemKind::Reauthenticate);
         let other = console.auth.set_cluster_roles(&permit, &bot, &cluster_role(ClusterRole::Viewer)).await;
-        assert_eq!(Problem::from(other.expect_err("no such cluster")).kind, ProblemKind::Invalid, "viewer needs no re-authentication");
+        assert_eq!(
+            Problem::from(other.expect_err("no such cluster")).kind,
+            ProblemKind::Invalid,
+            "viewer needs no re-authentication"
+        );
     }
 
     #[tokio::test]
@@ -85,15 +93,19 @@ mod tests {
         let (bot, auth_epoch) = service_account_with_password(&console, UserState::Active).await;
         let password = || SecretString::from(PASSWORD);
 
-        let login = console.auth.login("bot-active", password(), "", None).await.expect_err("password login is rejected");
+        let login =
+            console.auth.login("bot-active", password(), "", None).await.expect_err("password login is rejected");
         assert_eq!(Problem::from(login).kind, ProblemKind::Unauthenticated);
         assert_eq!(console.auth.actor_for_session(&bot, auth_epoch, None, "").await.expect("read"), None, "no session");
         let at = console.now();
         for enrol in [true, false] {
             let pending = PendingLogin { user: bot.clone(), auth_epoch, at, enrol };
             assert!(console.auth.enrol_during_login(&pending).await.is_err(), "enrollment is rejected");
-            let code =
-                console.auth.finish_login(&pending, &SecretString::from("000000"), "").await.expect_err("code is rejected");
+            let code = console
+                .auth
+                .finish_login(&pending, &SecretString::from("000000"), "")
+                .await
+                .expect_err("code is rejected");
             assert_eq!(Problem::from(code).kind, ProblemKind::Unauthenticated, "rejected before the code is checked");
         }
         assert!(console.auth.reset_password(&permit, &bot).await.is_err(), "password reset is rejected");

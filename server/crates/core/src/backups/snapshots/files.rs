@@ -212,7 +212,10 @@ mod tests {
         console.backups.fetch_snapshot(&good.id, &to).await.expect("the local file is reused");
         assert_eq!(std::fs::read(&to).expect("the file"), b"a database");
         std::fs::remove_file(&to).expect("removed");
-        assert!(console.backups.fetch_snapshot(&good.id, &to).await.is_err(), "without the local file, the vault is read");
+        assert!(
+            console.backups.fetch_snapshot(&good.id, &to).await.is_err(),
+            "without the local file, the vault is read"
+        );
         console.stop().await;
     }
 }

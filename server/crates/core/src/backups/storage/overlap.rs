@@ -38,7 +38,9 @@ impl Backups {
             join_all(others.iter().map(|other| canonical_location(&other.location)))
         );
         for (other, other_location) in others.iter().zip(other_locations) {
-            if let Some(field) = vault_location.overlaps(&other_location).or_else(|| new.location.overlaps(&other.location)) {
+            if let Some(field) =
+                vault_location.overlaps(&other_location).or_else(|| new.location.overlaps(&other.location))
+            {
                 let message = format!(
                     "This location overlaps backup storage {}, so their files would conflict. Choose another \
                      location",

@@ -210,7 +210,9 @@ mod tests {
             let demote = async |user: &UserId| console.auth.set_role(&manage, user, Role::Operator).await;
             match revoked {
                 RevokedAccess::Nothing => {}
-                RevokedAccess::RoleOfRequester => _ = demote(&anna).await.map(|user: UserSummary| user.id).expect("demoted"),
+                RevokedAccess::RoleOfRequester => {
+                    _ = demote(&anna).await.map(|user: UserSummary| user.id).expect("demoted")
+                }
                 RevokedAccess::RoleOfApprover => _ = demote(&bea).await.expect("demoted"),
                 RevokedAccess::SessionsOfApprover => _ = console.auth.end_sessions(&manage, &bea).await.expect("ended"),
                 RevokedAccess::TokenOfApprover => console.auth.revoke_token(&tokens, &token.id).await.expect("revoked"),

@@ -32,7 +32,11 @@ fn task_state_depends_on_claims_reuse_and_earlier_attempts() {
     let tried = HostTask { attempt: operation.clone(), ..task() };
     assert_eq!(task_state(&tried, &host(), false), TaskState::StoppedByUser);
     let working = HostSummary { operation, ..host() };
-    assert_eq!(task_state(&tried, &working, false), TaskState::Claimed, "a paused removal is not retried automatically");
+    assert_eq!(
+        task_state(&tried, &working, false),
+        TaskState::Claimed,
+        "a paused removal is not retried automatically"
+    );
     let fence = HostTask { fences_member: true, ..tried };
     assert_eq!(task_state(&fence, &working, false), TaskState::Fencing);
     assert_eq!(
@@ -66,7 +70,11 @@ fn failing_fencing_task_is_retried_indefinitely_with_backoff() {
         delays.push(delay.expect("a delay").as_secs());
     }
     assert_eq!(delays, [3, 3, 6, 6, 12, 12, 24, 24, 48, 48, 60, 60, 60, 60]);
-    assert_eq!(next_delay(Some(Duration::ZERO), TaskOutcome::Retried, true), Some(POLL_INTERVAL), "the host was unreachable before");
+    assert_eq!(
+        next_delay(Some(Duration::ZERO), TaskOutcome::Retried, true),
+        Some(POLL_INTERVAL),
+        "the host was unreachable before"
+    );
     assert_eq!(next_delay(None, TaskOutcome::Running, true), None);
 }
 

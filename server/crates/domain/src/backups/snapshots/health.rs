@@ -198,7 +198,11 @@ mod tests {
             Snapshot { rejected_by_etcd: true, problem: message.clone(), ..snapshot(HOUR, SnapshotState::Good) };
         let unverified = Snapshot { rejected_by_etcd: false, ..refused.clone() };
         assert_eq!(health(&[], None, Some(&refused), 2 * HOUR).problem, message);
-        assert_eq!(health(&[], None, Some(&unverified), 2 * HOUR).problem, "", "an unverified snapshot is not a failure");
+        assert_eq!(
+            health(&[], None, Some(&unverified), 2 * HOUR).problem,
+            "",
+            "an unverified snapshot is not a failure"
+        );
     }
 
     #[test]

@@ -141,7 +141,11 @@ mod tests {
         let key =
             crate::hosts::HostKey { algorithm: String::new(), fingerprint: "a".into(), public_key: String::new() };
         let problems = |trust| host_problems(&HostSummary { trust, ..host() }, &[]);
-        assert_eq!(problems(Trust::Waiting { offered: vec![] }), Vec::<String>::new(), "the host key scan is still pending");
+        assert_eq!(
+            problems(Trust::Waiting { offered: vec![] }),
+            Vec::<String>::new(),
+            "the host key scan is still pending"
+        );
         assert_eq!(problems(Trust::Waiting { offered: vec![key.clone()] }), ["key_waits"]);
         assert_eq!(problems(Trust::Changed { pinned: vec![key.clone()], offered: vec![key] }), ["key_changed"]);
     }

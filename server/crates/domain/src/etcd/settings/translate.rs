@@ -123,7 +123,8 @@ mod tests {
         assert_eq!((after.as_str(), translation.dropped), ("", vec![]));
         assert_eq!(apply_translation("enable-v2:true", "3.5.36", "3.6.17").1.dropped, ["enable-v2"]);
         assert_eq!(apply_translation("max-learners:2", "3.6.17", "3.5.36").1.dropped, ["max-learners"]);
-        let (after, translation) = apply_translation("feature-gates:PriorityRequest=true,LeaseCheckpoint=true", "3.7.4", "3.6.17");
+        let (after, translation) =
+            apply_translation("feature-gates:PriorityRequest=true,LeaseCheckpoint=true", "3.7.4", "3.6.17");
         assert_eq!(after, "feature-gates:LeaseCheckpoint=true");
         assert_eq!(translation.dropped, ["feature gate PriorityRequest"]);
     }

@@ -20,8 +20,12 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> impl Iterator<Item 
         fragmentation_finding(observed),
         elections(observed),
         latency_finding(observed, Code::SlowFsync, "WAL fsync", limits.fsync_millis, |member| member.fsync_micros),
-        latency_finding(observed, Code::SlowCommit, "Backend commit", limits.commit_millis, |member| member.commit_micros),
-        latency_finding(observed, Code::SlowPeers, "Peer round trip", limits.peer_rtt_millis, |member| member.peer_rtt_micros),
+        latency_finding(observed, Code::SlowCommit, "Backend commit", limits.commit_millis, |member| {
+            member.commit_micros
+        }),
+        latency_finding(observed, Code::SlowPeers, "Peer round trip", limits.peer_rtt_millis, |member| {
+            member.peer_rtt_micros
+        }),
     ];
     rules.into_iter().flatten()
 }

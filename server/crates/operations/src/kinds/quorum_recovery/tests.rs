@@ -280,7 +280,8 @@ fn hold_and_stop_steps_first_verify_that_there_is_no_quorum() {
             assert_eq!(cluster.members.len(), 5, "unreachable members are probed too");
         }
     }
-    let first = plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions).next().expect("an action");
+    let first =
+        plan.steps.iter().flat_map(|step| &step.lanes).flat_map(|lane| &lane.actions).next().expect("an action");
     assert!(matches!(first.effect, Effect::Guard { .. }), "{first:?}");
 }
 
@@ -370,7 +371,8 @@ fn unreadable_data_is_not_copied_and_is_reported_as_unreadable() {
     let plan = plan_for(&record, &report, Request { unfenced: host_ids(3, 5), ..Request::default() });
     assert!(plan.can_start(), "{:?}", plan.checks);
     let check = |name: &str, subject: &str| {
-        let matching = plan.checks.iter().find(|check| check.name == name && check.subject == subject).expect("a check");
+        let matching =
+            plan.checks.iter().find(|check| check.name == name && check.subject == subject).expect("a check");
         (matching.verdict, matching.message.clone())
     };
     let (verdict, message) = check("survivor", "lab2");

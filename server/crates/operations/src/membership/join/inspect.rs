@@ -91,8 +91,7 @@ async fn fill_defaults(
     }
     let footprint = template.footprint();
     let results = join_all(joining.hosts.iter().map(|host| provision::gather(planner, params, host, &footprint))).await;
-    let facts: Vec<Option<HostFacts>> =
-        results.into_iter().map(|result| result.ok().map(|(_, facts)| facts)).collect();
+    let facts: Vec<Option<HostFacts>> = results.into_iter().map(|result| result.ok().map(|(_, facts)| facts)).collect();
     for ((member, host), facts) in params.members.iter_mut().zip(&joining.hosts).zip(&facts) {
         if member.name.is_empty() {
             member.name.clone_from(&host.name);

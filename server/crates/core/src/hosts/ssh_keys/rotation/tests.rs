@@ -79,7 +79,11 @@ async fn rotation_keeps_the_previous_key_while_hosts_still_use_it() {
     let console = start_console(&dir).await;
     assert_eq!(console_fingerprint(&console), second);
     let own = console.hosts.own_keys().await.expect("read");
-    assert_eq!(own.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(), [first], "the previous key is still stored");
+    assert_eq!(
+        own.previous.iter().map(|(_, key)| key.fingerprint()).collect::<Vec<_>>(),
+        [first],
+        "the previous key is still stored"
+    );
     let mut tx = console.store.begin().await.expect("begins");
     for host in [&known, &waiting] {
         tx.delete_host(&host.id).await.expect("deleted");

@@ -106,7 +106,8 @@ fn advice_is_to_mount_disks_first_and_ignores_excluded_hosts() {
     let members =
         [member(1, SurvivorState::Running, position), lost.clone(), member(3, SurvivorState::Unreachable, None)];
     assert!(lost.read_error().is_some(), "an unmounted disk counts as unreadable, not as empty");
-    let advice = restart_advice(&members, &Default::default(), &[]).expect("etcd failed only because the disk is unmounted");
+    let advice =
+        restart_advice(&members, &Default::default(), &[]).expect("etcd failed only because the disk is unmounted");
     let expected = "Mount /var/lib/etcd on lab2 first, then restart etcd on lab2: with those disks, 2 of 3";
     assert!(advice.starts_with(expected), "{advice}");
     let hosts = [HostId::from_random([1; 10]), HostId::from_random([2; 10])];

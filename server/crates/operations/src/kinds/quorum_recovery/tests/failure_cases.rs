@@ -73,7 +73,11 @@ fn unmounted_disk_must_be_mounted_or_its_host_excluded() {
         failed.map(|check| (check.name.clone(), check.subject.clone())).collect()
     };
     let pair = |name: &str, subject: &str| (name.to_owned(), subject.to_owned());
-    assert_eq!(refused(Vec::new()), [pair("no_quorum", ""), pair("survivor", "lab2")], "mounting the disk would restore quorum");
+    assert_eq!(
+        refused(Vec::new()),
+        [pair("no_quorum", ""), pair("survivor", "lab2")],
+        "mounting the disk would restore quorum"
+    );
     assert_eq!(refused(host_ids(2, 2)), []);
     assert_eq!(refused(host_ids(1, 2)), [pair("survivor", "lab1")], "a host with a mounted disk cannot be excluded");
 }
