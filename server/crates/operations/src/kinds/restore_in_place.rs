@@ -9,7 +9,7 @@ use crate::error::PlanError;
 use crate::membership;
 use crate::plan::Plan;
 use crate::provision::login;
-use crate::restoring::inspect::{self, HostInspection, LiveStatus, MemberHost};
+use crate::restoring::inspect::{self, LiveStatus, MemberHost};
 use crate::restoring::{
     self, InheritedAlarms, MemberRestore, RestorePlanBuilder, members_check, settings, smallest_quota,
     unregistered_host_check, unusable_config,

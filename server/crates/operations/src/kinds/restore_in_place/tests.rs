@@ -4,6 +4,7 @@ use crate::config::MemberConfig;
 use crate::kinds::install_cluster::tests::host;
 use crate::membership::sample;
 use crate::plan::Lane;
+use crate::restoring::inspect::HostInspection;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::json_u64::JsonU64;
