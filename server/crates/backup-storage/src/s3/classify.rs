@@ -89,7 +89,7 @@ pub(crate) fn classify(error: &Error, request: RequestContext<'_>) -> VaultError
     }
 }
 
-fn rejected(request: RequestContext<'_>, code: &str) -> VaultError {
+fn credentials_error(request: RequestContext<'_>, code: &str) -> VaultError {
     let location = request.location.to_owned();
     match request.credentials {
         S3Credentials::AwsChain => VaultError::Chain {

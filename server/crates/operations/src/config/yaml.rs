@@ -28,7 +28,7 @@ const STRING_SETTINGS: [&str; 4] = ["name", "initial-cluster-token", "auto-compa
 /// List settings, which are comma-separated as flags and are sequences in YAML.
 const LIST_SETTINGS: [&str; 4] = ["log-outputs", "cipher-suites", "allowed-cn", "allowed-hostname"];
 
-fn nested(name: &str) -> Option<(&'static str, &'static str)> {
+fn nested_key(name: &str) -> Option<(&'static str, &'static str)> {
     TLS.into_iter().find_map(|(key, client, peer)| {
         (name == client).then_some((CLIENT, key)).or((name == peer).then_some((PEER, key)))
     })
