@@ -48,6 +48,7 @@ pub(crate) fn entry_point(kind: OperationKind) -> (EntryPoint, Option<&'static s
         K::ReturnFromRestore => (EntryPoint::Review("Revert restore"), None),
         K::RollingRestart => (EntryPoint::Review("Restart"), Some("rolling restart")),
         K::SetAuthentication => (EntryPoint::Review("Apply"), None),
+        K::StartMembers => (EntryPoint::Review("Start"), Some("start stopped members")),
         K::UninstallCluster => (EntryPoint::Review("Uninstall"), None),
         K::AdoptCluster
         | K::CopyKeys
@@ -68,6 +69,11 @@ pub(crate) fn path(id: &ClusterId, kind: OperationKind, member: Option<MemberId>
         EntryPoint::ClusterForm(path) => path(id),
         EntryPoint::Elsewhere => routes::cluster(id),
     }
+}
+
+/// Returns the path of the page that reviews the plan of `kind` with these parameters.
+pub(crate) fn review_path(id: &ClusterId, kind: OperationKind, params: &serde_json::Value) -> String {
+    format!("/clusters/{id}/change/{}/all?params={}", kind.name(), routes::escape(&params.to_string()))
 }
 
 /// Returns the permission that a user needs for the UI to offer `kind`.

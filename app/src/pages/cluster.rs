@@ -310,8 +310,10 @@ fn header_facts(view: &ClusterView) -> String {
     if let Some(revision) = fleet_rows::revision(view) {
         facts.push(format!("rev {}", crate::format::count(revision)));
     }
-    let shown_in_health =
-        matches!(view.health_reason(), HealthReason::Healthy | HealthReason::VoterDown | HealthReason::Unfenced);
+    let shown_in_health = matches!(
+        view.health_reason(),
+        HealthReason::Healthy | HealthReason::Hazard | HealthReason::VoterDown | HealthReason::Unfenced
+    );
     if view.tolerance.has_quorum() && !shown_in_health {
         facts.push(match view.tolerance.can_lose() {
             0 => "can lose no more members".to_owned(),

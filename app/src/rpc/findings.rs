@@ -49,3 +49,11 @@ pub(crate) async fn set_thresholds(id: ClusterId, values: Thresholds) -> Result<
     console.monitoring.change_settings(&permit, |settings| settings.thresholds = values).await?;
     Ok(())
 }
+
+/// Inspects the members' hosts now, and returns the resulting findings.
+#[server(prefix = "/rpc", endpoint = "diagnose_cluster", protocol = Wire)]
+pub(crate) async fn diagnose_cluster(id: ClusterId) -> Result<Vec<FindingStatus>, AppError> {
+    let (console, permit) = permitted_in::<act::CheckHosts>(Scope::Cluster(id.clone())).await?;
+    console.monitoring.diagnose(&permit).await?;
+    cluster_findings(id).await
+}

@@ -15,12 +15,19 @@ pub(crate) fn ChangeMember() -> AnyView {
     let (id, kind, member) = (path_id(), path_param("kind"), path_param("member"));
     let plan = plan_signal();
     let kind = OperationKind::parse(&kind.get_untracked());
-    let Some((kind, EntryPoint::Review(label))) = kind.map(|kind| (kind, kinds::entry_point(kind).0)) else {
-        return crate::components::display::problem_page(&not_found_error("page").0);
+    // A finding passes the complete parameters of its fix.
+    let params: Option<serde_json::Value> = serde_json::from_str(&super::query_param("params")).ok();
+    let (kind, label) = match kind.map(|kind| (kind, kinds::entry_point(kind).0)) {
+        Some((kind, EntryPoint::Review(label))) => (kind, label),
+        Some((kind @ OperationKind::ReplaceMember, _)) if params.is_some() => (kind, "Replace"),
+        _ => return crate::components::display::problem_page(&not_found_error("page").0),
     };
     let task = Task::new();
     Effect::new(move |_| {
-        let request = request_from_path(kind, &id.get_untracked(), &member.get_untracked());
+        let mut request = request_from_path(kind, &id.get_untracked(), &member.get_untracked());
+        if let Some(params) = params.clone().filter(|params| params["cluster"] == request.params["cluster"]) {
+            request.params = params;
+        }
         request_plan(task, Ok(request), plan);
     });
     let navigator = Navigator::get();

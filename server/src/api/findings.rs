@@ -6,6 +6,7 @@ use crate::state::AppState;
 use axum::Json;
 use axum::extract::State;
 use quorate_core::permit::act;
+use quorate_domain::monitoring::diagnosis::Diagnosis;
 use quorate_domain::monitoring::findings::{Alert, AlertState, FindingSettings, FindingStatus};
 use quorate_domain::{ClusterId, Scope};
 use serde::Deserialize;
@@ -35,6 +36,21 @@ pub async fn list_cluster_findings(
 ) -> Result<Json<Vec<FindingStatus>>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.monitoring.cluster_findings(&permit)?))
+}
+
+/// Diagnose a cluster
+///
+/// Inspects the members' hosts over SSH now, and returns the causes of failures and of unsafe restarts. The cluster's
+/// findings reflect the result when this returns. Changes nothing.
+#[utoipa::path(post, path = "/api/v1/clusters/{id}/diagnosis", tag = "monitoring", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = Diagnosis)))]
+pub async fn diagnose_cluster(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<Diagnosis>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.monitoring.diagnose(&permit).await?))
 }
 
 /// Get a cluster's thresholds and dismissed findings

@@ -88,6 +88,7 @@ fn access_table() -> Vec<AccessRule> {
         row("get_cluster_status", "GET /clusters/c-none/status", Viewer),
         row("list_cluster_members", "GET /clusters/c-none/members", Viewer),
         row("check_cluster_consistency", "POST /clusters/c-none/consistency-check", Operator),
+        row("diagnose_cluster", "POST /clusters/c-none/diagnosis", Operator),
         row("list_cluster_capabilities", "GET /clusters/c-none/capabilities", Viewer),
         row("set_cluster_connection", "PUT /clusters/c-none/connection", Admin).with(json!({})),
         row("set_member_host", "PUT /clusters/c-none/members/m1/host", Admin).with(json!({"host": null})),

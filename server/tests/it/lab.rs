@@ -20,6 +20,7 @@ mod forget;
 mod host_directory;
 mod host_failures;
 mod host_tasks;
+mod incidents;
 mod install;
 mod install_failures;
 mod install_tls;

@@ -33,7 +33,7 @@ fn alert(id: i64, severity: Severity, label: &str) -> Alert {
         cluster: Some(ClusterId::from_random([1; 10])),
         cluster_name: "orders".into(),
         labels: vec![label.to_owned()],
-        finding: Finding { code: FindingCode::NoQuorum, severity, subject: String::new(), evidence, fix: None },
+        finding: Finding::new(FindingCode::NoQuorum, severity, evidence),
         started_at: Timestamp(1000),
         resolved_at: None,
     }

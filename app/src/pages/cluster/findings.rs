@@ -109,6 +109,15 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
         (dismissed.get() > 0)
             .then(|| view! { <Button label=label variant=ButtonVariant::Bare on_press=on_press/> }.into_any())
     };
+    let diagnosis = Task::new();
+    let diagnose = actions.may(Action::CheckHosts).then(|| {
+        let on_press = diagnosis.callback(move || async move {
+            let _ = findings.0.try_set(rpc::findings::diagnose_cluster(id.get_value()).await?);
+            Ok(())
+        });
+        view! { <Button label="Inspect hosts" variant=ButtonVariant::Bare busy=diagnosis.busy on_press=on_press/> }
+            .into_any()
+    });
     let edit = actions.may(Action::ConfigureClusters).then(|| {
         view! { <Button label="Thresholds…" variant=ButtonVariant::Bare on_press=Callback::new(move |()| editing.set(true))/> }
             .into_any()
@@ -117,9 +126,10 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
         <section class="panel findings" aria-label="Findings">
             <div class="panel-head">
                 <h2>{move || if no_active_findings.get() { "No findings" } else { "Findings" }}</h2>
-                <div class="page-actions">{move || toggle()}{edit}</div>
+                <div class="page-actions">{move || toggle()}{diagnose}{edit}</div>
             </div>
             <ProblemBox problem=dismissal.problem/>
+            <ProblemBox problem=diagnosis.problem/>
             <ul aria-live="polite">{keyed(shown, key, move |status| row(status, actions))}</ul>
         </section>
         <Dialog open=editing title="Thresholds">{thresholds::editor(id, editing)}</Dialog>
@@ -130,7 +140,8 @@ pub(super) fn panel(view: ClusterSignal, tasks: RwSignal<Vec<HostTask>>) -> AnyV
 fn row(status: &FindingStatus, actions: FindingActions) -> AnyView {
     let finding = status.finding.clone();
     let (tone, state) = status_label(status);
-    let hint = hint(finding.code).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
+    let is_explained = finding.cause.is_some() && finding.fix.as_deref() != Some(OperationKind::RescueCluster.name());
+    let hint = hint(finding.code).filter(|_| !is_explained).map(|hint| view! { <p class="muted">{hint}</p> }.boxed());
     let visible = finding.code != FindingCode::Drift || actions.may(Action::CheckHosts);
     let details =
         details(status).filter(|_| visible).map(|(href, label)| link_button(ButtonVariant::Bare, href, label));
@@ -186,6 +197,9 @@ impl FindingActions {
                 (task.host_name == finding.subject).then(|| routes::finish_removal(&task.host, &task.id))
             };
             self.tasks.with(|tasks| tasks.iter().find_map(path))?
+        } else if let Some(params) = finding.fix_params.as_ref().filter(|_| kind != OperationKind::RescueCluster) {
+            // Recovery is left to its form, which asks the user to confirm which hosts are off.
+            kinds::review_path(&self.id.get_value(), kind, params)
         } else {
             // The finding's subject is a member's name, or the member's ID if the member has never started.
             let member = self.view.get_value().with_untracked(|view| {
@@ -196,12 +210,15 @@ impl FindingActions {
         };
         let label = match kind {
             OperationKind::RescueCluster => "Recover cluster",
-            OperationKind::RollingRestart => "Restart the member",
+            OperationKind::RepairDrift if finding.cause.is_some() => "Repair",
             OperationKind::FinishRemoval => "Fence the host",
             kind => kind.label(),
         };
-        let button_variant =
-            if finding.code == FindingCode::NoQuorum { ButtonVariant::Danger } else { ButtonVariant::Plain };
+        let button_variant = if kind == OperationKind::RescueCluster && finding.code == FindingCode::NoQuorum {
+            ButtonVariant::Danger
+        } else {
+            ButtonVariant::Plain
+        };
         Some(view! { <a class=button_variant.class() href=href>{format!("{label}…")}</a> }.boxed())
     }
 

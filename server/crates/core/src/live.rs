@@ -218,6 +218,11 @@ impl Live {
         self.update_inputs(cluster, |inputs| inputs.unfenced = hosts);
     }
 
+    /// Sets the titles of the findings that put a responding cluster at risk, and publishes a view immediately.
+    pub fn set_hazards(&self, cluster: &ClusterId, hazards: Vec<String>) {
+        self.update_inputs(cluster, |inputs| inputs.hazards = hazards);
+    }
+
     /// Returns the cluster's trend for the last hour, or `None` if it is not polled. `step_seconds` is a multiple of
     /// ten.
     pub fn trend(&self, cluster: &ClusterId, step_seconds: u32) -> Option<Trend> {

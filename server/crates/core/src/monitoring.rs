@@ -1,6 +1,7 @@
 //! Findings and alerts. One job evaluates all clusters every second from memory, and the pages, the API and `/metrics`
 //! read its latest result.
 
+mod diagnosis;
 mod evaluation;
 mod inspection;
 
@@ -37,6 +38,7 @@ area! {
         taking_snapshots: watch::Sender<HashSet<ClusterId>>,
         findings: watch::Sender<Arc<Vec<FindingStatus>>>,
         firing: watch::Sender<Arc<Vec<Alert>>>,
+        diagnoses: Mutex<diagnosis::Diagnoses>,
         inspections: Mutex<inspection::Inspections>,
         evaluator: tokio::sync::Mutex<evaluation::Evaluator>,
     }
@@ -56,6 +58,7 @@ impl Monitoring {
         self.jobs.every_after("inspection", INSPECT_INTERVAL, INSPECT_INTERVAL, self, |service| async move {
             service.inspect_due().await
         });
+        self.jobs.every("diagnosis", EVALUATE_INTERVAL, self, |service| async move { service.diagnose_due().await });
         self.jobs.every("findings", EVALUATE_INTERVAL, self, |service| async move { service.evaluate().await });
     }
 
@@ -100,6 +103,7 @@ impl Monitoring {
     pub fn cluster_findings(&self, permit: &Permit<act::ViewClusters>) -> Result<Vec<FindingStatus>, CoreError> {
         let view = self.clusters.view_of(permit.cluster()?)?;
         self.inspections().viewed(&view.id);
+        self.diagnoses().viewed(&view.id);
         Ok(self.all_findings().iter().filter(|status| status.cluster.as_ref() == Some(&view.id)).cloned().collect())
     }
 

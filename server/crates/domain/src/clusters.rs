@@ -241,6 +241,9 @@ pub struct ClusterView {
     /// serves stale data.
     #[serde(default)]
     pub unfenced: Vec<String>,
+    /// Titles of the critical findings that polls cannot detect, such as a member that would not survive a restart.
+    #[serde(default)]
+    pub hazards: Vec<String>,
     /// Current poll interval in milliseconds.
     pub tick_millis: u32,
     /// Labels, maintenance window and approval settings.

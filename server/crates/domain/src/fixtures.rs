@@ -153,6 +153,7 @@ pub fn cluster_view() -> ClusterView {
         no_quorum_since: None,
         operation: None,
         unfenced: Vec::new(),
+        hazards: Vec::new(),
         tick_millis: 1000,
         notes: ClusterNotes::default(),
     }

@@ -31,6 +31,12 @@ impl LogLine {
             }
             _ => {
                 let (level, text) = parse_capnslog(raw).unwrap_or_else(|| (level_from_priority(priority), raw));
+                // Go prints a panic without a level.
+                let level = if raw.starts_with("panic: ") || raw.starts_with("fatal error: ") {
+                    LineLevel::Error
+                } else {
+                    level
+                };
                 Self { level, text: truncate(text.trim_end()), fields: String::new(), explanation }
             }
         }

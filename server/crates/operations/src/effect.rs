@@ -33,7 +33,8 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ConnectionMod
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::json_u64::JsonU64;
-use quorate_domain::{HostId, SecretId};
+use quorate_domain::monitoring::diagnosis::CauseKind;
+use quorate_domain::{ClusterId, HostId, SecretId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -359,6 +360,15 @@ pub enum Condition {
     CanStop {
         cluster: ClusterTarget,
         member: MemberRef,
+    },
+    /// The member on the lane's host would come back from a restart as the same member.
+    WouldRestart {
+        cluster: ClusterId,
+        member: String,
+        /// The causes that the operation itself creates or removes.
+        tolerated: Vec<CauseKind>,
+        /// The member's configuration files, for the runbook's simpler check.
+        files: Vec<String>,
     },
 }
 

@@ -98,6 +98,7 @@ impl Engine {
     pub async fn plan(&self, params: OperationParams) -> Result<Plan, PlanError> {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
+        Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         Ok(plan)

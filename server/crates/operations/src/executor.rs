@@ -318,6 +318,9 @@ impl StepExecutor {
             Condition::Version { cluster, state } => {
                 return Ok(self.check_version(cluster, state).await?.map_err(CallError::from));
             }
+            Condition::WouldRestart { cluster, member, tolerated, .. } => {
+                return Box::pin(self.planner.would_restart(cluster, member, tolerated)).await;
+            }
             Condition::CanStop { cluster, member } => return Ok(self.can_stop(cluster, member).await),
             Condition::ContentIs { cluster, member, content, revision } => {
                 return Ok(self.check_content(cluster, member, content, *revision).await);

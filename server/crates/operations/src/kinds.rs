@@ -28,6 +28,7 @@ pub mod rotate_ca;
 pub mod rotate_ssh_key;
 pub mod set_authentication;
 pub mod shrink_cluster;
+pub mod start_members;
 mod tls;
 pub mod uninstall_cluster;
 pub mod update_member_urls;
@@ -78,6 +79,7 @@ pub(crate) fn plan(planner: &Planner, params: OperationParams) -> BoxFuture<'_, 
         P::RotateSshKey(params) => Box::pin(rotate_ssh_key::plan(planner, params)),
         P::SetAuthentication(params) => Box::pin(set_authentication::plan(planner, params)),
         P::ShrinkCluster(params) => Box::pin(shrink_cluster::plan(planner, params)),
+        P::StartMembers(params) => Box::pin(start_members::plan(planner, params)),
         P::UninstallCluster(params) => Box::pin(uninstall_cluster::plan(planner, params)),
         P::UpdateMemberUrls(params) => Box::pin(update_member_urls::plan(planner, params)),
         P::UpgradeCluster(params) => Box::pin(upgrade_cluster::plan(planner, OperationKind::UpgradeCluster, params)),
@@ -126,7 +128,8 @@ pub(crate) fn write_interruption(kind: OperationKind, plan: &Plan) -> WriteOutag
         | K::RestoreNew
         | K::RotateSshKey
         | K::SetAuthentication
-        | K::ShrinkCluster => WriteOutage::LEADER_TRANSFER,
+        | K::ShrinkCluster
+        | K::StartMembers => WriteOutage::LEADER_TRANSFER,
     }
 }
 

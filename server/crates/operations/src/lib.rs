@@ -10,6 +10,7 @@ pub mod certificates;
 pub mod config;
 mod consistency;
 pub mod context;
+mod diagnosis;
 mod discover;
 mod drift;
 pub mod effect;

@@ -125,7 +125,8 @@ impl Planner {
     }
 
     pub(crate) async fn try_observe(&self, cluster: &ClusterTarget) -> Result<Observation, UnconfirmedMembership> {
-        let responses = join_all(cluster.members.iter().map(|member| self.query(cluster, member))).await;
+        let mut responses = join_all(cluster.members.iter().map(|member| self.query(cluster, member))).await;
+        reject_other_clusters(&mut responses);
         let list = agreed_member_list(cluster, &responses)?;
         let mut by_id = responses_by_member(cluster, &list, responses);
         let (mut listed_responses, mut targets) = (Vec::new(), BTreeMap::new());
@@ -247,6 +248,20 @@ pub(crate) fn advertised_target(listed: &ListedMember) -> MemberTarget {
         client_url: client_url(&listed.client_urls, &listed.peer_urls, None).unwrap_or_default(),
         peer_url: listed.peer_urls.first().cloned().unwrap_or_default(),
         loopback: false,
+    }
+}
+
+/// If more than half of the members answer for one cluster, treats those that answer for another as down.
+fn reject_other_clusters(responses: &mut [MemberResponse]) {
+    let id_of = |response: &MemberResponse| response.list.as_ref().ok().map(|list| list.cluster_id);
+    let ids: Vec<u64> = responses.iter().filter_map(id_of).collect();
+    let is_majority = |id: &&u64| 2 * ids.iter().filter(|other| other == id).count() > responses.len();
+    let Some(&expected) = ids.iter().find(is_majority) else { return };
+    for response in responses {
+        if let Some(id) = id_of(response).filter(|id| *id != expected) {
+            let error = CallError::from(format!("cluster ID mismatch: the endpoint belongs to cluster {id:x}"));
+            (response.status, response.list) = (Err(error.clone()), Err(error));
+        }
     }
 }
 

@@ -289,6 +289,12 @@ fn condition_script(login: &Login, condition: &Condition) -> String {
         }
         Condition::Leads { member, .. } => members::is_leader(login, member),
         Condition::Version { cluster, state } => version::state(login, cluster, state),
+        Condition::WouldRestart { files, .. } => {
+            let script = r#"! grep -HiE '^[^#]*force.new.cluster' "$@" /dev/null | grep -viE 'cluster[=: ]+.?false'"#;
+            let argv: Vec<&str> =
+                ["sh", "-c", script, "sh"].into_iter().chain(files.iter().map(String::as_str)).collect();
+            remote_args(login, &argv)
+        }
         Condition::CanStop { cluster, member } => members::healthy(login, cluster, |m| m.name != member.name),
         Condition::CaughtUp { cluster, member, entries } => members::caught_up(login, cluster, member, *entries),
     }

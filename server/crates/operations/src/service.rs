@@ -40,6 +40,9 @@ pub trait ServiceManager: Send + Sync {
 
     fn stop(&self, seconds: u32) -> Action;
 
+    /// Lets a masked service start again.
+    fn unmask(&self) -> Action;
+
     /// Makes etcd start at boot. The rollback disables it.
     fn enable(&self) -> ReversibleActions;
 
@@ -83,6 +86,9 @@ pub trait ServiceManager: Send + Sync {
 
     async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError>;
 
+    /// The first log lines of the running etcd, in which it states its settings.
+    async fn startup_log(&self, host: &Host) -> Result<String, RemoteError>;
+
     /// Stops etcd, killing it after `seconds`, and waits until [`Self::is_stopped`] holds.
     fn stop_and_verify(&self, data_dir: &str, ports: [u16; 2], seconds: u32) -> Vec<Action> {
         let verify = Effect::Wait { condition: self.is_stopped(data_dir, ports), deadline_seconds: 60 };
@@ -113,6 +119,12 @@ pub struct ServiceStatus {
     pub held: bool,
     /// Will not start at boot.
     pub disabled: bool,
+    /// Cannot be started at all.
+    pub masked: bool,
+    /// The main process, or 0.
+    pub pid: u32,
+    /// Automatic restarts since the last manual start.
+    pub restarts: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

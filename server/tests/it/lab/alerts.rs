@@ -65,15 +65,15 @@ async fn soak_alert_fires_for_a_stopped_member_but_not_for_a_slow_rolling_restar
         &format!("{enter_dropin_dir} && printf '[Service]\\nExecStartPre=/bin/sleep 25\\n' > slow.conf && systemctl daemon-reload"),
     )
     .await;
-    app.run("rolling_restart", params.clone()).await;
+    app.run("rolling_restart", params).await;
     assert_eq!(app.get("/alerts?state=all").await, json!([]));
 
     let script = format!("{enter_dropin_dir} && rm slow.conf && systemctl daemon-reload && systemctl stop etcd");
     lab.exec(host, &script).await;
     until(TIMEOUT, "the webhook is called", async || !receiver.bodies().is_empty()).await;
     let down = finding(&cluster, "member_down").await.expect("finding");
-    assert_eq!((&down["subject"], &down["fix"]), (&json!(host.name), &json!("rolling_restart")), "{down}");
-    app.run("rolling_restart", params).await;
+    assert_eq!((&down["subject"], &down["fix"]), (&json!(host.name), &json!("start_members")), "{down}");
+    app.run("start_members", down["fix_params"].clone()).await;
     until(TIMEOUT, "the resolution arrives", async || receiver.bodies().len() > 1).await;
     assert_eq!(notifications(&receiver), ["firing demo member_down", "resolved demo member_down"]);
 }

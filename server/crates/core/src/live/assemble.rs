@@ -163,6 +163,7 @@ pub fn assemble(context: &ViewContext<'_>, previous: Option<&ClusterView>) -> Cl
         quota: Some(context.record.quota).filter(|quota| quota.0 > 0),
         operation: context.operation.clone(),
         unfenced: Vec::new(),
+        hazards: Vec::new(),
         tick_millis: 0,
         notes: ClusterNotes::default(),
     };

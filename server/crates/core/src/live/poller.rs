@@ -50,6 +50,7 @@ pub(super) struct PollerInputs {
     pub operation: Option<OperationId>,
     pub notes: ClusterNotes,
     pub unfenced: Vec<String>,
+    pub hazards: Vec<String>,
     /// The number of reconnect requests so far.
     pub reconnects: u64,
 }
@@ -448,7 +449,7 @@ impl Poller {
             taken_at,
         };
         let mut view = assemble(&context, self.previous.as_deref());
-        (view.notes, view.unfenced) = (inputs.notes, inputs.unfenced);
+        (view.notes, view.unfenced, view.hazards) = (inputs.notes, inputs.unfenced, inputs.hazards);
         self.list.applied = min_applied_index(self.list.applied, &view);
         self.leadership = Leadership::updated(self.leadership, view.leader, self.leaderless_since.is_some(), taken_at);
         self.leaderless_since = match view.leader {

@@ -98,11 +98,13 @@ impl Monitoring {
         for view in &views {
             let settings = settings.get(&view.id).unwrap_or(&defaults);
             let (recent, inspection) = (live.recent(&view.id), self.inspections().result(&view.id));
+            let diagnosis = self.diagnoses().result(view);
             let observed = ClusterObservation {
                 view,
                 recent: &recent,
                 backups: backups.get(&view.id),
                 inspection: inspection.as_deref(),
+                diagnosis: diagnosis.as_deref(),
                 operation: operations.iter().find(|operation| operation.cluster.as_ref() == Some(&view.id)),
                 thresholds: &settings.thresholds,
                 now,
@@ -114,6 +116,10 @@ impl Monitoring {
                 && observed.backups.is_some_and(|health| health.overdue_since.is_none() && health.problem.is_empty())
             {
                 evaluation.undecided.extend([FindingCode::BackupFailed, FindingCode::BackupOverdue]);
+            }
+            let hazards: Vec<String> = evaluation.findings.iter().filter(is_hazard).map(Finding::title).collect();
+            if hazards != view.hazards {
+                live.set_hazards(&view.id, hazards);
             }
             add(Some(view), settings, evaluation);
         }
@@ -138,6 +144,12 @@ impl Monitoring {
         all.sort_by_key(|status| (Reverse(status.finding.severity), status.finding.code));
         Ok((all, changes))
     }
+}
+
+/// Whether a cluster with this finding must not be shown as healthy, although all its members respond.
+fn is_hazard(finding: &&Finding) -> bool {
+    finding.severity == Severity::Critical
+        && matches!(finding.code, FindingCode::UnsafeRestart | FindingCode::LoginFailed)
 }
 
 fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Finding, now: Timestamp) -> FindingStatus {

@@ -108,6 +108,7 @@ impl Monitoring {
             }
             // An operation changes the configuration one member at a time.
             if view.tolerance.has_quorum() && view.operation.is_none() {
+                self.diagnose_cluster(view.clone()).await?;
                 self.read_drift(&record, &mut result).await?;
             }
         }

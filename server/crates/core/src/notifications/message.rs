@@ -127,6 +127,8 @@ mod tests {
             subject: "db1\r\nBcc: x".into(),
             evidence: "` <!channel> & @here".into(),
             fix: None,
+            fix_params: None,
+            cause: None,
         };
         let (cluster, labels) = (Some(ClusterId::from_random([0; 10])), vec!["k8s.io/zone=a".to_owned()]);
         let started_at = Timestamp(5000);

@@ -122,7 +122,7 @@ fn required_access(kind: OperationKind) -> Option<(Access, RequiredMembers)> {
             (Configuration, AtLeastOne("Not available for some members"))
         }
         K::RescueCluster => (Configuration, AtLeastOne("Some members are left out, and you must stop them")),
-        K::RollingRestart => (Service, AtLeastOne("Not available for some members")),
+        K::RollingRestart | K::StartMembers => (Service, AtLeastOne("Not available for some members")),
         K::RemoveMember | K::ShrinkCluster | K::UninstallCluster => (Service, Optional("You must stop etcd yourself")),
         K::AdoptCluster
         | K::Compact

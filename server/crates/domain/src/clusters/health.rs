@@ -41,6 +41,8 @@ pub enum HealthReason {
     LearnerDown,
     /// A host that quorum recovery excluded is not fenced yet.
     Unfenced,
+    /// All members respond, but a restart is not safe or the console cannot log in.
+    Hazard,
 }
 
 impl HealthReason {
@@ -49,9 +51,13 @@ impl HealthReason {
             Self::Healthy => HealthLevel::Healthy,
             Self::NotPolled => HealthLevel::Unknown,
             Self::NoQuorum => HealthLevel::NoQuorum,
-            Self::Unreachable | Self::Electing | Self::Alarm | Self::VoterDown | Self::LearnerDown | Self::Unfenced => {
-                HealthLevel::AtRisk
-            }
+            Self::Unreachable
+            | Self::Electing
+            | Self::Alarm
+            | Self::VoterDown
+            | Self::LearnerDown
+            | Self::Unfenced
+            | Self::Hazard => HealthLevel::AtRisk,
         }
     }
 }
@@ -108,6 +114,8 @@ impl ClusterView {
             HealthReason::LearnerDown
         } else if !self.unfenced.is_empty() {
             HealthReason::Unfenced
+        } else if !self.hazards.is_empty() {
+            HealthReason::Hazard
         } else {
             HealthReason::Healthy
         }
@@ -159,6 +167,7 @@ impl ClusterView {
                 let learner = self.members.iter().find(|m| m.reachability != Reachability::Answering);
                 format!("Learner {} is unreachable", learner.map_or("", |m| m.name.as_str()))
             }
+            HealthReason::Hazard => format!("At risk: {votes}. {}", self.hazards.join("; ")),
             HealthReason::Unfenced => {
                 format!("Not fenced: {}; {votes}, can lose {}", self.unfenced.join(", "), tolerance.can_lose())
             }

@@ -1,6 +1,7 @@
 //! Findings and alerts. The overview, the fleet page, alerts and `/metrics` all show the findings that these rules
 //! produce.
 
+mod causes;
 mod incidents;
 mod resources;
 mod rules;
@@ -14,9 +15,11 @@ pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
 pub use upkeep::{Disk, Inspection, expiring_certificates};
 
+use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::OperationKind;
 use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 /// The urgency of a finding, worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,6 +77,9 @@ codes! {
     Corrupt = "corrupt", "CORRUPT alarm";
     NoSpace = "no_space", "NOSPACE alarm";
     Unfenced = "unfenced", "Host not fenced";
+    SplitCluster = "split_cluster", "Member serves another cluster";
+    UnsafeRestart = "unsafe_restart", "Restart not safe";
+    LoginFailed = "login_failed", "Login to etcd failed";
     MemberDown = "member_down", "Member down";
     OperationPaused = "operation_paused", "Operation paused";
     FrequentElections = "frequent_elections", "Frequent leader elections";
@@ -91,6 +97,7 @@ codes! {
     NoBackup = "no_backup", "No snapshot schedule";
     Fragmentation = "fragmentation", "Database fragmented";
     Drift = "drift", "Configuration drift";
+    PendingChange = "pending_change", "Change at next start";
     VersionIssues = "version_issues", "Known issues in this etcd version";
     JobStopped = "job_stopped", "Background job stopped";
 }
@@ -116,19 +123,44 @@ pub struct Finding {
     pub evidence: String,
     /// The kind of operation that fixes the problem, such as `defragment`; null if there is none.
     pub fix: Option<String>,
+    /// The `params` to plan `fix` with; null if there is no fix, or if a user must choose a host or a version.
+    #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<Object>))]
+    pub fix_params: Option<Value>,
+    /// The type of the cause that was found on the hosts; null if none was.
+    #[serde(default)]
+    pub cause: Option<CauseKind>,
 }
 
 impl Finding {
     /// A finding about a whole cluster that no operation fixes.
     pub fn new(code: FindingCode, severity: Severity, evidence: impl Into<String>) -> Self {
-        Self { code, severity, subject: String::new(), evidence: evidence.into(), fix: None }
+        Self {
+            code,
+            severity,
+            subject: String::new(),
+            evidence: evidence.into(),
+            fix: None,
+            fix_params: None,
+            cause: None,
+        }
     }
 
     pub fn with_subject(self, subject: impl Into<String>) -> Self {
         Self { subject: subject.into(), ..self }
     }
 
+    /// Offers an operation that needs only the cluster. `evaluate` adds its ID.
     fn fixed_by(self, kind: OperationKind) -> Self {
+        self.fixed_with(kind, json!({}))
+    }
+
+    fn fixed_with(self, kind: OperationKind, params: Value) -> Self {
+        Self { fix_params: Some(params), ..self.fixed_by_form(kind) }
+    }
+
+    /// Offers an operation whose parameters a user must choose.
+    fn fixed_by_form(self, kind: OperationKind) -> Self {
         Self { fix: Some(kind.name().to_owned()), ..self }
     }
 

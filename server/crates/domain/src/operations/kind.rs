@@ -16,7 +16,7 @@ use crate::operations::adopt::AdoptParams;
 use crate::operations::install::{InstallMember, InstallParams};
 use crate::operations::membership::{
     AddMemberParams, MemberParams, RemoveMemberParams, RepairParams, ReplaceMemberParams, RestartParams,
-    SettingsParams, ShrinkParams, UninstallParams, UpdateUrlsParams,
+    SettingsParams, ShrinkParams, StartParams, UninstallParams, UpdateUrlsParams,
 };
 use crate::operations::plan::OperationClass;
 use crate::operations::tls::{RenewParams, TlsParams};
@@ -141,6 +141,7 @@ kinds! {
     RotateSshKey(RotateSshKeyParams) = "rotate_ssh_key", "Rotate the SSH key", DANGEROUS;
     SetAuthentication(AuthenticationParams) = "set_authentication", "Change etcd authentication", DANGEROUS;
     ShrinkCluster(ShrinkParams) = "shrink_cluster", "Shrink a cluster", DANGEROUS;
+    StartMembers(StartParams) = "start_members", "Start members", DANGEROUS;
     UninstallCluster(UninstallParams) = "uninstall_cluster", "Uninstall a cluster", KindProperties { version: 2, ..DANGEROUS };
     UpdateMemberUrls(UpdateUrlsParams) = "update_member_urls", "Change the URLs of a member", DANGEROUS;
     UpgradeCluster(UpgradeParams) = "upgrade_cluster", "Upgrade etcd", DANGEROUS;
@@ -205,6 +206,7 @@ impl OperationParams {
             | Self::RotateSshKey(_)
             | Self::SetAuthentication(_)
             | Self::ShrinkCluster(_)
+            | Self::StartMembers(_)
             | Self::UninstallCluster(_)
             | Self::UpdateMemberUrls(_)
             | Self::UpgradeCluster(_) => (Vec::new(), None),

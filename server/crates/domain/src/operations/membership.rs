@@ -125,6 +125,18 @@ pub struct RestartParams {
     pub members: Vec<MemberId>,
 }
 
+/// Parameters of `start_members`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct StartParams {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Names of the members to start; empty for every stopped member that can start.
+    #[serde(default)]
+    pub members: Vec<String>,
+}
+
 /// The settings that `edit_settings` changes. Omitted settings are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

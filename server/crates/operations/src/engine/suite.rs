@@ -278,6 +278,7 @@ fn plans() -> Vec<Plan> {
         rotate_ssh_key::tests::sample_plan(),
         crate::kinds::set_authentication::tests::sample_plan(),
         shrink_cluster::tests::sample_plan(),
+        crate::kinds::start_members::tests::sample_plan(),
         uninstall_cluster::tests::sample_plan(),
         update_member_urls::tests::sample_plan(),
         crate::kinds::upgrade_cluster::tests::sample_plan(),

@@ -69,6 +69,9 @@ impl StepExecutor {
         if matches!(condition, Condition::CanStop { .. } | Condition::MembersAgree { .. }) {
             return Err(OperationError::MemberDown(format!("{message} ({reason})").into()));
         }
+        if matches!(condition, Condition::WouldRestart { .. }) {
+            return Err(OperationError::Verify(format!("{message} ({reason})")));
+        }
         self.print(location, reason.to_string());
         Err(OperationError::Verify(message))
     }

@@ -1,15 +1,22 @@
-//! Repairs configuration drift: settings, unit, drop-in, ownership and start at boot. Nothing is restarted, so the
-//! changes take effect after a separate rolling restart.
+//! Repairs the causes that a diagnosis finds on the members' hosts, and configuration drift. A stopped member that can
+//! then start is started. A running member is not restarted.
 
+mod causes;
+
+use super::start_members;
 use crate::context::Planner;
+use crate::diagnosis::{InspectedMember, Symptoms};
 use crate::drift::DriftInspection;
-use crate::effect::Run;
+use crate::effect::{LaneLocation, Run};
 use crate::error::PlanError;
 use crate::membership::{self, ClusterMember};
 use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
 use crate::service::systemd;
 use crate::steps::files::{self, Ownership};
 use crate::steps::{ReversibleActions, start_marker};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::monitoring::diagnosis::Remedy;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::membership::RepairParams;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -17,17 +24,90 @@ use quorate_domain::operations::plan::{Check, Verdict};
 const KIND: OperationKind = OperationKind::RepairDrift;
 
 pub(super) async fn plan(planner: &Planner, mut params: RepairParams) -> Result<Plan, PlanError> {
-    let inspection = DriftInspection::inspect(planner, &params.cluster).await?;
+    let record = membership::load_record(planner, &params.cluster).await?;
+    let symptoms = Symptoms::default();
+    let (inspection, diagnosed) =
+        tokio::join!(DriftInspection::inspect(planner, &params.cluster), planner.inspect_members(&record, &symptoms));
+    let inspection = inspection?;
     super::ensure_token(planner, &mut params.token)?;
+    let mut names = Vec::new();
     for id in &params.members {
-        inspection.context.find_member("members", *id)?;
+        names.extend(inspection.context.find_member("members", *id)?.map(ClusterMember::name));
     }
-    build_plan(&inspection, &params)
+    let (mut repairs, download_url) = (Vec::new(), planner.environment.download_url());
+    for member in diagnosed.iter().filter(|member| params.members.is_empty() || names.contains(&member.record.name)) {
+        if let Some(host) = member.host.as_ref().filter(|_| member.diagnosis.repairs().next().is_some()) {
+            let work = Box::pin(causes::actions(member, host, &download_url, &params.token)).await;
+            repairs.push(CauseRepair { member, host: &host.summary, work });
+        }
+    }
+    build_plan(&inspection, &params, &diagnosed, &repairs)
 }
 
-fn build_plan(inspection: &DriftInspection, params: &RepairParams) -> Result<Plan, PlanError> {
+struct CauseRepair<'a> {
+    member: &'a InspectedMember,
+    host: &'a HostSummary,
+    work: Result<ReversibleActions, String>,
+}
+
+fn build_plan(
+    inspection: &DriftInspection,
+    params: &RepairParams,
+    diagnosed: &[InspectedMember],
+    repairs: &[CauseRepair<'_>],
+) -> Result<Plan, PlanError> {
     let context = &inspection.context;
     let mut plan = super::base_plan(KIND, context, format!("{}: repair configuration", context.record.name), params)?;
+    // A member that is broken gets only the changes that it needs. A disabled unit is ordinary drift too.
+    let is_broken =
+        |repair: &&CauseRepair| !repair.member.diagnosis.running || repair.member.diagnosis.blockers().next().is_some();
+    let repairs: Vec<&CauseRepair> =
+        repairs.iter().filter(|repair| is_broken(repair) || context.observation.is_err()).collect();
+    if repairs.is_empty() {
+        add_drift_steps(&mut plan, inspection, params);
+        return Ok(plan);
+    }
+    // These repairs need neither quorum nor a cluster that accepts writes.
+    plan.checks.retain(|check| check.verdict != Verdict::Fail);
+    let (mut lanes, mut starting) = (Vec::new(), Vec::new());
+    for CauseRepair { member, host, work } in repairs {
+        let repairable = member.diagnosis.causes.iter().filter(|cause| matches!(cause.remedy, Remedy::Repair(_)));
+        let evidence = repairable.map(|cause| cause.evidence.as_str()).collect::<Vec<_>>().join("; ");
+        let name = &member.record.name;
+        match work {
+            Ok(work) => {
+                plan.checks.push(Check::new("cause", name, Verdict::Pass, format!("to repair: {evidence}"), ""));
+                let (marker, not_started) = start_marker(&params.token, "repair");
+                let lane = Lane::new(LaneLocation::for_host(host), marker.then(work.clone()));
+                lanes.push(Lane { undo_unless: Some(not_started), ..lane });
+                plan.hosts.push(host.id.clone());
+            }
+            Err(reason) => {
+                let message = format!("{evidence}, and this cannot be repaired: {reason}");
+                plan.checks.push(Check::new("cause", name, Verdict::Fail, message, "Repair this member manually"));
+            }
+        }
+        starting.extend((!member.diagnosis.running && member.diagnosis.starts_after_repair()).then_some(*member));
+    }
+    if context.observation.is_err() {
+        // Quorum can also need the members that are only stopped.
+        let stopped = |member: &&InspectedMember| {
+            let diagnosis = &member.diagnosis;
+            !diagnosis.running && diagnosis.starts_after_repair() && diagnosis.repairs().next().is_none()
+        };
+        starting.extend(diagnosed.iter().filter(stopped));
+        let hosts = diagnosed.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
+        (plan.hosts, plan.logins) = hosts.map(|host| (host.id.clone(), login(host))).unzip();
+    }
+    plan.steps = vec![Step::new("repair", "Remove the causes on the hosts", lanes)];
+    plan.steps.extend(start_members::start_steps(&context.record, diagnosed, &starting));
+    // A rollback would restore the faults under a member that has started.
+    plan.point_of_no_return = (!starting.is_empty()).then_some(1);
+    Ok(plan)
+}
+
+fn add_drift_steps(plan: &mut Plan, inspection: &DriftInspection, params: &RepairParams) {
+    let context = &inspection.context;
     let mut lanes = Vec::new();
     for (i, member) in context.members.iter().enumerate() {
         if !params.members.is_empty() && !params.members.contains(&member.listed.id) {
@@ -56,7 +136,6 @@ fn build_plan(inspection: &DriftInspection, params: &RepairParams) -> Result<Pla
         membership::verify_step(&target, &context.down_names(), &context.learner_names(), &params.token),
     ];
     plan.warnings.push("Members read their configuration only at startup. Run a rolling restart afterwards.".into());
-    Ok(plan)
 }
 
 fn lane(inspection: &DriftInspection, i: usize, member: &ClusterMember, token: &str) -> Result<Option<Lane>, String> {
@@ -120,7 +199,7 @@ pub(crate) mod tests {
             members: Vec::new(),
             token: "20261125-ab12cd34".into(),
         };
-        build_plan(inspection, &params).expect("a plan")
+        build_plan(inspection, &params, &[], &[]).expect("a plan")
     }
 
     pub(crate) fn sample_plan() -> Plan {

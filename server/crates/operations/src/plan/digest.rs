@@ -2,7 +2,7 @@
 //! measurement and no title or message, so that rewording does not invalidate a review.
 
 use super::{Plan, Step};
-use crate::effect::Effect;
+use crate::effect::{Condition, Effect};
 use crate::steps::{HOST_DIR, LEGACY_HOST_DIR};
 use quorate_domain::operations::plan::{Confirmation, EffectView, PlanStep, Verdict};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 impl Plan {
     /// The plan's SHA-256 digest in hex.
     pub fn digest(&self) -> String {
-        let mut steps = self.steps.clone();
+        let mut steps = self.reviewed_steps();
         for step in &mut steps {
             step.title.clear();
             step.confirmation =
@@ -29,7 +29,7 @@ impl Plan {
     /// The digest as release 0.1.0 calculated it. That release also hashed titles and messages, which are taken from
     /// `reviewed`.
     fn digest_of_0_1_0(&self, reviewed: &[PlanStep]) -> String {
-        let mut steps = self.steps.clone();
+        let mut steps = self.reviewed_steps();
         for (step, reviewed) in steps.iter_mut().zip(reviewed) {
             step.title.clone_from(&reviewed.title);
             step.confirmation =
@@ -43,6 +43,17 @@ impl Plan {
         let mut steps = json!(steps);
         convert_to_0_1_0(&mut steps);
         self.digest_with(&steps)
+    }
+
+    /// The steps without the guard before a restart. It changes nothing, and the reviews of earlier releases lack it.
+    fn reviewed_steps(&self) -> Vec<Step> {
+        let mut steps = self.steps.clone();
+        for lane in steps.iter_mut().flat_map(|step| &mut step.lanes) {
+            lane.actions.retain(|action| {
+                !matches!(action.effect, Effect::Guard { condition: Condition::WouldRestart { .. }, .. })
+            });
+        }
+        steps
     }
 
     fn digest_with(&self, steps: &Value) -> String {

@@ -131,7 +131,10 @@ fn clusters(lane: &Lane) -> impl Iterator<Item = &ClusterTarget> {
 
 fn condition_cluster(condition: &Condition) -> Option<&ClusterTarget> {
     match condition {
-        Condition::Succeeds { .. } | Condition::Prints { .. } | Condition::Serves { .. } => None,
+        Condition::Succeeds { .. }
+        | Condition::Prints { .. }
+        | Condition::Serves { .. }
+        | Condition::WouldRestart { .. } => None,
         Condition::MembersAgree { cluster, .. }
         | Condition::CaughtUp { cluster, .. }
         | Condition::ContentIs { cluster, .. }

@@ -40,7 +40,7 @@ exec systemctl stop "$1"
 "#;
 
 /// Prints the state of the unit `$1`, and whether the hold file `$2` exists.
-const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState -- "$1"
+const STATUS_SCRIPT: &str = r#"systemctl show --property=ActiveState,SubState,Result,LoadState,UnitFileState,MainPID,NRestarts -- "$1"
 [ ! -e "$2" ] || echo held=yes
 "#;
 
@@ -108,6 +108,10 @@ impl ServiceManager for Systemd {
 
     fn stop(&self, seconds: u32) -> Action {
         Run::new(["/bin/sh", "-c", STOP_SCRIPT, "stop", &self.unit, &seconds.to_string()]).with_timeout(120).into()
+    }
+
+    fn unmask(&self) -> Action {
+        self.systemctl(&["unmask"]).into()
     }
 
     fn enable(&self) -> ReversibleActions {
@@ -229,6 +233,12 @@ impl ServiceManager for Systemd {
     async fn logs(&self, host: &Host, from: &JournalStart) -> Result<Vec<JournalEntry>, RemoteError> {
         host.journal(&self.unit, from).await
     }
+
+    async fn startup_log(&self, host: &Host) -> Result<String, RemoteError> {
+        let script = r#"id=$(systemctl show --property=InvocationID --value -- "$1")
+journalctl "_SYSTEMD_INVOCATION_ID=$id" --output cat --all --no-pager | head -n 40"#;
+        Ok(host.run(Command::script(script, &[&self.unit]).root().deadline(STATUS_TIMEOUT)).await?.text().into_owned())
+    }
 }
 
 fn property<'a>(text: &'a str, name: &str) -> &'a str {
@@ -247,8 +257,18 @@ fn parse_status(text: &str) -> ServiceStatus {
         ("inactive", ..) => SurvivorState::Stopped,
         _ => SurvivorState::Failed,
     };
+    let number = |name| property(text, name).parse().unwrap_or(0);
     let active = !matches!(state, "inactive" | "failed" | "");
-    ServiceStatus { presence, active, ready, held, disabled: property(text, "UnitFileState") == "disabled" }
+    ServiceStatus {
+        presence,
+        active,
+        ready,
+        held,
+        disabled: property(text, "UnitFileState") == "disabled",
+        masked: property(text, "LoadState") == "masked",
+        pid: number("MainPID"),
+        restarts: number("NRestarts"),
+    }
 }
 
 #[cfg(test)]

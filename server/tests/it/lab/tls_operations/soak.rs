@@ -124,7 +124,9 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
     let (cluster, ca) = LabCluster::with_old_ca().await;
     cluster.install_certificates(&ca, days_ago(400)).await;
     cluster.restart_and_lose_contact().await;
-    cluster.run("renew_certificates", cluster.params()).await;
+    let finding = cluster.wait_for_finding(|finding| finding["cause"] == "certificate_expired").await;
+    assert_eq!(finding["fix"], "renew_certificates", "{finding}");
+    cluster.run("renew_certificates", finding["fix_params"].clone()).await;
     cluster.assert_tls_only().await;
 
     let expired = Authority::generate("expired", days_ago(4000)).expect("CA");
@@ -133,7 +135,8 @@ async fn expired_certificates_are_renewed_and_an_expired_ca_is_rotated() {
     let failing_plan = cluster.plan("renew_certificates", cluster.params()).await;
     let points_to_rotation = |check: &Value| check["verdict"] == "fail" && text(&check["advice"]).contains("rotate_ca");
     assert!(failing_plan["checks"].items().any(points_to_rotation), "{}", failing_plan["checks"]);
-    cluster.run("rotate_ca", cluster.params()).await;
+    let offers_rotation = |finding: &Value| finding["cause"] == "certificate_expired" && finding["fix"] == "rotate_ca";
+    cluster.run("rotate_ca", cluster.wait_for_finding(offers_rotation).await["fix_params"].clone()).await;
     cluster.assert_tls_only().await;
 }
 

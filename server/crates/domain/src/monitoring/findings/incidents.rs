@@ -12,6 +12,9 @@ fn delays(code: Code) -> (u64, u64) {
         Code::Unreachable => (10, 3),
         // Longer than a member restart, and longer than the interval between host failures in a single power outage.
         Code::MemberDown => (20, 10),
+        Code::SplitCluster | Code::LoginFailed => (3, 10),
+        // Longer than a configuration tool needs between writing a file and restarting etcd.
+        Code::UnsafeRestart => (30, 10),
         Code::Corrupt | Code::NoSpace | Code::Unfenced => (3, 3),
         Code::BackupFailed | Code::BackupOverdue | Code::DrillFailed | Code::DrillOverdue => (3, 3),
         Code::QuotaUsage | Code::LowDisk | Code::CertificateExpiry | Code::FrequentElections => (15, 60),
@@ -20,7 +23,12 @@ fn delays(code: Code) -> (u64, u64) {
         Code::JobStopped => (120, 60),
         Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
         // Time to finish setting up a cluster that was just adopted.
-        Code::NotRestorable | Code::NoBackup | Code::Fragmentation | Code::Drift | Code::VersionIssues => (600, 10),
+        Code::NotRestorable
+        | Code::NoBackup
+        | Code::Fragmentation
+        | Code::Drift
+        | Code::PendingChange
+        | Code::VersionIssues => (600, 10),
     }
 }
 
@@ -36,6 +44,7 @@ fn needs_warm_up(code: Code) -> bool {
 fn same_incident(a: &Finding, b: &Finding) -> bool {
     let family = |code| match code {
         Code::Unreachable => Code::NoQuorum,
+        Code::SplitCluster => Code::MemberDown,
         Code::BackupOverdue => Code::BackupFailed,
         Code::DrillOverdue => Code::DrillFailed,
         code => code,

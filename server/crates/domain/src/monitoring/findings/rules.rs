@@ -1,13 +1,15 @@
 //! Evaluates one cluster. This file has the rules for availability, and decides which findings are only consequences of
 //! an outage or an operation.
 
-use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, resources, upkeep};
+use super::{Finding, FindingCode as Code, Inspection, Severity, Thresholds, causes, resources, upkeep};
 use crate::Timestamp;
 use crate::backups::snapshots::BackupHealth;
 use crate::clusters::{CORRUPT, ClusterView, HealthReason, MemberRole, MemberView, NOSPACE, alarms};
+use crate::monitoring::diagnosis::Diagnosis;
 use crate::monitoring::history::RecentMetrics;
 use crate::operations::{OperationKind, OperationState, OperationSummary};
 use crate::plural::pluralize;
+use serde_json::json;
 
 /// The time after which an operation that awaits confirmation counts as forgotten.
 const FORGOTTEN_MILLIS: u64 = 15 * 60_000;
@@ -22,6 +24,8 @@ pub struct ClusterObservation<'a> {
     pub backups: Option<&'a BackupHealth>,
     /// The results of the slower checks; `None` until they have run.
     pub inspection: Option<&'a Inspection>,
+    /// The diagnosis of the current symptoms; `None` while the hosts are being inspected.
+    pub diagnosis: Option<&'a Diagnosis>,
     /// The unfinished operation.
     pub operation: Option<&'a OperationSummary>,
     pub thresholds: &'a Thresholds,
@@ -38,7 +42,7 @@ pub struct Evaluation {
 /// The findings of one cluster.
 pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     let ClusterObservation { view, operation, now, .. } = *observed;
-    let outage = outage(view);
+    let outage = outage(view, observed.diagnosis);
     let mut undecided = Vec::new();
     if outage.is_some() || !view.is_polled() {
         // Suspend the other alerts, so that an outage fires only one alert. Unreachable members also report nothing
@@ -49,13 +53,19 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     if observed.backups.is_none() {
         undecided.extend([Code::BackupFailed, Code::BackupOverdue, Code::DrillFailed, Code::DrillOverdue]);
     }
+    if observed.diagnosis.is_none() {
+        undecided.extend([Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
+    }
     if observed.inspection.is_none() {
         undecided.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable]);
     }
 
     let mut findings = match outage {
         Some(outage) => vec![outage],
-        None => view.members.iter().filter_map(|member| member_down(view, member)).collect(),
+        None => {
+            let down = view.members.iter().filter_map(|member| member_down(view, member, observed.diagnosis));
+            down.chain(causes::findings(observed)).collect()
+        }
     };
     findings.extend(alarm(view, CORRUPT));
     findings.extend(alarm(view, NOSPACE));
@@ -74,6 +84,9 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
     }
     findings.retain(|finding| !hidden.contains(&finding.code));
     undecided.extend(hidden);
+    for params in findings.iter_mut().filter_map(|finding| finding.fix_params.as_mut()) {
+        params["cluster"] = json!(view.id);
+    }
     Evaluation { findings, undecided }
 }
 
@@ -85,6 +98,7 @@ fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Co
         return Vec::new();
     }
     let mut codes = vec![Code::MemberDown, Code::SlowFsync, Code::SlowCommit, Code::SlowPeers, Code::Drift];
+    codes.extend([Code::SplitCluster, Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
     let stops_all = kind.traits().blocks_snapshots || matches!(kind, K::InstallCluster | K::UninstallCluster);
     // With one or two voters, every restart stops writes.
     if stops_all || view.tolerance.voters <= 2 {
@@ -93,7 +107,7 @@ fn expected_findings(operation: &OperationSummary, view: &ClusterView) -> Vec<Co
     codes
 }
 
-fn outage(view: &ClusterView) -> Option<Finding> {
+fn outage(view: &ClusterView, diagnosis: Option<&Diagnosis>) -> Option<Finding> {
     let (code, summary) = match view.health_reason() {
         HealthReason::NoQuorum => (Code::NoQuorum, "The cluster has no quorum, so writes and consistent reads fail"),
         HealthReason::Unreachable => (Code::Unreachable, "The console cannot reach a quorum of the members"),
@@ -104,7 +118,11 @@ fn outage(view: &ClusterView) -> Option<Finding> {
     if let Some(error) = view.members.iter().find_map(MemberView::connection_error) {
         evidence += &format!(" No response from {} ({error}).", unreachable.join(", "));
     }
-    Some(Finding::new(code, Severity::Critical, evidence).fixed_by(OperationKind::RescueCluster))
+    let finding = Finding::new(code, Severity::Critical, evidence);
+    Some(match diagnosis {
+        Some(diagnosis) => causes::outage(&finding, view, diagnosis),
+        None => finding.fixed_by_form(OperationKind::RescueCluster),
+    })
 }
 
 /// A member's name, or its ID if it has never started.
@@ -112,7 +130,7 @@ pub(super) fn member_name(member: &MemberView) -> String {
     if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
 }
 
-fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
+fn member_down(view: &ClusterView, member: &MemberView, diagnosis: Option<&Diagnosis>) -> Option<Finding> {
     let isolated = || view.leader.is_some() && member.status.is_some() && !member.is_healthy();
     let cause = match member.connection_error() {
         Some(error) => format!("The member is unreachable ({error})."),
@@ -124,22 +142,21 @@ fn member_down(view: &ClusterView, member: &MemberView) -> Option<Finding> {
         (MemberRole::Voter, 0) => "One more failure stops writes.".to_owned(),
         (MemberRole::Voter, spare) => format!("The cluster can lose {}.", pluralize(spare as u64, "more member")),
     };
-    // A recent unit state shows that the host is up, so a restart can be enough.
-    let stopped = member.unit.as_ref().is_some_and(|unit| {
-        view.taken_at.since(unit.taken_at) < 60_000 && matches!(unit.active.as_str(), "inactive" | "failed")
-    });
-    let fix = if member.role == MemberRole::Learner || member.name.is_empty() {
-        OperationKind::RemoveMember
-    } else if stopped {
-        OperationKind::RollingRestart
+    let (name, pending) = (member_name(member), diagnosis.is_none() && member.host.is_some());
+    let diagnosis = diagnosis.and_then(|diagnosis| diagnosis.member(&name));
+    if let Some(finding) = diagnosis.and_then(|diagnosis| causes::member_down(member, diagnosis, &effect)) {
+        return Some(finding);
+    }
+    let host = diagnosis.filter(|diagnosis| diagnosis.host_unreachable).map_or("", |_| " Its host is unreachable too.");
+    let finding =
+        Finding::new(Code::MemberDown, Severity::Warning, format!("{cause}{host} {effect}")).with_subject(name);
+    Some(if pending {
+        finding
+    } else if member.role == MemberRole::Learner || member.name.is_empty() {
+        finding.fixed_with(OperationKind::RemoveMember, json!({"member": member.id}))
     } else {
-        OperationKind::ReplaceMember
-    };
-    Some(
-        Finding::new(Code::MemberDown, Severity::Warning, format!("{cause} {effect}"))
-            .with_subject(member_name(member))
-            .fixed_by(fix),
-    )
+        finding.fixed_by_form(OperationKind::ReplaceMember)
+    })
 }
 
 /// Returns a single finding for `alarm`, even if several members raised it.
@@ -169,7 +186,9 @@ fn unfenced(host: &str) -> Finding {
         "A quorum recovery excluded {host}. Until the console can reach the host and disable etcd, the old member will \
          serve stale data if it starts."
     );
-    Finding::new(Code::Unfenced, Severity::Critical, evidence).with_subject(host).fixed_by(OperationKind::FinishRemoval)
+    Finding::new(Code::Unfenced, Severity::Critical, evidence)
+        .with_subject(host)
+        .fixed_by_form(OperationKind::FinishRemoval)
 }
 
 /// A finding for an operation that needs a user's decision. Its subject is the operation's ID.

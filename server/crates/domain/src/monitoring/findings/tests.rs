@@ -7,6 +7,7 @@ use crate::clusters::{
     ClusterMemberRecord, ClusterRecord, ClusterView, MemberRole, MemberStatus, MemberView, Reachability,
 };
 use crate::json_u64::JsonU64;
+use crate::monitoring::diagnosis::{Cause, Diagnosis, MemberDiagnosis, Remedy, Repair};
 use crate::monitoring::history::{RecentMemberMetrics, RecentMetrics};
 use crate::operations::{OperationState, OperationSummary};
 use crate::pki::CertificateUse;
@@ -21,6 +22,7 @@ struct Cluster {
     recent: RecentMetrics,
     backups: BackupHealth,
     inspection: Option<Inspection>,
+    diagnosis: Diagnosis,
     operation: Option<OperationSummary>,
     settings: FindingSettings,
     silenced: bool,
@@ -35,6 +37,7 @@ impl Cluster {
             recent: RecentMetrics::default(),
             backups: BackupHealth { scheduled: true, ..BackupHealth::default() },
             inspection: Some(Inspection::default()),
+            diagnosis: Diagnosis::default(),
             operation: None,
             settings: FindingSettings::default(),
             silenced: false,
@@ -88,6 +91,7 @@ impl Cluster {
             recent: &self.recent,
             backups: Some(&self.backups),
             inspection: self.inspection.as_ref(),
+            diagnosis: Some(&self.diagnosis),
             operation: self.operation.as_ref(),
             thresholds: &self.settings.thresholds,
             now: self.now,
@@ -325,4 +329,34 @@ fn settings_change_thresholds_and_dismiss_only_dismissible_codes() {
     cluster.settings.dismissed.push(Code::NoQuorum);
     let fields: Vec<String> = cluster.settings.validate().into_iter().map(|error| error.field).collect();
     assert_eq!(fields, ["thresholds.fsync_millis", "dismissed"]);
+}
+
+#[test]
+fn outage_offers_the_least_destructive_fix_that_restores_quorum() {
+    let cause = |kind, remedy| vec![Cause::new(kind, "evidence", remedy)];
+    let stopped =
+        || vec![Cause { severity: Severity::Warning, ..Cause::new(CauseKind::Stopped, "stopped", Remedy::Start) }];
+    let lost = || cause(CauseKind::DataLost, Remedy::Replace);
+    for (second, third, fix) in [
+        (stopped(), lost(), Some("start_members")),
+        (cause(CauseKind::Permissions, Remedy::Repair(Repair::DataOwner)), lost(), Some("repair_drift")),
+        (cause(CauseKind::CertificateExpired, Remedy::Renew), lost(), Some("renew_certificates")),
+        (cause(CauseKind::Disk, Remedy::Manual), lost(), None),
+        (lost(), lost(), Some("rescue_cluster")),
+    ] {
+        let mut cluster = Cluster::new();
+        cluster.set_responding(1);
+        let member = |name: &str, running, causes| MemberDiagnosis {
+            member: name.into(),
+            running,
+            causes,
+            ..MemberDiagnosis::default()
+        };
+        cluster.diagnosis.members =
+            vec![member("m1", true, Vec::new()), member("m2", false, second), member("m3", false, third)];
+        let finding = cluster.only_finding();
+        assert_eq!(finding.fix.as_deref(), fix, "{finding:?}");
+        assert!(finding.evidence.contains("m3 cannot start: evidence."), "{finding:?}");
+        assert_eq!(finding.fix_params.map(|params| params["cluster"].clone()), fix.map(|_| json!(cluster.view.id)));
+    }
 }

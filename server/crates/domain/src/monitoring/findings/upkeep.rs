@@ -175,5 +175,5 @@ fn version_issues(view: &ClusterView) -> Option<Finding> {
     let severity =
         if worst.severity == version::IssueSeverity::DataLoss { Severity::Warning } else { Severity::Advice };
     let evidence = format!("etcd {running}: {}.", worst.text);
-    Some(Finding::new(Code::VersionIssues, severity, evidence).fixed_by(OperationKind::UpgradeCluster))
+    Some(Finding::new(Code::VersionIssues, severity, evidence).fixed_by_form(OperationKind::UpgradeCluster))
 }

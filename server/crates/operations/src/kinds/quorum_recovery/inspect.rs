@@ -3,6 +3,7 @@
 
 use super::voters;
 use crate::context::Planner;
+use crate::diagnosis::LOG_LINES;
 use crate::effect::ClusterTarget;
 use crate::error::{CallError, PlanError};
 use crate::membership::{self, host_of};
@@ -14,14 +15,15 @@ use crate::steps::binaries::Release;
 use crate::survivor::{self, DataDirState};
 use futures::future::join_all;
 use quorate_domain::backups::snapshots::{
-    MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary,
+    MembershipDifference, RecoveryOption, RecoverySource, Snapshot, Survivor, SurvivorState, SurvivorSummary, WalState,
     rank_survivors, recovery_options, restart_advice,
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::json_u64::JsonU64;
+use quorate_domain::monitoring::diagnosis::{fatal_line, reports_damaged_database};
 use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
-use quorate_remote::{Command, releases, strip_host_prefix};
+use quorate_remote::{Command, JournalStart, releases, strip_host_prefix};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -243,7 +245,18 @@ async fn read_status_and_data(
         return Ok((status, Err("data directory unknown".into())));
     }
     let wal = member_host.inspection.as_ref().ok().and_then(|inspection| inspection.wal_dir.as_deref());
-    Ok((status, survivor::inspect_data_dir(&host, &member.data_dir, wal).await))
+    let mut data = survivor::inspect_data_dir(&host, &member.data_dir, wal).await;
+    // Only a few pages of the database were read. etcd's own failure shows damage in the others.
+    if let Ok(DataDirState::Present(data)) = &mut data
+        && data.db_problem.is_empty()
+        && data.log_end != WalState::Damaged
+        && let Ok(log) = service.logs(&host, &JournalStart::Last(LOG_LINES)).await
+    {
+        let fatal = fatal_line(&log.into_iter().map(|entry| entry.message).collect::<Vec<_>>());
+        let damage = fatal.filter(|line| reports_damaged_database(line));
+        data.db_problem = damage.map(|line| format!("etcd failed to open it: {line}")).unwrap_or_default();
+    }
+    Ok((status, data))
 }
 
 /// The newest patch release of `version`'s minor version that is available at `base`. `None` if there is none.

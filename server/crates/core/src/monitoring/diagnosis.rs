@@ -1,0 +1,123 @@
+//! Decides when the hosts of a cluster's members are inspected, and keeps the latest diagnosis.
+
+use super::Monitoring;
+use crate::error::CoreError;
+use crate::permit::{Permit, act};
+use futures::{StreamExt, stream};
+use quorate_domain::clusters::ClusterView;
+use quorate_domain::monitoring::diagnosis::Diagnosis;
+use quorate_domain::{ClusterId, MemberId, OperationId};
+use std::collections::HashMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Most changes of health are an election or a restart, which end sooner.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The first delay between inspections of a cluster with a failed member. It doubles, because hosts log each sudo.
+const MIN_RETRY: Duration = Duration::from_secs(5);
+const MAX_RETRY: Duration = Duration::from_secs(5 * 60);
+const CONCURRENCY: usize = 16;
+/// Bounds a run, so that a new failure does not wait for a whole site that is down.
+const MAX_CLUSTERS_PER_RUN: usize = 32;
+
+/// The state of a cluster that a diagnosis explains. The diagnosis is outdated when it changes.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Symptoms {
+    operation: Option<OperationId>,
+    /// The members that are not healthy, and whether each responds.
+    down: Vec<(MemberId, bool)>,
+}
+
+impl Symptoms {
+    fn of(view: &ClusterView) -> Self {
+        let down = view.members.iter().filter(|member| !member.is_healthy());
+        Self {
+            operation: view.operation.clone(),
+            down: down.map(|member| (member.id, !member.poll_failed())).collect(),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Entry {
+    symptoms: Symptoms,
+    result: Option<Arc<Diagnosis>>,
+    due: Option<Instant>,
+    retry: Duration,
+}
+
+#[derive(Default)]
+pub(super) struct Diagnoses(HashMap<ClusterId, Entry>);
+
+impl Diagnoses {
+    /// The diagnosis of the cluster's current symptoms, if there is one.
+    pub fn result(&self, view: &ClusterView) -> Option<Arc<Diagnosis>> {
+        self.0.get(&view.id).filter(|entry| entry.symptoms == Symptoms::of(view))?.result.clone()
+    }
+
+    /// A user who looks at a failure is probably working on it.
+    pub fn viewed(&mut self, cluster: &ClusterId) {
+        if let Some(Entry { due: Some(due), retry, .. }) = self.0.get_mut(cluster) {
+            (*due, *retry) = ((*due).min(Instant::now() + MIN_RETRY), Duration::ZERO);
+        }
+    }
+
+    /// The clusters to inspect now, new symptoms first. Forgets removed clusters.
+    fn due(&mut self, views: Vec<Arc<ClusterView>>) -> Vec<Arc<ClusterView>> {
+        self.0 = views.iter().filter_map(|view| self.0.remove_entry(&view.id)).collect();
+        let (now, mut due) = (Instant::now(), Vec::new());
+        for view in views.into_iter().filter(|view| view.is_polled()) {
+            let (entry, symptoms) = (self.0.entry(view.id.clone()).or_default(), Symptoms::of(&view));
+            if entry.symptoms != symptoms {
+                // An operation changes hosts on purpose.
+                let due = symptoms.operation.is_none().then(|| now + SETTLE_TIME);
+                *entry = Entry { symptoms, due, ..Entry::default() };
+            }
+            due.extend(entry.due.filter(|due| *due <= now).map(|at| ((entry.result.is_some(), at), view)));
+        }
+        due.sort_by_key(|(order, _)| *order);
+        due.into_iter().take(MAX_CLUSTERS_PER_RUN).map(|(_, view)| view).collect()
+    }
+
+    fn record(&mut self, view: &ClusterView, diagnosis: Arc<Diagnosis>) {
+        let (entry, symptoms) = (self.0.entry(view.id.clone()).or_default(), Symptoms::of(view));
+        if entry.result.as_ref().is_some_and(|newer| newer.taken_at > diagnosis.taken_at) {
+            return;
+        }
+        let retry = (entry.retry * 2).clamp(MIN_RETRY, MAX_RETRY);
+        let has_fault = diagnosis.members.iter().any(|member| member.blockers().next().is_some());
+        let watch =
+            symptoms.operation.is_none() && (!symptoms.down.is_empty() || has_fault || diagnosis.console.is_some());
+        *entry = Entry { symptoms, result: Some(diagnosis), due: watch.then(|| Instant::now() + retry), retry };
+    }
+}
+
+impl Monitoring {
+    pub(super) fn diagnoses(&self) -> MutexGuard<'_, Diagnoses> {
+        self.diagnoses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn diagnose_due(&self) -> Result<(), CoreError> {
+        let due = self.diagnoses().due(self.live()?.views());
+        let runs: Vec<_> = due.into_iter().map(|view| self.diagnose_cluster(view)).collect();
+        let results: Vec<_> = stream::iter(runs).buffer_unordered(CONCURRENCY).collect().await;
+        results.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    pub(super) async fn diagnose_cluster(&self, view: Arc<ClusterView>) -> Result<Option<Arc<Diagnosis>>, CoreError> {
+        let Some(record) = self.store.cluster(&view.id).await? else { return Ok(None) };
+        let diagnosis = Arc::new(Box::pin(self.operations.engine()?.planner().diagnose(&record, &view)).await);
+        self.diagnoses().record(&view, diagnosis.clone());
+        Ok(Some(diagnosis))
+    }
+
+    /// Inspects the hosts of the permit's cluster now. The findings reflect the result when this returns.
+    pub async fn diagnose(&self, permit: &Permit<act::CheckHosts>) -> Result<Diagnosis, CoreError> {
+        let id = permit.cluster()?;
+        self.live()?.synchronize(id).await;
+        let diagnosis = self.diagnose_cluster(self.clusters.view_of(id)?).await?;
+        self.evaluate().await?;
+        Ok(Diagnosis::clone(&diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
+    }
+}

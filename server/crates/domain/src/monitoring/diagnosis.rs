@@ -1,0 +1,195 @@
+//! Why a member is down, or would not come back from a restart.
+//!
+//! `operations` inspects the hosts, and `rules` turns each inspection into causes. Findings, the check before a stop and
+//! repairs all use these causes, so they cannot disagree.
+
+mod inspection;
+mod log;
+mod rules;
+
+pub use inspection::{Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process};
+pub use log::{fatal_line, reports_damaged_database};
+pub use rules::{Expected, causes};
+
+use crate::etcd::version::Version;
+use crate::monitoring::findings::Severity;
+use crate::{HostId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// The type of a cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum CauseKind {
+    /// A setting would damage the cluster at the next start.
+    HarmfulSetting,
+    /// The member's endpoint or data belongs to another cluster.
+    OtherCluster,
+    /// The unit or a configuration file is missing or invalid.
+    InvalidConfiguration,
+    /// The etcd binary is missing, does not run, or has a version that cannot join.
+    Binary,
+    /// etcd's user cannot access the data or a file.
+    Permissions,
+    /// The data disk is full, read-only or not mounted.
+    Disk,
+    /// The configuration names another data directory than the one with the member's data.
+    DataDirectory,
+    /// The member's data no longer exists.
+    DataLost,
+    /// The member's database or WAL is damaged.
+    DataDamaged,
+    /// A certificate or CA has expired.
+    CertificateExpired,
+    /// A certificate or key is missing, mismatched or not trusted.
+    Certificate,
+    /// etcd would not listen at the member's URLs.
+    Listener,
+    /// The host no longer has an address that etcd listens on.
+    Address,
+    /// Another process uses one of etcd's ports.
+    PortInUse,
+    /// The unit is disabled, masked or held.
+    Unit,
+    /// The member cannot connect to its peers.
+    PeerNetwork,
+    /// etcd rejects the console's credentials.
+    Login,
+    /// The settings or the version would change at the next start.
+    PendingChange,
+    /// etcd is stopped, and nothing prevents its start.
+    Stopped,
+    /// No rule recognizes the failure. The evidence quotes etcd's log.
+    Unknown,
+}
+
+/// A change on a member's host that removes a cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// Sets a setting, or removes it for `None`.
+    Setting(&'static str, Option<String>),
+    /// Gives the data and the WAL back to etcd's user.
+    DataOwner,
+    /// Gives one file to etcd's user.
+    FileOwner(String),
+    Binary(Version),
+    /// Unmasks and enables the unit.
+    Enable,
+}
+
+/// What removes a cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Remedy {
+    Start,
+    Repair(Repair),
+    Renew,
+    RotateCa,
+    Replace,
+    /// Only a person can help, as the cause's advice says.
+    #[default]
+    Manual,
+}
+
+/// One problem of a member, or of the console's access to a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Cause {
+    /// The type of the cause.
+    pub kind: CauseKind,
+    /// Critical if the member cannot start, or would not come back as the same member.
+    pub severity: Severity,
+    /// The observation.
+    pub evidence: String,
+    /// What a person must do; empty if an operation removes the cause.
+    pub advice: String,
+    #[serde(skip)]
+    pub remedy: Remedy,
+}
+
+impl Cause {
+    /// A critical cause that an operation removes.
+    pub fn new(kind: CauseKind, evidence: impl Into<String>, remedy: Remedy) -> Self {
+        Self { kind, severity: Severity::Critical, evidence: evidence.into(), advice: String::new(), remedy }
+    }
+
+    /// A critical cause that only a person can remove.
+    pub fn manual(kind: CauseKind, evidence: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { advice: advice.into(), ..Self::new(kind, evidence, Remedy::Manual) }
+    }
+
+    fn with_severity(self, severity: Severity) -> Self {
+        Self { severity, ..self }
+    }
+
+    /// Whether the member would not come back as the same member.
+    pub fn prevents_start(&self) -> bool {
+        self.severity == Severity::Critical
+    }
+}
+
+/// The diagnosis of one member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct MemberDiagnosis {
+    /// Member name.
+    pub member: String,
+    /// The member's host, if it is registered.
+    pub host: Option<HostId>,
+    /// Why the host could not be inspected; empty if it was.
+    pub problem: String,
+    /// Whether the console tried to connect to the host and failed.
+    pub host_unreachable: bool,
+    /// Whether etcd is running on the host.
+    pub running: bool,
+    /// The causes, worst first.
+    pub causes: Vec<Cause>,
+}
+
+impl MemberDiagnosis {
+    pub fn has(&self, kind: CauseKind) -> bool {
+        self.causes.iter().any(|cause| cause.kind == kind)
+    }
+
+    /// The causes that keep the member from starting as the same member.
+    pub fn blockers(&self) -> impl Iterator<Item = &Cause> {
+        self.causes.iter().filter(|cause| cause.prevents_start())
+    }
+
+    pub fn repairs(&self) -> impl Iterator<Item = &Repair> {
+        self.causes.iter().filter_map(|cause| match &cause.remedy {
+            Remedy::Repair(repair) => Some(repair),
+            _ => None,
+        })
+    }
+
+    /// Whether the member was inspected, and could start once its repairs are done.
+    pub fn starts_after_repair(&self) -> bool {
+        self.problem.is_empty() && self.blockers().all(|cause| matches!(cause.remedy, Remedy::Repair(_)))
+    }
+
+    /// Whether the member runs with this cluster's data.
+    pub fn is_up(&self) -> bool {
+        self.running && !self.has(CauseKind::OtherCluster)
+    }
+}
+
+/// What the hosts of a cluster's members show.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Diagnosis {
+    /// When the inspection began.
+    pub taken_at: Timestamp,
+    /// The members in the console's inventory.
+    pub members: Vec<MemberDiagnosis>,
+    /// Why etcd rejects the console; null if it does not.
+    pub console: Option<Cause>,
+}
+
+impl Diagnosis {
+    pub fn member(&self, name: &str) -> Option<&MemberDiagnosis> {
+        self.members.iter().find(|member| member.member == name)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,111 @@
+//! What a member's host shows: the running process, and what the service manager would start next.
+
+use crate::backups::snapshots::SurvivorState;
+use crate::clusters::config::Settings;
+use crate::etcd::version::Version;
+use crate::pki::CertificateInfo;
+use std::net::IpAddr;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberInspection {
+    pub unit: String,
+    pub state: SurvivorState,
+    pub disabled: bool,
+    pub masked: bool,
+    /// The file that keeps etcd from starting, if it exists.
+    pub hold: Option<String>,
+    pub running: Option<Process>,
+    /// The error says why the configuration cannot be read.
+    pub next: Result<NextStart, String>,
+    /// The host's addresses. Empty if they are unknown, or if the host may listen on any address.
+    pub addresses: Vec<IpAddr>,
+    /// The listening sockets of other processes: address, port and process name.
+    pub listeners: Vec<(String, u16, String)>,
+    pub disk: Option<Disk>,
+    /// The member's data on disk. Read only if etcd is not running.
+    pub data: Option<Data>,
+    /// The last log lines, oldest first. Read only if the member is down.
+    pub log: Vec<String>,
+    /// The running peers whose peer port the host cannot connect to. Probed only if the member is down.
+    pub unreachable_peers: Vec<String>,
+}
+
+/// An etcd that has opened its database.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Process {
+    pub version: Option<Version>,
+    /// The settings that it started with. A YAML file may have changed since, so then only the logged ones are known.
+    pub settings: Settings,
+    pub all_settings_known: bool,
+    pub data_dir: String,
+    pub data_file: DataFile,
+}
+
+/// The relation of a process's open database to the database of the next start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DataFile {
+    #[default]
+    Same,
+    Different,
+    Deleted,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NextStart {
+    /// The file that holds most of the settings.
+    pub file: String,
+    pub settings: Settings,
+    /// The settings that are both a flag and a variable.
+    pub conflicts: Vec<String>,
+    /// Whether a configuration or TLS file is newer than the last start or failure.
+    pub changed: bool,
+    pub user: String,
+    pub binary: String,
+    /// `None` if the binary does not run.
+    pub version: Option<Version>,
+    pub data_dir: String,
+    /// The first data path that etcd's user cannot read and write, and its owner.
+    pub inaccessible_data: Option<(String, String)>,
+    /// The configuration and TLS files that etcd's user cannot read.
+    pub unreadable_files: Vec<(String, FileAccess)>,
+    /// The certificate and key files that do not belong together.
+    pub mismatched_keys: Vec<(String, String)>,
+    pub certificates: Vec<(String, CertificateInfo)>,
+    /// The CA files, each with its last expiring CA.
+    pub authorities: Vec<(String, CertificateInfo)>,
+    /// The peer CA file, if it does not trust the member's own peer certificate.
+    pub untrusting_ca: Option<String>,
+}
+
+/// Why a file cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileAccess {
+    Missing,
+    /// The file's owner or mode denies access.
+    Denied,
+    /// A directory above the file denies access.
+    DirectoryDenied,
+}
+
+/// The file system of the data directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Disk {
+    pub mount_point: String,
+    pub free: u64,
+    pub out_of_inodes: bool,
+    pub read_only: bool,
+    /// The largest files with their sizes. Listed only if the disk is nearly full.
+    pub largest: Vec<(String, u64)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Data {
+    /// Usable data with this cluster ID in hex, which is empty if it is unknown.
+    Present(String),
+    Damaged(String),
+    /// The configured directory is empty, but this one has the member's data.
+    Elsewhere(String),
+    Missing,
+    /// This mount point is not mounted.
+    Unmounted(String),
+}

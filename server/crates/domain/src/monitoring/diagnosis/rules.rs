@@ -1,0 +1,338 @@
+//! Turns the inspection of one member into causes.
+
+use super::inspection::{Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process};
+use super::{Cause, CauseKind as Kind, Remedy, Repair, log};
+use crate::Timestamp;
+use crate::backups::snapshots::SurvivorState;
+use crate::clusters::{ClusterMemberRecord, is_local_url};
+use crate::etcd::version::Version;
+use crate::monitoring::findings::Severity;
+use crate::names::split_url;
+use crate::operations::format_bytes;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// etcd preallocates a WAL segment of this size when it starts.
+const MIN_FREE_BYTES: u64 = 64 << 20;
+
+/// Errors whose cause another rule checks on the host. If that rule finds nothing, the cause is gone.
+const CHECKED_ERRORS: [&str; 7] = [
+    "no space left on device",
+    "read-only file system",
+    "address already in use",
+    "cannot assign requested address",
+    "permission denied",
+    "no such file or directory",
+    "Failed at step EXEC",
+];
+
+/// What the console knows about the member and its cluster.
+#[derive(Clone, Copy)]
+pub struct Expected<'a> {
+    pub member: &'a ClusterMemberRecord,
+    /// Whether the member responds and follows the leader.
+    pub healthy: bool,
+    /// The oldest version that runs in the cluster, or else the recorded one.
+    pub version: Version,
+    /// etcd's cluster ID in hex, if it is known.
+    pub cluster_id: Option<&'a str>,
+    /// The ID of another cluster that answers at the member's endpoint.
+    pub answers_as: Option<&'a str>,
+    /// Whether the console can issue certificates that the members trust.
+    pub can_renew: bool,
+    pub now: Timestamp,
+}
+
+/// The causes of one member, worst first.
+pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
+    let mut causes = Vec::from_iter(expected.answers_as.map(|id| {
+        let evidence = format!("its endpoint serves another cluster (ID {id}), so clients can write to the wrong one");
+        Cause::new(Kind::OtherCluster, evidence, Remedy::Replace)
+    }));
+    causes.extend(unit(host));
+    match &host.next {
+        // The console cannot interpret some start commands. Discovery recorded that, and it is not a fault.
+        Err(_) if host.masked || !expected.member.layout.unmanaged_reason.is_empty() => {}
+        Err(reason) => causes.push(Cause::manual(Kind::InvalidConfiguration, reason, "Correct the file on the host")),
+        Ok(next) => {
+            causes.extend(settings(next));
+            causes.extend(binary(next, host.running.as_ref(), expected));
+            causes.extend(host.disk.as_ref().and_then(disk));
+            causes.extend(data(host, next, expected));
+            causes.extend(permissions(host, next));
+            causes.extend(certificates(next, expected));
+            causes.extend(listeners(host, next, expected));
+            if causes.iter().all(|cause| !cause.prevents_start()) {
+                causes.extend(host.running.as_ref().and_then(|running| pending_changes(running, next)));
+            }
+        }
+    }
+    if !expected.healthy && causes.iter().all(|cause| !cause.prevents_start()) {
+        causes.insert(0, failure(host));
+    }
+    causes.sort_by_key(|cause| Reverse(cause.severity));
+    causes
+}
+
+fn repair(kind: Kind, evidence: String, repair: Repair) -> Cause {
+    Cause::new(kind, evidence, Remedy::Repair(repair))
+}
+
+fn unit(host: &MemberInspection) -> Option<Cause> {
+    let unit = &host.unit;
+    if let Some(file) = &host.hold {
+        let advice = "Finish that operation. If it has ended and the member's data is current, remove the file";
+        Some(Cause::manual(Kind::Unit, format!("an operation has blocked {unit} with {file}"), advice))
+    } else if host.masked {
+        Some(repair(Kind::Unit, format!("{unit} is masked"), Repair::Enable))
+    } else {
+        let evidence = format!("{unit} is disabled and will not start at boot");
+        host.disabled.then(|| repair(Kind::Unit, evidence, Repair::Enable).with_severity(Severity::Warning))
+    }
+}
+
+fn settings(next: &NextStart) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let is_true = |value: &String| matches!(value.to_lowercase().as_str(), "true" | "t" | "1" | "yes" | "on");
+    if next.settings.get("force-new-cluster").is_some_and(is_true) {
+        let evidence = format!("force-new-cluster is set in {}, so a start evicts all other members", next.file);
+        causes.push(repair(Kind::HarmfulSetting, evidence, Repair::Setting("force-new-cluster", None)));
+    }
+    if !next.conflicts.is_empty() {
+        let evidence =
+            format!("etcd rejects a setting that is both a flag and a variable: {}", next.conflicts.join(", "));
+        causes.push(Cause::manual(Kind::InvalidConfiguration, evidence, "Remove the flag or the variable"));
+    }
+    causes
+}
+
+fn binary(next: &NextStart, running: Option<&Process>, expected: &Expected<'_>) -> Option<Cause> {
+    let (path, cluster) = (&next.binary, expected.version);
+    let (major, minor) = cluster.major_minor();
+    let evidence = match next.version {
+        None => format!("{path} is missing or does not run"),
+        // A member can be one minor version ahead of its cluster, but never behind it.
+        Some(installed) if ![(major, minor), (major, minor + 1)].contains(&installed.major_minor()) => {
+            format!("{path} is etcd {installed}, which cannot join a cluster of etcd {cluster}")
+        }
+        Some(_) => return None,
+    };
+    let version = running.and_then(|running| running.version).unwrap_or(cluster);
+    Some(if path.ends_with("/etcd") {
+        repair(Kind::Binary, evidence, Repair::Binary(version))
+    } else {
+        Cause::manual(Kind::Binary, evidence, format!("Install etcd {version} there"))
+    })
+}
+
+fn disk(disk: &Disk) -> Option<Cause> {
+    let Disk { mount_point, free, largest, .. } = disk;
+    if disk.read_only {
+        let advice = "Check the kernel log for disk errors, then mount the file system read-write";
+        return Some(Cause::manual(Kind::Disk, format!("the data disk {mount_point} is read-only"), advice));
+    }
+    let mut evidence = match (*free < MIN_FREE_BYTES, disk.out_of_inodes) {
+        (true, _) => format!("the data disk {mount_point} is full ({} free)", format_bytes(*free)),
+        (false, true) => format!("the data disk {mount_point} has no free inodes"),
+        (false, false) => return None,
+    };
+    if !largest.is_empty() {
+        let files: Vec<String> =
+            largest.iter().map(|(path, size)| format!("{path} ({})", format_bytes(*size))).collect();
+        evidence += &format!(". Its largest files are {}", files.join(", "));
+    }
+    Some(Cause::manual(Kind::Disk, evidence, "Free space on the host, but do not delete files in the data directory"))
+}
+
+fn data(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
+    let configured = &next.data_dir;
+    let elsewhere = |actual: &String| {
+        let evidence = format!("its data is in {actual}, but {} sets data-dir to {configured}", next.file);
+        repair(Kind::DataDirectory, evidence, Repair::Setting("data-dir", Some(actual.clone())))
+    };
+    if let Some(running) = &host.running {
+        return match running.data_file {
+            DataFile::Same => None,
+            DataFile::Different if running.data_dir == expected.member.data_dir => Some(elsewhere(&running.data_dir)),
+            DataFile::Different | DataFile::Deleted => Some(Cause::manual(
+                Kind::DataLost,
+                format!("the database in {configured} was moved or deleted while etcd was running"),
+                "Take a snapshot now. Then move the data back, or stop etcd and replace the member",
+            )),
+        };
+    }
+    Some(match host.data.as_ref()? {
+        Data::Present(id) if id.is_empty() || expected.cluster_id.is_none_or(|expected| expected == id) => return None,
+        Data::Present(id) => {
+            let evidence = format!("the data in {configured} belongs to another cluster (ID {id})");
+            Cause::new(Kind::OtherCluster, evidence, Remedy::Replace)
+        }
+        Data::Damaged(problem) => {
+            Cause::new(Kind::DataDamaged, format!("the data in {configured} is damaged: {problem}"), Remedy::Replace)
+        }
+        Data::Elsewhere(actual) => elsewhere(actual),
+        Data::Missing => Cause::new(Kind::DataLost, format!("{configured} has no member data"), Remedy::Replace),
+        Data::Unmounted(path) => {
+            Cause::manual(Kind::Disk, format!("the data disk {path} is not mounted"), format!("Mount {path}"))
+        }
+    })
+}
+
+fn permissions(host: &MemberInspection, next: &NextStart) -> Vec<Cause> {
+    let user = &next.user;
+    let file = |(path, access): &(String, FileAccess)| match access {
+        FileAccess::Missing => Cause::manual(Kind::Certificate, format!("{path} does not exist"), "Restore the file"),
+        FileAccess::Denied => {
+            repair(Kind::Permissions, format!("the user {user} cannot read {path}"), Repair::FileOwner(path.clone()))
+        }
+        FileAccess::DirectoryDenied => Cause::manual(
+            Kind::Permissions,
+            format!("the user {user} cannot enter a directory above {path}"),
+            format!("Correct the directory's permissions; namei -l {path} lists them"),
+        ),
+    };
+    let data = |(path, owner): &(String, String)| {
+        let evidence = format!("{path} is owned by {owner}, and the user {user} cannot write to it");
+        repair(Kind::Permissions, evidence, Repair::DataOwner)
+    };
+    let writable_disk = host.disk.as_ref().is_none_or(|disk| !disk.read_only);
+    next.inaccessible_data
+        .iter()
+        .filter(|_| writable_disk)
+        .map(data)
+        .chain(next.unreadable_files.iter().map(file))
+        .collect()
+}
+
+fn certificates(next: &NextStart, expected: &Expected<'_>) -> Option<Cause> {
+    let renewal = if expected.can_renew { Remedy::Renew } else { Remedy::RotateCa };
+    for (files, remedy) in [(&next.authorities, Remedy::RotateCa), (&next.certificates, renewal)] {
+        if let Some((path, info)) = files.iter().find(|(_, info)| info.not_after < expected.now) {
+            let evidence = format!("the certificate in {path} expired on {}", &info.not_after.to_utc_text()[..10]);
+            return Some(Cause::new(Kind::CertificateExpired, evidence, remedy));
+        }
+    }
+    if let Some((certificate, key)) = next.mismatched_keys.first() {
+        let evidence = format!("{key} is not the key of {certificate}");
+        return Some(match expected.can_renew {
+            true => Cause::new(Kind::Certificate, evidence, Remedy::Renew),
+            false => Cause::manual(Kind::Certificate, evidence, "Install a matching certificate and key"),
+        });
+    }
+    // A working member with unchanged files proves that its peers trust it by other means.
+    let path = next.untrusting_ca.as_ref().filter(|_| next.changed || !expected.healthy)?;
+    let evidence = format!("its peer certificate is not signed by a CA in {path}");
+    Some(Cause::manual(Kind::Certificate, evidence, "Restore the CA file or the certificate from before the change"))
+}
+
+fn listeners(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let ClusterMemberRecord { peer_url, client_url, .. } = expected.member;
+    for (setting, url) in [("listen-peer-urls", peer_url), ("listen-client-urls", client_url)] {
+        let list = next.settings.get(setting).map_or("", String::as_str);
+        if list.contains("$(") {
+            continue;
+        }
+        let current = host.running.as_ref().and_then(|running| running.settings.get(setting));
+        let evidence = format!("{setting} in {} does not serve {url}", next.file);
+        match current.filter(|current| accepts(current, url)) {
+            _ if accepts(list, url) => {}
+            Some(current) => {
+                causes.push(repair(Kind::Listener, evidence, Repair::Setting(setting, Some(current.clone()))))
+            }
+            // NAT or a proxy can explain the difference, so it is a cause only if the member is down.
+            None if !expected.healthy && !list.is_empty() => {
+                causes.push(Cause::manual(Kind::Listener, evidence, "Correct the setting, then restart the member"));
+            }
+            None => {}
+        }
+        causes.extend(list.split(',').find_map(|url| unavailable_socket(host, url.trim())));
+    }
+    causes.dedup();
+    causes
+}
+
+/// Whether a list of listen URLs accepts connections to `url`.
+fn accepts(list: &str, url: &str) -> bool {
+    let Ok((host, port)) = split_url(url) else { return true };
+    list.split(',').map(str::trim).any(|listen| {
+        let Ok((address, listen_port)) = split_url(listen) else { return false };
+        let by_name = host.parse::<IpAddr>().is_err() && (!is_local_url(listen) || is_local_url(url));
+        let same_scheme = listen.starts_with("https:") == url.starts_with("https:");
+        same_scheme && listen_port == port && (address == host || is_wildcard(&address) || by_name)
+    })
+}
+
+fn is_wildcard(address: &str) -> bool {
+    matches!(address, "0.0.0.0" | "::" | "*")
+}
+
+fn unavailable_socket(host: &MemberInspection, url: &str) -> Option<Cause> {
+    let (address, port) = split_url(url).ok()?;
+    let is_foreign = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified() && !host.addresses.contains(&ip);
+    if !host.addresses.is_empty() && address.parse().is_ok_and(is_foreign) {
+        let others = host.addresses.iter().filter(|ip| !ip.is_loopback() && ip.is_ipv4() != address.contains(':'));
+        let others = others.map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
+        let evidence = format!("etcd listens on {address}, but the host's addresses are now: {others}");
+        return Some(Cause::manual(Kind::Address, evidence, "Restore the address, or change the member's URLs"));
+    }
+    let overlaps = |other: &str| other == address || is_wildcard(other) || is_wildcard(&address);
+    let (.., process) = host.listeners.iter().find(|(other, other_port, _)| *other_port == port && overlaps(other))?;
+    let cause = Cause::manual(Kind::PortInUse, format!("{process} is using port {port}"), "Stop that process");
+    host.running.is_none().then_some(cause)
+}
+
+/// The general rule: a difference between the running member and its next start is suspect.
+fn pending_changes(running: &Process, next: &NextStart) -> Option<Cause> {
+    let items = |value: Option<&String>| -> BTreeSet<String> {
+        value.iter().flat_map(|list| list.split(',')).map(|item| item.trim().trim_end_matches('/').to_owned()).collect()
+    };
+    let differs = |name: &&String| {
+        let (before, after) = (running.settings.get(*name), next.settings.get(*name));
+        // etcd reads the bootstrap settings only when it has no data.
+        let ignored = name.starts_with("initial-") || name.starts_with("discovery") || *name == "force-new-cluster";
+        let comparable = running.all_settings_known || (before.is_some() && after.is_some());
+        comparable && !ignored && after.is_none_or(|value| !value.contains("$(")) && items(before) != items(after)
+    };
+    let names: BTreeSet<&String> = running.settings.keys().chain(next.settings.keys()).filter(differs).collect();
+    let affects_identity =
+        |name: &&String| *name == "name" || ["-urls", "-dir", "-file", "-auth"].iter().any(|end| name.ends_with(end));
+    let mut severity = if names.iter().any(affects_identity) { Severity::Warning } else { Severity::Advice };
+    // Only the names, because reading the values needs the operator role.
+    let mut changes: Vec<String> = names.into_iter().cloned().collect();
+    if let Some((before, after)) = running.version.zip(next.version).filter(|(before, after)| before != after) {
+        changes.push(format!("the version ({before} to {after})"));
+        if before.major_minor() != after.major_minor() {
+            severity = Severity::Warning;
+        }
+    }
+    let evidence = format!("its next start changes {}", changes.join(", "));
+    let advice = "Revert the change, or restart the member now to verify it";
+    (!changes.is_empty()).then(|| Cause::manual(Kind::PendingChange, evidence, advice).with_severity(severity))
+}
+
+/// Explains a member that is down although no rule found a fault on its host.
+fn failure(host: &MemberInspection) -> Cause {
+    let warning = |cause: Cause| cause.with_severity(Severity::Warning);
+    if host.running.is_some() && !host.unreachable_peers.is_empty() {
+        let evidence = format!("etcd is running, but cannot connect to {}", host.unreachable_peers.join(", "));
+        return warning(Cause::manual(Kind::PeerNetwork, evidence, "Check the firewalls and routes between the hosts"));
+    }
+    if host.running.is_some() {
+        let quote = log::last_warning(&host.log).map(|line| format!(". Its last warning is “{line}”"));
+        let advice = "Check its log, and the network path from the console";
+        return warning(Cause::manual(Kind::Unknown, format!("etcd is running{}", quote.unwrap_or_default()), advice));
+    }
+    let fatal = log::fatal_line(&host.log).filter(|_| host.state != SurvivorState::Stopped);
+    let changed = host.next.as_ref().is_ok_and(|next| next.changed);
+    match fatal {
+        Some(line) if log::reports_damaged_data(&line) => {
+            Cause::new(Kind::DataDamaged, format!("its data is damaged: “{line}”"), Remedy::Replace)
+        }
+        Some(line) if !changed && !CHECKED_ERRORS.iter().any(|error| line.contains(error)) => {
+            Cause::manual(Kind::Unknown, format!("etcd exits with “{line}”"), "Correct this error on the host")
+        }
+        _ => warning(Cause::new(Kind::Stopped, "etcd is stopped", Remedy::Start)),
+    }
+}

@@ -1,0 +1,129 @@
+use super::*;
+use crate::backups::snapshots::SurvivorState;
+use crate::clusters::config::Settings;
+use crate::clusters::{ClusterMemberRecord, Layout};
+use CauseKind as Kind;
+
+const VERSION: Version = Version::new(3, 6, 4);
+
+fn healthy_host() -> MemberInspection {
+    let settings = [("listen-peer-urls", "http://10.0.0.1:2380"), ("listen-client-urls", "http://0.0.0.0:2379")];
+    let settings: Settings = settings.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+    let (version, data_dir) = (Some(VERSION), "/var/lib/etcd".to_owned());
+    MemberInspection {
+        unit: "etcd.service".into(),
+        state: SurvivorState::Running,
+        disabled: false,
+        masked: false,
+        hold: None,
+        running: Some(Process {
+            version,
+            settings: settings.clone(),
+            all_settings_known: true,
+            data_dir: data_dir.clone(),
+            data_file: DataFile::Same,
+        }),
+        next: Ok(NextStart { settings, version, data_dir, binary: "/usr/bin/etcd".into(), ..NextStart::default() }),
+        addresses: vec!["10.0.0.1".parse().unwrap()],
+        listeners: Vec::new(),
+        disk: Some(Disk { free: 1 << 30, ..Disk::default() }),
+        data: None,
+        log: Vec::new(),
+        unreachable_peers: Vec::new(),
+    }
+}
+
+fn failed_host(log: &[&str]) -> MemberInspection {
+    let log = log.iter().map(|line| (*line).to_owned()).collect();
+    let data = Some(Data::Present("c1".into()));
+    MemberInspection { state: SurvivorState::Failed, running: None, data, log, ..healthy_host() }
+}
+
+fn diagnose(host: &MemberInspection) -> Vec<Cause> {
+    let member = ClusterMemberRecord {
+        name: "m1".into(),
+        host: None,
+        client_url: "http://10.0.0.1:2379".into(),
+        peer_url: "http://10.0.0.1:2380".into(),
+        data_dir: "/var/lib/etcd".into(),
+        layout: Layout::default(),
+    };
+    let expected = Expected {
+        member: &member,
+        healthy: host.running.is_some(),
+        version: VERSION,
+        cluster_id: Some("c1"),
+        answers_as: None,
+        can_renew: true,
+        now: Timestamp(0),
+    };
+    causes(host, &expected)
+}
+
+fn with_next(change: impl Fn(&mut NextStart)) -> Vec<(Kind, Severity)> {
+    let mut host = healthy_host();
+    change(host.next.as_mut().unwrap());
+    diagnose(&host).into_iter().map(|cause| (cause.kind, cause.severity)).collect()
+}
+
+#[test]
+fn next_start_is_judged_by_the_setting_that_changed() {
+    for (name, value, expected) in [
+        ("initial-cluster", "m1=http://10.0.0.1:2380", None),
+        ("force-new-cluster", "false", None),
+        ("force-new-cluster", "true", Some((Kind::HarmfulSetting, Severity::Critical))),
+        ("listen-peer-urls", "http://10.0.0.1:2381", Some((Kind::Listener, Severity::Critical))),
+        ("listen-peer-urls", "https://10.0.0.1:2380", Some((Kind::Listener, Severity::Critical))),
+        ("listen-client-urls", "http://127.0.0.1:2379", Some((Kind::Listener, Severity::Critical))),
+        ("listen-peer-urls", "http://0.0.0.0:2380", Some((Kind::PendingChange, Severity::Warning))),
+        ("a-setting-that-no-rule-knows", "1", Some((Kind::PendingChange, Severity::Advice))),
+    ] {
+        let causes = with_next(|next| drop(next.settings.insert(name.into(), value.into())));
+        assert_eq!(causes, Vec::from_iter(expected), "{name}={value}");
+    }
+}
+
+#[test]
+fn binary_may_be_at_most_one_minor_version_ahead() {
+    for (version, expected) in [
+        (None, (Kind::Binary, Severity::Critical)),
+        (Some(Version::new(3, 5, 30)), (Kind::Binary, Severity::Critical)),
+        (Some(Version::new(3, 8, 0)), (Kind::Binary, Severity::Critical)),
+        (Some(Version::new(3, 7, 0)), (Kind::PendingChange, Severity::Warning)),
+        (Some(Version::new(3, 6, 5)), (Kind::PendingChange, Severity::Advice)),
+    ] {
+        assert_eq!(with_next(|next| next.version = version), [expected], "{version:?}");
+    }
+}
+
+#[test]
+fn failure_is_explained_by_the_last_fatal_line() {
+    let full = r#"{"level":"fatal","msg":"failed to save","error":"no space left on device"}"#;
+    let novel = r#"{"level":"fatal","msg":"discovery failed","error":"something new"}"#;
+    let panic = "panic: freepages: failed to get all reachable pages";
+    for (log, kind, evidence) in [
+        (&["Starting etcd", novel, "Starting etcd"][..], Kind::Unknown, "“discovery failed: something new”"),
+        (&["Starting etcd", panic, "goroutine 1 [running]:"], Kind::DataDamaged, panic),
+        (&["Starting etcd", full], Kind::Stopped, "etcd is stopped"),
+        (&[novel, "Starting etcd", "ready to serve client requests", "killed"], Kind::Stopped, "etcd is stopped"),
+    ] {
+        let causes = diagnose(&failed_host(log));
+        assert!(
+            matches!(&causes[..], [cause] if cause.kind == kind && cause.evidence.contains(evidence)),
+            "{causes:?}"
+        );
+    }
+}
+
+#[test]
+fn member_without_its_own_data_is_never_started() {
+    for (data, remedy) in [
+        (Data::Missing, Remedy::Replace),
+        (Data::Present("other".into()), Remedy::Replace),
+        (Data::Unmounted("/var/lib/etcd".into()), Remedy::Manual),
+        (Data::Elsewhere("/data".into()), Remedy::Repair(Repair::Setting("data-dir", Some("/data".into())))),
+    ] {
+        let causes = diagnose(&MemberInspection { data: Some(data), ..failed_host(&[]) });
+        assert!(matches!(&causes[..], [cause] if cause.remedy == remedy && cause.prevents_start()), "{causes:?}");
+    }
+}

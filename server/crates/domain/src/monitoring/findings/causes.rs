@@ -1,0 +1,150 @@
+//! Adds the causes of a diagnosis to findings, and chooses the least destructive fix.
+
+use super::rules::{ClusterObservation, member_name};
+use super::{Finding, FindingCode as Code, Severity};
+use crate::clusters::{ClusterView, MemberRole, MemberView};
+use crate::monitoring::diagnosis::{Cause, CauseKind, Diagnosis, MemberDiagnosis, Remedy};
+use crate::names::split_url;
+use crate::operations::OperationKind as Kind;
+use serde_json::json;
+
+/// The findings about members that still work, and about the console's login.
+pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
+    let (view, Some(diagnosis)) = (observed.view, observed.diagnosis) else { return Vec::new() };
+    let working = view.members.iter().filter(|member| member.is_healthy());
+    let hazard = |member| hazard(member, diagnosis.member(&member_name(member))?);
+    let mut findings: Vec<Finding> = working.filter_map(hazard).collect();
+    findings.extend(diagnosis.console.iter().filter(|cause| cause.kind == CauseKind::Login).map(|cause| {
+        let evidence = sentences("The console cannot log in", &[cause]);
+        Finding { cause: Some(cause.kind), ..Finding::new(Code::LoginFailed, Severity::Critical, evidence) }
+    }));
+    findings
+}
+
+fn hazard(member: &MemberView, diagnosis: &MemberDiagnosis) -> Option<Finding> {
+    // Expiry has a finding of its own, and an inspection from before the member started is outdated.
+    let causes =
+        diagnosis.causes.iter().filter(|cause| diagnosis.running && cause.kind != CauseKind::CertificateExpired);
+    let causes: Vec<&Cause> = causes.collect();
+    let (worst, name) = (*causes.first()?, &diagnosis.member);
+    let (code, lead) = match worst.kind {
+        CauseKind::PendingChange => (Code::PendingChange, format!("{name} differs from its files")),
+        _ => (Code::UnsafeRestart, format!("{name} is working, but a restart or reboot is not safe")),
+    };
+    let finding = Finding::new(code, worst.severity, sentences(&lead, &causes)).with_subject(name);
+    Some(with_member_fix(finding, member, diagnosis))
+}
+
+/// Replaces the symptom of a member that is down with its causes. `effect` is the effect on quorum.
+pub(super) fn member_down(member: &MemberView, diagnosis: &MemberDiagnosis, effect: &str) -> Option<Finding> {
+    let evidence = format!("{} {effect}", explain(diagnosis)?);
+    let code = if diagnosis.running && !diagnosis.is_up() { Code::SplitCluster } else { Code::MemberDown };
+    let critical = code == Code::SplitCluster || diagnosis.has(CauseKind::HarmfulSetting);
+    let severity = if critical { Severity::Critical } else { Severity::Warning };
+    let finding = Finding::new(code, severity, evidence).with_subject(&diagnosis.member);
+    Some(with_member_fix(finding, member, diagnosis))
+}
+
+fn with_member_fix(finding: Finding, member: &MemberView, diagnosis: &MemberDiagnosis) -> Finding {
+    let finding = Finding { cause: diagnosis.causes.first().map(|cause| cause.kind), ..finding };
+    let needs = |remedy: Remedy| diagnosis.causes.iter().any(|cause| cause.remedy == remedy);
+    let needs_a_person = diagnosis.blockers().any(|cause| cause.remedy == Remedy::Manual);
+    let repair = json!({"members": [member.id]});
+    if diagnosis.has(CauseKind::HarmfulSetting) {
+        finding.fixed_with(Kind::RepairDrift, repair)
+    } else if needs_a_person {
+        finding
+    } else if diagnosis.blockers().any(|cause| matches!(cause.remedy, Remedy::Repair(_))) {
+        finding.fixed_with(Kind::RepairDrift, repair)
+    } else if needs(Remedy::Replace) {
+        let address = member.peer_urls.first().and_then(|url| split_url(url).ok()).map(|(address, _)| address);
+        let address = address.filter(|address| address.parse::<std::net::IpAddr>().is_ok()).unwrap_or_default();
+        let replacement = json!({"host": diagnosis.host, "name": diagnosis.member, "address": address});
+        finding.fixed_with(Kind::ReplaceMember, json!({"member": member.id, "replacement": replacement}))
+    } else if let Some(kind) = certificate_fix(&diagnosis.causes.iter().collect::<Vec<_>>()) {
+        finding.fixed_by(kind)
+    } else if diagnosis.repairs().next().is_some() {
+        finding.fixed_with(Kind::RepairDrift, repair)
+    } else if needs(Remedy::Start) {
+        finding.fixed_with(Kind::StartMembers, json!({"members": [diagnosis.member]}))
+    } else {
+        finding
+    }
+}
+
+fn certificate_fix(causes: &[&Cause]) -> Option<Kind> {
+    let fixes = [(Remedy::RotateCa, Kind::RotateCa), (Remedy::Renew, Kind::RenewCertificates)];
+    fixes.into_iter().find(|(remedy, _)| causes.iter().any(|cause| cause.remedy == *remedy)).map(|(_, kind)| kind)
+}
+
+/// Explains an outage, and offers recovery only if no quorum can come back in another way.
+pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosis) -> Finding {
+    let voters = view.members.iter().filter(|member| member.role == MemberRole::Voter);
+    let voters: Vec<&MemberDiagnosis> = voters.filter_map(|member| diagnosis.member(&member_name(member))).collect();
+    if voters.iter().all(|voter| !voter.problem.is_empty()) && diagnosis.console.is_none() {
+        return summary.clone().fixed_by_form(Kind::RescueCluster);
+    }
+    let mut causes: Vec<&Cause> = voters.iter().flat_map(|voter| &voter.causes).chain(&diagnosis.console).collect();
+    causes.sort_by_key(|cause| (!cause.prevents_start(), cause.kind == CauseKind::Unknown));
+    // A running member without a fault only waits for the others, unless all are running.
+    let all_up = voters.iter().all(|voter| voter.is_up());
+    let is_waiting = |voter: &MemberDiagnosis| voter.causes.iter().all(|cause| cause.kind == CauseKind::Unknown);
+    let mut evidence = vec![summary.evidence.clone()];
+    evidence.extend(diagnosis.console.iter().map(|cause| sentences("The console cannot connect", &[cause])));
+    for voter in voters.iter().filter(|voter| all_up || !voter.running || !is_waiting(voter)) {
+        let uninspected = || format!("{} cannot be inspected: {}.", voter.member, voter.problem.trim_end_matches('.'));
+        evidence.extend(explain(voter).or_else(|| (!voter.problem.is_empty()).then(uninspected)));
+    }
+    let cause = causes.first().map(|cause| cause.kind);
+    let finding = Finding { evidence: evidence.join(" "), cause, ..summary.clone() };
+
+    let is_quorum = |counts: &dyn Fn(&MemberDiagnosis) -> bool| {
+        voters.iter().filter(|voter| counts(voter)).count() >= view.tolerance.quorum
+    };
+    let has_data = |voter: &MemberDiagnosis| {
+        voter.problem.is_empty() && !voter.causes.iter().any(|cause| cause.remedy == Remedy::Replace)
+    };
+    let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
+    if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual) {
+        finding
+    } else if !is_quorum(&has_data) {
+        recovery(finding, &voters)
+    } else if let Some(kind) = certificate_fix(&causes).filter(|_| !is_quorum(&startable) || all_up) {
+        finding.fixed_by(kind)
+    } else if is_quorum(&MemberDiagnosis::is_up) {
+        finding
+    } else if is_quorum(&|voter| voter.is_up() || startable(voter)) {
+        let stopped = voters.iter().filter(|voter| !voter.running && startable(voter)).map(|voter| &voter.member);
+        finding.fixed_with(Kind::StartMembers, json!({"members": stopped.collect::<Vec<_>>()}))
+    } else if is_quorum(&|voter| voter.is_up() || voter.starts_after_repair()) {
+        finding.fixed_by(Kind::RepairDrift)
+    } else {
+        finding
+    }
+}
+
+fn recovery(mut finding: Finding, voters: &[&MemberDiagnosis]) -> Finding {
+    // Unmanaged members may still form a quorum that the console cannot see.
+    if voters.iter().any(|voter| !voter.problem.is_empty() && !voter.host_unreachable) {
+        return finding.fixed_by_form(Kind::RescueCluster);
+    }
+    let lost = voters.iter().filter(|voter| voter.host_unreachable);
+    let hosts: Vec<_> = lost.filter_map(|voter| voter.host.as_ref()).collect();
+    if !hosts.is_empty() {
+        finding.evidence += " Recover only if the unreachable hosts are powered off and cannot be brought back.";
+    }
+    finding.fixed_with(Kind::RescueCluster, json!({"unfenced": hosts}))
+}
+
+/// The causes of a member that is down, in full sentences.
+fn explain(diagnosis: &MemberDiagnosis) -> Option<String> {
+    let cannot_start = !diagnosis.running && diagnosis.causes.first()?.prevents_start();
+    let lead = format!("{} {}", diagnosis.member, if cannot_start { "cannot start" } else { "is down" });
+    (!diagnosis.causes.is_empty()).then(|| sentences(&lead, &diagnosis.causes.iter().collect::<Vec<_>>()))
+}
+
+fn sentences(lead: &str, causes: &[&Cause]) -> String {
+    let evidence: Vec<&str> = causes.iter().map(|cause| cause.evidence.trim_end_matches('.')).collect();
+    let advice = causes.iter().filter(|cause| !cause.advice.is_empty()).map(|cause| format!(" {}.", cause.advice));
+    format!("{lead}: {}.{}", evidence.join("; "), advice.collect::<String>())
+}

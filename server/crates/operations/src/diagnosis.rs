@@ -1,0 +1,192 @@
+//! Inspects the hosts of a cluster's members, and applies the rules of `domain::monitoring::diagnosis`. Changes nothing.
+
+mod probe;
+#[cfg(test)]
+pub(crate) mod sample;
+mod stop_check;
+
+pub(crate) use probe::LOG_LINES;
+
+use crate::config::MemberConfig;
+use crate::context::Planner;
+use crate::effect::{ClusterTarget, MemberTarget};
+use crate::error::CallError;
+use futures::future::join_all;
+use probe::RepairFacts;
+use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::monitoring::diagnosis::{
+    Cause, CauseKind, Diagnosis, Expected, MemberDiagnosis, MemberInspection, Remedy, causes,
+};
+use quorate_domain::pki::ClusterPki;
+use quorate_etcd::EtcdError;
+use quorate_remote::Host;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Read to test the console's login; never written.
+const PROBE_KEY: &[u8] = b"quorate/canary/login";
+
+/// What etcd's API shows of a cluster. A plan needs none of it: it treats every running member as healthy.
+#[derive(Default)]
+pub(crate) struct Symptoms {
+    down: Vec<String>,
+    cluster_id: Option<String>,
+}
+
+/// The diagnosis of a member, with what a plan needs to change its host.
+pub(crate) struct InspectedMember {
+    pub record: ClusterMemberRecord,
+    pub diagnosis: MemberDiagnosis,
+    /// `None` if the host could not be inspected.
+    pub host: Option<InspectedHost>,
+}
+
+pub(crate) struct InspectedHost {
+    pub summary: HostSummary,
+    pub connection: Option<Arc<Host>>,
+    pub config: Option<MemberConfig>,
+    pub facts: RepairFacts,
+}
+
+/// The error is the diagnosis of a member whose host cannot be inspected.
+type HostResult = Result<(InspectedHost, MemberInspection), MemberDiagnosis>;
+
+impl Planner {
+    /// Finds the causes of the symptoms in `view`, and the members that would not come back from a restart.
+    pub async fn diagnose(&self, record: &ClusterRecord, view: &ClusterView) -> Diagnosis {
+        let taken_at = self.environment.now();
+        let is_healthy = |name: &String| view.members.iter().any(|member| member.name == *name && member.is_healthy());
+        let down = record.members.iter().map(|member| member.name.clone()).filter(|name| !is_healthy(name)).collect();
+        let symptoms = Symptoms { down, cluster_id: view.cluster_id_hex.clone() };
+        let (members, console) =
+            tokio::join!(self.inspect_members(record, &symptoms), self.check_console(record, view));
+        Diagnosis { taken_at, members: members.into_iter().map(|member| member.diagnosis).collect(), console }
+    }
+
+    pub(crate) async fn inspect_members(&self, record: &ClusterRecord, symptoms: &Symptoms) -> Vec<InspectedMember> {
+        let inspect = |member| Box::pin(self.inspect_host(member, symptoms.down.contains(&member.name)));
+        let hosts = join_all(record.members.iter().map(inspect)).await;
+        let running = |host: &HostResult| host.as_ref().ok()?.1.running.clone();
+        let version = hosts.iter().filter_map(|host| running(host)?.version).min().unwrap_or(record.version);
+        let peers = record.members.iter().zip(&hosts).filter(|(_, host)| running(host).is_some());
+        let peers: Vec<&ClusterMemberRecord> = peers.map(|(member, _)| member).collect();
+        let pki = self.secrets.pki(&record.id).await.unwrap_or_default();
+        let cluster = ClusterFacts { record, symptoms, version, peers, can_renew: self.can_renew(&pki) };
+        join_all(record.members.iter().zip(hosts).map(|(member, host)| self.diagnose_member(&cluster, member, host)))
+            .await
+    }
+
+    async fn inspect_host(&self, member: &ClusterMemberRecord, down: bool) -> HostResult {
+        let failed = |problem: String| MemberDiagnosis { problem, ..MemberDiagnosis::default() };
+        let summary = self.host_of(member).await.map_err(|error| failed(error.to_string()))?;
+        let summary = summary.ok_or_else(|| failed("its host is not registered".into()))?;
+        member.layout.check_controllable().map_err(failed)?;
+        let unreachable = |problem| MemberDiagnosis { host_unreachable: true, ..failed(problem) };
+        let connection = timeout(CONNECT_TIMEOUT, self.connect(&summary.id, &summary.name)).await;
+        let connection = connection.map_err(|_| unreachable("its host does not respond to SSH".into()))?;
+        let connection = connection.map_err(|error| match error.is_transient() {
+            true => unreachable(error.to_string()),
+            false => failed(error.to_string()),
+        })?;
+        // Repeating a wrong password can lock the account.
+        if connection.sudo_rejected_password() {
+            return Err(failed("sudo rejected the stored password".into()));
+        }
+        // A connection outlives its host by some seconds, and a command would wait for its full deadline.
+        let ping = connection.run(quorate_remote::Command::new(["true"]).deadline(CONNECT_TIMEOUT)).await;
+        ping.map_err(|error| unreachable(error.to_string()))?;
+        let read = probe::read(&connection, member, down, self.environment.now()).await;
+        let (config, facts, inspection) = read.map_err(|error| failed(error.to_string()))?;
+        Ok((InspectedHost { summary, connection: Some(connection), config, facts }, inspection))
+    }
+
+    async fn diagnose_member(
+        &self,
+        cluster: &ClusterFacts<'_>,
+        member: &ClusterMemberRecord,
+        host: HostResult,
+    ) -> InspectedMember {
+        let result = |diagnosis, host| InspectedMember {
+            record: member.clone(),
+            diagnosis: MemberDiagnosis { member: member.name.clone(), host: member.host.clone(), ..diagnosis },
+            host,
+        };
+        let (host, mut inspection) = match host {
+            Ok(host) => host,
+            Err(diagnosis) => return result(diagnosis, None),
+        };
+        let running = inspection.running.is_some();
+        let down = cluster.symptoms.down.contains(&member.name);
+        let (cluster_id, mut answers_as) = (cluster.symptoms.cluster_id.as_deref(), None);
+        if let Some(connection) = host.connection.as_ref().filter(|_| running && down) {
+            let others: Vec<_> = cluster.peers.iter().copied().filter(|peer| peer.name != member.name).collect();
+            let (peers, id) =
+                tokio::join!(probe::unreachable_peers(connection, &others), self.cluster_id_at(cluster.record, member));
+            inspection.unreachable_peers = peers;
+            answers_as = id.filter(|id| cluster_id.is_some_and(|expected| expected != id));
+        }
+        let expected = Expected {
+            member,
+            healthy: running && !down,
+            version: cluster.version,
+            cluster_id,
+            answers_as: answers_as.as_deref(),
+            can_renew: cluster.can_renew,
+            now: self.environment.now(),
+        };
+        let causes = causes(&inspection, &expected);
+        result(MemberDiagnosis { running, causes, ..MemberDiagnosis::default() }, Some(host))
+    }
+
+    /// The ID of the cluster that answers at a member's endpoint.
+    async fn cluster_id_at(&self, record: &ClusterRecord, member: &ClusterMemberRecord) -> Option<String> {
+        let client = self.client(&ClusterTarget::from(record), &MemberTarget::from(member)).await.ok()?;
+        let id = client.status_without_quorum(REQUEST_TIMEOUT).await.ok()?.cluster_id;
+        (id != 0).then(|| format!("{id:x}"))
+    }
+
+    fn can_renew(&self, pki: &ClusterPki) -> bool {
+        pki.current.as_ref().is_some_and(|ca| ca.is_valid_at(self.environment.now()))
+    }
+
+    /// Why etcd rejects the console, if it does.
+    async fn check_console(&self, record: &ClusterRecord, view: &ClusterView) -> Option<Cause> {
+        let pki = self.secrets.pki(&record.id).await.ok()?;
+        if let Some(certificate) = pki.console.as_ref().filter(|info| info.not_after < self.environment.now()) {
+            let evidence = format!("its client certificate expired on {}", &certificate.not_after.to_utc_text()[..10]);
+            let kind = CauseKind::CertificateExpired;
+            return Some(match self.can_renew(&pki) {
+                true => Cause::new(kind, evidence, Remedy::Renew),
+                false => Cause::manual(kind, evidence, "Enter a new client certificate under Actions → Connection"),
+            });
+        }
+        // etcd 3.6 requires a login for the status too, so a rejected login can look like an outage.
+        let member = view.leader_member().and_then(|leader| record.members.iter().find(|m| m.name == leader.name));
+        let (target, member) = (ClusterTarget::from(record), MemberTarget::from(member.or(record.members.first())?));
+        let read = async {
+            Ok::<_, CallError>(self.client(&target, &member).await?.canary_get(PROBE_KEY, REQUEST_TIMEOUT).await)
+        };
+        let error = timeout(CONNECT_TIMEOUT, read).await.ok()?.ok()?.err().filter(is_login_error)?;
+        let advice = "Enter the current user and password under Actions → Connection";
+        Some(Cause::manual(CauseKind::Login, error.to_string(), advice))
+    }
+}
+
+fn is_login_error(error: &EtcdError) -> bool {
+    error.is_wrong_password() || error.to_string().contains("user name is empty")
+}
+
+/// What the diagnosis of one member needs to know about the others.
+struct ClusterFacts<'a> {
+    record: &'a ClusterRecord,
+    symptoms: &'a Symptoms,
+    version: Version,
+    /// The members whose etcd is running.
+    peers: Vec<&'a ClusterMemberRecord>,
+    can_renew: bool,
+}

@@ -1,0 +1,292 @@
+//! Reads the inspection of one member from its host.
+
+use crate::certificates::{Side, TlsFiles};
+use crate::config::{FileRole, MemberConfig, ReadError, process_settings};
+use crate::error::CallError;
+use crate::restoring::settings;
+use crate::service::{self, ServiceStatus};
+use crate::survivor::{self, DataDirState};
+use quorate_domain::Timestamp;
+use quorate_domain::backups::snapshots::{SurvivorState, WalState};
+use quorate_domain::clusters::ClusterMemberRecord;
+use quorate_domain::clusters::config::Settings;
+use quorate_domain::etcd::version::{Arch, Version};
+use quorate_domain::monitoring::diagnosis::{Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process};
+use quorate_domain::names::split_url;
+use quorate_remote::{Command, Host, JournalStart};
+use serde_json::Value;
+use std::time::Duration;
+
+const SCRIPT: &str = include_str!("probe.sh");
+const DEADLINE: Duration = Duration::from_secs(20);
+/// Enough for a panic with its stack trace, and the start that follows it.
+pub(crate) const LOG_LINES: u32 = 200;
+/// A younger process of a unit that keeps failing is about to exit again.
+const STABLE_SECONDS: u64 = 5;
+
+/// The settings that etcd logs at startup in the format of its configuration.
+const LOGGED_SETTINGS: [&str; 6] = [
+    "name",
+    "listen-peer-urls",
+    "listen-client-urls",
+    "advertise-client-urls",
+    "quota-backend-bytes",
+    "snapshot-count",
+];
+
+/// Each key follows its certificate.
+const TLS_SETTINGS: [&str; 6] =
+    ["cert-file", "key-file", "peer-cert-file", "peer-key-file", "trusted-ca-file", "peer-trusted-ca-file"];
+
+/// Prints each `name address port` entry that does not accept a connection.
+const PEERS_SCRIPT: &str = r#"command -v bash >/dev/null || exit 0
+while [ $# -gt 0 ]; do
+  { timeout 2 bash -c ': <"/dev/tcp/$1/$2"' bash "$2" "$3" 2>/dev/null || echo "$1 at $2:$3"; } &
+  shift 3
+done; wait"#;
+
+/// The facts about a host that only a repair needs.
+#[derive(Default)]
+pub(crate) struct RepairFacts {
+    pub arch: Option<Arch>,
+    /// The binaries that exist in etcd's directory.
+    pub tools: Vec<String>,
+    pub selinux: bool,
+    /// The process ID, if etcd is running.
+    pub pid: Option<u32>,
+}
+
+/// The output of `probe.sh`.
+struct Records(Vec<(String, String)>);
+
+impl Records {
+    fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str())
+    }
+
+    fn get<'a>(&'a self, key: &'a str) -> &'a str {
+        self.all(key).next().unwrap_or_default()
+    }
+
+    fn number(&self, key: &str) -> Option<u64> {
+        self.get(key).parse().ok()
+    }
+
+    fn version(&self, key: &str) -> Option<Version> {
+        self.get(key).lines().find_map(|line| line.strip_prefix("etcd Version: ")?.trim().parse().ok())
+    }
+}
+
+/// Inspects a member. The log and the data are read only if the member is `down` or not running.
+pub(super) async fn read(
+    host: &Host,
+    member: &ClusterMemberRecord,
+    down: bool,
+    now: Timestamp,
+) -> Result<(Option<MemberConfig>, RepairFacts, MemberInspection), CallError> {
+    let service = service::of(&member.layout);
+    let (config, status) = tokio::join!(MemberConfig::try_read(host, &member.layout.unit), service.status(host));
+    let (status, config) = match config {
+        Ok(config) => (status?, Ok(config)),
+        Err(ReadError::Files(reason)) => (status?, Err(reason)),
+        Err(error) => return Err(error.into()),
+    };
+    let arguments = arguments(member, config.as_ref().ok(), &status);
+    let command = Command::script(SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let read_tls = async { TlsFiles::read(host, config.as_ref().ok()?).await.ok() };
+    let (output, tls) = tokio::join!(host.run_ok(command.root().deadline(DEADLINE)), read_tls);
+    let records = output?.text().split('\0').filter_map(|record| record.split_once('=')).map(owned).collect();
+    let records = Records(records);
+
+    let age = records.number("age").filter(|age| status.ready || status.restarts == 0 || *age >= STABLE_SECONDS);
+    let mut log = Vec::new();
+    if down || age.is_none() {
+        log = service.logs(host, &JournalStart::Last(LOG_LINES)).await?;
+    }
+    let started = age.zip(records.number("now")).map(|(age, now)| now.saturating_sub(age));
+    let last_event = started.or(log.last().map(|entry| entry.micros / 1_000_000)).unwrap_or(u64::MAX);
+    let changed = records.all("modified").filter_map(|time| time.parse::<u64>().ok()).any(|time| time >= last_event);
+    let next = config.as_ref().map(|config| next_start(config, &records, &tls.unwrap_or_default(), changed, now));
+    let mut inspection = MemberInspection {
+        unit: member.layout.unit.clone(),
+        state: status.presence,
+        disabled: status.disabled,
+        masked: status.masked,
+        hold: status.held.then(|| service.hold_path()),
+        running: age.map(|_| process(&records)),
+        next: next.map_err(Clone::clone),
+        addresses: records.get("addresses").lines().filter_map(|address| address.parse().ok()).collect(),
+        listeners: records.get("listeners").lines().filter_map(listener).collect(),
+        disk: disk(&records),
+        data: None,
+        log: log.into_iter().map(|entry| entry.message).collect(),
+        unreachable_peers: Vec::new(),
+    };
+    match (&mut inspection.running, &config) {
+        (Some(running), Ok(config)) if !running.all_settings_known && !changed => {
+            running.settings.clone_from(config.settings());
+        }
+        (Some(running), Ok(_)) if !running.all_settings_known => {
+            running.settings = logged_settings(&service.startup_log(host).await?);
+        }
+        // A member that is starting may not have written its data yet.
+        (None, Ok(config)) if status.presence != SurvivorState::Running || status.restarts > 0 => {
+            inspection.data = data(host, member, config).await;
+        }
+        _ => {}
+    }
+    let facts = RepairFacts {
+        arch: Arch::from_uname(records.get("machine")),
+        tools: records.all("tool").map(str::to_owned).collect(),
+        selinux: !records.get("selinux").is_empty(),
+        pid: records.get("pid").parse().ok(),
+    };
+    Ok((config.ok(), facts, inspection))
+}
+
+fn owned((first, second): (&str, &str)) -> (String, String) {
+    (first.to_owned(), second.to_owned())
+}
+
+fn arguments(member: &ClusterMemberRecord, config: Option<&MemberConfig>, status: &ServiceStatus) -> Vec<String> {
+    let pid = status.pid.to_string();
+    let Some(config) = config else {
+        let data_dir = if member.data_dir.is_empty() { "/" } else { &member.data_dir };
+        return [&pid, "root", "root", "/bin/false", data_dir, data_dir].map(str::to_owned).into();
+    };
+    let data_dir = settings::data_dir(config);
+    let wal_dir = survivor::wal_dir_of(&data_dir, settings::wal_dir(config).as_deref());
+    let mut arguments = vec![pid, config.user.clone(), config.group.clone(), config.binary.clone(), data_dir, wal_dir];
+    for file in config.files() {
+        arguments.push(format!("{}:{}", if file.role == FileRole::Yaml { "file" } else { "unit" }, file.path));
+    }
+    for setting in TLS_SETTINGS {
+        // etcd does not open the files of a port without TLS.
+        let urls = if setting.starts_with("peer-") { "listen-peer-urls" } else { "listen-client-urls" };
+        let path = config.path(setting).filter(|_| config.get(urls).is_some_and(|urls| urls.contains("https:")));
+        let entry = path.map(|path| format!("{}:{path}", if setting.ends_with("key-file") { "key" } else { "file" }));
+        arguments.extend(entry);
+    }
+    arguments
+}
+
+fn process(records: &Records) -> Process {
+    let arguments: Vec<String> = records.all("argument").map(str::to_owned).collect();
+    let settings = process_settings(&arguments, &records.0.iter().cloned().collect(), None);
+    let db = records.get("db");
+    Process {
+        version: records.version("running"),
+        all_settings_known: !settings.contains_key("config-file"),
+        settings,
+        data_dir: db.rsplit_once("/member/snap/db").map(|(directory, _)| directory.to_owned()).unwrap_or_default(),
+        data_file: match records.get("same_db") {
+            "yes" => DataFile::Same,
+            _ if db.ends_with("(deleted)") => DataFile::Deleted,
+            _ => DataFile::Different,
+        },
+    }
+}
+
+fn logged_settings(log: &str) -> Settings {
+    let line = log.lines().find(|line| line.contains("starting an etcd server")).unwrap_or_default();
+    let fields: Value = serde_json::from_str(line).unwrap_or_default();
+    let setting = |name: &str| {
+        let value = match &fields[name] {
+            Value::String(text) => text.clone(),
+            Value::Number(number) => number.to_string(),
+            Value::Array(items) => items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(","),
+            _ => return None,
+        };
+        Some((name.to_owned(), value))
+    };
+    LOGGED_SETTINGS.into_iter().filter_map(setting).collect()
+}
+
+fn next_start(config: &MemberConfig, records: &Records, tls: &TlsFiles, changed: bool, now: Timestamp) -> NextStart {
+    let accesses = [
+        ("missing", FileAccess::Missing),
+        ("denied", FileAccess::Denied),
+        ("directory_denied", FileAccess::DirectoryDenied),
+    ];
+    let unreadable =
+        accesses.into_iter().flat_map(|(key, access)| records.all(key).map(move |path| (path.to_owned(), access)));
+    let mut unreadable_files: Vec<(String, FileAccess)> = unreadable.collect();
+    unreadable_files.sort_by(|a, b| a.0.cmp(&b.0));
+    unreadable_files.dedup();
+    // Such a unit corrects the owner itself.
+    let sets_owner = config.files().iter().any(|file| file.text.contains("chown"));
+    let inaccessible = records.get("inaccessible").split_once(' ').filter(|_| !sets_owner);
+    let peer_trust = tls.trust.iter().find(|file| file.sides.contains(&Side::Peer));
+    let peer_pair = tls.pairs.iter().find(|pair| pair.sides.contains(&Side::Peer));
+    let untrusting = peer_trust.zip(peer_pair).filter(|(ca, pair)| !quorate_pki::trusts(&ca.pem, &pair.info.pem, now));
+    let newest_ca = |file: &crate::certificates::TrustFile| {
+        Some((file.path.clone(), file.cas.iter().max_by_key(|ca| ca.not_after)?.clone()))
+    };
+    NextStart {
+        file: config.main_file().path.clone(),
+        settings: config.settings().clone(),
+        conflicts: config.conflicts().to_vec(),
+        changed,
+        user: config.user.clone(),
+        binary: config.binary.clone(),
+        version: records.version("installed"),
+        data_dir: settings::data_dir(config),
+        inaccessible_data: inaccessible.map(|(owner, path)| owned((path, owner))),
+        unreadable_files,
+        mismatched_keys: records.all("mismatch").filter_map(|paths| paths.split_once('\n')).map(owned).collect(),
+        certificates: tls.pairs.iter().map(|pair| (pair.certificate.clone(), pair.info.clone())).collect(),
+        authorities: tls.trust.iter().filter_map(newest_ca).collect(),
+        untrusting_ca: untrusting.map(|(ca, _)| ca.path.clone()),
+    }
+}
+
+/// Parses a line of `ss -Hltnp`.
+fn listener(line: &str) -> Option<(String, u16, String)> {
+    let (address, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
+    let process = line.split('"').nth(1).unwrap_or("another process");
+    Some((address.trim_matches(['[', ']']).to_owned(), port.parse().ok()?, process.to_owned()))
+}
+
+fn disk(records: &Records) -> Option<Disk> {
+    let file = |line: &str| line.split_once(' ').and_then(|(size, path)| Some((path.to_owned(), size.parse().ok()?)));
+    Some(Disk {
+        mount_point: records.get("mount").to_owned(),
+        free: records.number("free")?,
+        out_of_inodes: records.number("inodes") == Some(0),
+        read_only: !records.get("read_only").is_empty(),
+        largest: records.get("largest").lines().filter_map(file).collect(),
+    })
+}
+
+async fn data(host: &Host, member: &ClusterMemberRecord, config: &MemberConfig) -> Option<Data> {
+    let (data_dir, wal_dir) = (settings::data_dir(config), settings::wal_dir(config));
+    let state = survivor::inspect_data_dir(host, &data_dir, wal_dir.as_deref()).await.ok()?;
+    // A start with the wrong data-dir can leave an incomplete member directory there.
+    let is_usable = matches!(&state, DataDirState::Present(data) if data.last.is_some());
+    if !is_usable && !member.data_dir.is_empty() && member.data_dir != data_dir {
+        let recorded = survivor::inspect_data_dir(host, &member.data_dir, wal_dir.as_deref()).await;
+        if matches!(recorded, Ok(DataDirState::Present(data)) if data.last.is_some()) {
+            return Some(Data::Elsewhere(member.data_dir.clone()));
+        }
+    }
+    Some(match state {
+        DataDirState::Unmounted { mount_point } => Data::Unmounted(mount_point),
+        DataDirState::Empty { .. } => Data::Missing,
+        DataDirState::Present(data) if data.log_end == WalState::Damaged => Data::Damaged(data.log_problem),
+        DataDirState::Present(data) if !data.db_problem.is_empty() => Data::Damaged(data.db_problem),
+        DataDirState::Present(data) => Data::Present(data.etcd_cluster),
+    })
+}
+
+/// The peers whose peer port the host cannot connect to.
+pub(super) async fn unreachable_peers(host: &Host, peers: &[&ClusterMemberRecord]) -> Vec<String> {
+    let entry = |peer: &&ClusterMemberRecord| {
+        split_url(&peer.peer_url).ok().map(|(address, port)| [peer.name.clone(), address, port.to_string()])
+    };
+    let arguments: Vec<String> = peers.iter().filter_map(entry).flatten().collect();
+    let command = Command::script(PEERS_SCRIPT, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
+    let Ok(output) = host.run(command.deadline(DEADLINE)).await else { return Vec::new() };
+    let mut peers: Vec<String> = output.text().lines().map(str::to_owned).collect();
+    peers.sort();
+    peers
+}

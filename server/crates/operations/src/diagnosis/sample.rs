@@ -1,0 +1,20 @@
+//! Sample inspections for planner tests.
+
+use super::{InspectedHost, InspectedMember, RepairFacts};
+use crate::membership::sample;
+use quorate_domain::monitoring::diagnosis::MemberDiagnosis;
+
+/// The members of `membership::sample::context(3, &[])`, stopped and without faults.
+pub(crate) fn stopped_members() -> Vec<InspectedMember> {
+    let members = sample::context(3, &[]).members.into_iter().map(|member| InspectedMember {
+        diagnosis: MemberDiagnosis { member: member.name(), ..MemberDiagnosis::default() },
+        record: member.record.unwrap(),
+        host: Some(InspectedHost {
+            summary: member.host.unwrap(),
+            connection: None,
+            config: member.config.ok(),
+            facts: RepairFacts::default(),
+        }),
+    });
+    members.collect()
+}

@@ -1,0 +1,95 @@
+//! Turns the repairs of a diagnosis into actions. They need only SSH, so they also work without quorum.
+
+use crate::config::{MemberConfig, SettingChange};
+use crate::diagnosis::{InspectedHost, InspectedMember};
+use crate::effect::Run;
+use crate::provision::{Recipient, resolve_archives};
+use crate::restoring::settings;
+use crate::service;
+use crate::steps::{ReversibleActions, binaries, files};
+use quorate_domain::etcd::version::Version;
+use quorate_domain::monitoring::diagnosis::Repair;
+use quorate_domain::operations::install::{BinarySource, InstallParams};
+use quorate_domain::operations::plan::Verdict;
+
+/// Replaces the binary `$1` with the one that the process `$2` runs.
+const COPY_RUNNING_SCRIPT: &str = r#"set -eu; install -m 0755 "/proc/$2/exe" "$1.quorate-new"
+"$1.quorate-new" --version | grep -qxF "etcd Version: $3"; sync "$1.quorate-new"; mv -T "$1.quorate-new" "$1""#;
+
+/// The actions that remove a member's repairable causes. The error says why that is not possible.
+pub(super) async fn actions(
+    member: &InspectedMember,
+    host: &InspectedHost,
+    download_url: &str,
+    token: &str,
+) -> Result<ReversibleActions, String> {
+    let config = || host.config.as_ref().ok_or("its configuration cannot be read");
+    let (mut work, mut changes) = (ReversibleActions::default(), Vec::<SettingChange>::new());
+    for repair in member.diagnosis.repairs() {
+        // Ownership has no rollback, because the previous state only kept etcd from starting.
+        let step = match repair {
+            Repair::Setting(name, value) => {
+                changes.push((*name, value.clone()));
+                continue;
+            }
+            Repair::DataOwner => give_data(config()?),
+            Repair::FileOwner(path) => run(&["chown", &config()?.user, path]).then(run(&["chmod", "u+r", path])),
+            Repair::Binary(version) => reinstall(host, config()?, *version, download_url, token).await?,
+            Repair::Enable => {
+                let service = service::of(&member.record.layout);
+                ReversibleActions { actions: vec![service.unmask()], undo: Vec::new() }.then(service.enable())
+            }
+        };
+        work = work.then(step);
+    }
+    if changes.is_empty() {
+        return Ok(work);
+    }
+    // First, because writing a file restores the owner that it had at planning time.
+    Ok(config()?.with(&changes)?.write(config()?, token).then(work))
+}
+
+fn run(argv: &[&str]) -> ReversibleActions {
+    ReversibleActions::run(Run::new(argv.iter().copied()).with_timeout(120))
+}
+
+fn give_data(config: &MemberConfig) -> ReversibleActions {
+    let (owner, data_dir) = (format!("{}:{}", config.user, config.group), settings::data_dir(config));
+    let top = run(&["chown", &owner, &data_dir]).then(run(&["chmod", "u+rwx", &data_dir]));
+    let trees = [Some(format!("{data_dir}/member")), settings::wal_dir(config)];
+    trees.iter().flatten().fold(top, |work, path| {
+        let script = r#"[ ! -e "$2" ] || { chown -R -- "$1" "$2/" && chmod -R u+rwX -- "$2/"; }"#;
+        work.then(run(&["/bin/sh", "-c", script, "sh", &owner, path]))
+    })
+}
+
+/// Installs the release, so that the tools match too. Without a release archive, copies the running binary.
+async fn reinstall(
+    host: &InspectedHost,
+    config: &MemberConfig,
+    version: Version,
+    download_url: &str,
+    token: &str,
+) -> Result<ReversibleActions, String> {
+    let (facts, binary) = (&host.facts, &config.binary);
+    for source in [BinarySource::Download, BinarySource::Push] {
+        let transfer = if source == BinarySource::Push { binaries::push } else { binaries::download };
+        let params =
+            InstallParams { version, source, download_url: download_url.into(), ..InstallParams::new("", Vec::new()) };
+        let recipient = Recipient { host: host.connection.as_deref(), arch: facts.arch, needs_archive: true };
+        let resolved = resolve_archives(&params, vec![recipient]).await;
+        let available = resolved.checks.iter().all(|check| check.verdict != Verdict::Fail);
+        if let Some(release) = facts.arch.and_then(|arch| resolved.for_arch(arch)).filter(|_| available) {
+            let directory = binary.trim_end_matches("/etcd");
+            let install = binaries::install(release, directory, &facts.tools, facts.selinux, token);
+            return Ok(transfer(release).then(install).then(binaries::remove_archive(release)));
+        }
+        if let Some(pid) = facts.pid {
+            let exists = facts.tools.iter().any(|tool| tool == "etcd");
+            let backup = if exists { files::back_up(binary, token) } else { ReversibleActions::default() };
+            let (pid, version) = (pid.to_string(), version.to_string());
+            return Ok(backup.then(run(&["/bin/sh", "-c", COPY_RUNNING_SCRIPT, "sh", binary, &pid, &version])));
+        }
+    }
+    Err(format!("etcd {version} is not available at {download_url}"))
+}

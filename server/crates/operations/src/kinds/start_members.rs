@@ -1,0 +1,109 @@
+//! Starts stopped members. It needs only SSH, so it also works without quorum.
+
+use crate::context::Planner;
+use crate::diagnosis::{InspectedMember, Symptoms};
+use crate::effect::{ClusterTarget, Effect, LaneLocation};
+use crate::error::PlanError;
+use crate::plan::{Lane, Plan, Step};
+use crate::provision::login;
+use crate::steps::ReversibleActions;
+use crate::{membership, service};
+use quorate_domain::clusters::ClusterRecord;
+use quorate_domain::clusters::quorum::quorum;
+use quorate_domain::operations::OperationKind;
+use quorate_domain::operations::membership::StartParams;
+use quorate_domain::operations::plan::{Check, Verdict};
+
+const START_SECONDS: u32 = 180;
+
+pub(super) async fn plan(planner: &Planner, params: StartParams) -> Result<Plan, PlanError> {
+    let record = membership::load_record(planner, &params.cluster).await?;
+    if let Some(name) = params.members.iter().find(|name| !record.members.iter().any(|member| member.name == **name)) {
+        return Err(PlanError::field("members", format!("Member {name} not found in {}", record.name)));
+    }
+    build_plan(&record, &params, &planner.inspect_members(&record, &Symptoms::default()).await)
+}
+
+fn build_plan(record: &ClusterRecord, params: &StartParams, members: &[InspectedMember]) -> Result<Plan, PlanError> {
+    let (mut checks, mut starting) = (Vec::new(), Vec::new());
+    // A member that was not named is left out instead of failing the plan.
+    let refused = if params.members.is_empty() { Verdict::Warn } else { Verdict::Fail };
+    for member in members.iter().filter(|m| params.members.is_empty() || params.members.contains(&m.record.name)) {
+        let (verdict, message, advice) = match (member.diagnosis.blockers().next(), &member.host) {
+            (_, None) => (refused, member.diagnosis.problem.as_str(), "Fix the connection to the host"),
+            _ if member.diagnosis.running => (Verdict::Pass, "etcd is already running", ""),
+            (Some(cause), _) => (refused, cause.evidence.as_str(), "Follow the finding on the cluster's overview"),
+            (None, _) => {
+                starting.push(member);
+                (Verdict::Pass, "etcd is stopped and can start with its own data", "")
+            }
+        };
+        checks.push(Check::new("next_start", &member.record.name, verdict, message, advice));
+    }
+    if starting.is_empty() {
+        checks.push(Check::new("stopped", "", Verdict::Fail, "there is no member to start", "See the other checks"));
+    }
+    let names: Vec<&str> = starting.iter().map(|member| member.record.name.as_str()).collect();
+    let title =
+        format!("{}: start {}", record.name, if names.is_empty() { "members".into() } else { names.join(", ") });
+    let hosts = || starting.iter().filter_map(|member| Some(&member.host.as_ref()?.summary));
+    Ok(Plan {
+        hosts: hosts().map(|host| host.id.clone()).collect(),
+        logins: hosts().map(login).collect(),
+        steps: start_steps(record, members, &starting),
+        checks,
+        ..Plan::new(OperationKind::StartMembers, title, serde_json::to_value(params)?).for_cluster(record)
+    })
+}
+
+/// Starts the members in `starting` together. If a quorum then runs, waits until each of them has joined it.
+pub(super) fn start_steps(record: &ClusterRecord, all: &[InspectedMember], starting: &[&InspectedMember]) -> Vec<Step> {
+    let is_starting = |member: &InspectedMember| starting.iter().any(|other| other.record.name == member.record.name);
+    let up = all.iter().filter(|member| member.diagnosis.is_up() || is_starting(member)).count();
+    let has_quorum = up >= quorum(record.members.len());
+    let target = ClusterTarget::from(record);
+    let lane = |member: &&InspectedMember| {
+        let service = service::of(&member.record.layout);
+        let mut actions = service.start();
+        if has_quorum {
+            // A running member can be isolated, so only this member must join.
+            let others = all.iter().map(|other| other.record.name.clone()).filter(|name| *name != member.record.name);
+            actions.push(Effect::Wait { condition: service.is_ready(), deadline_seconds: START_SECONDS }.into());
+            actions.push(membership::wait_for_agreement(&target, &others.collect::<Vec<_>>()));
+        }
+        let location = LaneLocation::for_host(&member.host.as_ref()?.summary);
+        // No rollback: stopping the member again could only cost quorum.
+        let lane = Lane::new(location, ReversibleActions { actions, undo: Vec::new() });
+        Some(Lane { diagnose: vec![service.log_tail()], ..lane })
+    };
+    let lanes: Vec<Lane> = starting.iter().filter_map(lane).collect();
+    if lanes.is_empty() { Vec::new() } else { vec![Step::new("start", "Start etcd", lanes)] }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::diagnosis::sample;
+    use quorate_domain::monitoring::diagnosis::{Cause, CauseKind, Remedy};
+
+    fn plan_for(names: &[&str], members: &[InspectedMember]) -> Plan {
+        let record = membership::sample::context(3, &[]).record;
+        let params =
+            StartParams { cluster: record.id.clone(), members: names.iter().map(|name| (*name).into()).collect() };
+        build_plan(&record, &params, members).unwrap()
+    }
+
+    pub(crate) fn sample_plan() -> Plan {
+        plan_for(&[], &sample::stopped_members())
+    }
+
+    #[test]
+    fn member_that_cannot_start_is_left_out_or_refused() {
+        let mut members = sample::stopped_members();
+        members[1].diagnosis.causes = vec![Cause::new(CauseKind::DataLost, "no data", Remedy::Replace)];
+        let plan = plan_for(&[], &members);
+        assert!(plan.can_start());
+        assert_eq!(plan.title, "demo: start lab1, lab3");
+        assert!(!plan_for(&["lab1", "lab2"], &members).can_start());
+    }
+}
