@@ -45,6 +45,7 @@ mod restored_data;
 mod rotate_ssh_key;
 mod secrets;
 mod secured;
+mod shared_hosts;
 mod soak;
 mod soak_campaign;
 mod soak_drift;

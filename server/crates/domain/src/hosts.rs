@@ -10,7 +10,7 @@ pub mod preflight;
 pub mod ssh_key;
 pub mod task;
 
-use crate::etcd::conf::{LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use crate::etcd::conf::{FENCE_DROP_IN, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
 use crate::etcd::version::{Arch, Version};
 use crate::hosts::packages::Packages;
 use crate::ids::{ClusterId, HostCaId, HostId, OperationId, SshKeyId};
@@ -315,6 +315,11 @@ pub struct EtcdFacts {
 }
 
 impl EtcdFacts {
+    /// Whether a quorum recovery has blocked the unit from starting.
+    pub fn is_fenced(&self) -> bool {
+        self.unit_drop_ins.iter().any(|path| path.ends_with(FENCE_DROP_IN))
+    }
+
     /// Returns the path for the console's unit and that file's current content. The path is [`LOCAL_UNIT_PATH`] if that
     /// file exists or if a package has its own unit at [`UNIT_PATH`]; otherwise it is [`UNIT_PATH`].
     pub fn unit_file(&self) -> (&'static str, Option<&str>) {

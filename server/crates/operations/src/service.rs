@@ -63,6 +63,13 @@ pub trait ServiceManager: Send + Sync {
 
     fn hold_path(&self) -> String;
 
+    /// Blocks every start of etcd until [`Self::release_fence`], even if another tool installs and enables the service
+    /// again. Unlike a hold, a fence outlasts its operation. Does not stop a running process.
+    fn fence(&self) -> Vec<Action>;
+
+    /// Removes the fence without starting etcd. The rollback places it again.
+    fn release_fence(&self) -> ReversibleActions;
+
     /// The condition that the manager has begun to start etcd, so that a new hold cannot prevent this start.
     fn has_started(&self) -> Condition;
 

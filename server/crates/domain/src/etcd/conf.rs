@@ -7,6 +7,8 @@ pub const UNIT_PATH: &str = "/usr/lib/systemd/system/etcd.service";
 pub const LOCAL_UNIT_PATH: &str = "/etc/systemd/system/etcd.service";
 /// The console's drop-in, which leaves the unit itself unchanged.
 pub const DROP_IN_PATH: &str = "/etc/systemd/system/etcd.service.d/quorate.conf";
+/// The name of the drop-in that keeps etcd from starting on a host that a quorum recovery excluded.
+pub const FENCE_DROP_IN: &str = "quorate-fence.conf";
 
 /// The content of the standard unit file.
 pub const UNIT: &str = "[Unit]

@@ -6,12 +6,14 @@ use super::{ConfigFile, FileRole, MemberConfig};
 use crate::error::CallError;
 use crate::steps::current_and_legacy;
 use crate::steps::files::{Ownership, backup_path};
+use quorate_domain::etcd::conf::FENCE_DROP_IN;
 use quorate_remote::{Command, Host, RemoteError};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(15);
-/// The name of a drop-in that exists only during an operation, and is not part of the member's configuration.
-const HOLD_DROP_IN: &str = "quorate-hold.conf";
+/// The drop-ins that block a start. They are not part of the member's configuration, so they are never copied or
+/// compared.
+const START_BLOCKS: [&str; 2] = ["quorate-hold.conf", FENCE_DROP_IN];
 
 /// Prints configuration files as NUL-terminated fields, five for each file. `$1` is the mode: `unit`, `pattern` or
 /// `paths`. In `unit` mode, five fields about the host come first.
@@ -89,7 +91,7 @@ impl MemberConfig {
                 file.role = FileRole::Unit;
             }
             // A drop-in in /etc overrides a drop-in with the same name in another directory.
-            if file.name() != HOLD_DROP_IN && files.iter().all(|known| known.name() != file.name()) {
+            if !START_BLOCKS.contains(&file.name()) && files.iter().all(|known| known.name() != file.name()) {
                 files.push(file);
             }
         }

@@ -85,8 +85,8 @@ fn build_plan(
     let cleanup = ReversibleActions { actions: vec![Effect::CloseHostTask(cleanup).into()], undo: Vec::new() };
     let wal_dir = state.as_ref().ok().and_then(|state| settings::wal_dir(state.config.as_ref()?));
     let (service, data_dir) = (|| service::of(&task.layout), &task.data_dir);
-    let mut retirement =
-        Retirement { service: service(), data_dir, wal_dir: wal_dir.as_deref(), token: &task.token }.actions();
+    let retirement = Retirement { service: service(), data_dir, wal_dir: wal_dir.as_deref(), token: &task.token };
+    let mut retirement = if task.fences_member { retirement.with_fence() } else { retirement.actions() };
     if let Ok(state) = state {
         retirement.actions = [unchanged_config_guards(&task.layout, state), retirement.actions].concat();
         // The unit is now disabled and has no data, so the hold would only block a new member.

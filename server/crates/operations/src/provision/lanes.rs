@@ -243,10 +243,7 @@ impl<'a> Provision<'a> {
     }
 
     pub fn start_restored(&self, member_host: &ProvisionHost<'_>) -> Lane {
-        let work = member_host
-            .service()
-            .enable_and_start(member_host.etcd().is_some_and(|e| e.unit_enabled))
-            .then(wait_until_ready(member_host));
+        let work = member_host.enable_and_start().then(wait_until_ready(member_host));
         let lane = self.guarded_lane(member_host, "start", ReversibleActions::default(), work);
         Lane { diagnose: vec![member_host.service().log_tail()], ..lane }
     }
@@ -263,7 +260,7 @@ impl<'a> Provision<'a> {
     fn start_lane(&self, member_host: &ProvisionHost<'_>, wait: ReversibleActions) -> Lane {
         let params = self.params;
         let work = retire::set_aside_on_rollback(&member_host.footprint.data_dir, &params.token)
-            .then(member_host.service().enable_and_start(member_host.etcd().is_some_and(|e| e.unit_enabled)))
+            .then(member_host.enable_and_start())
             .then(wait);
         // A retry skips the guard, because a running etcd and an existing `member/` then come from the earlier attempt.
         let guard = self.guard_unless_started(member_host, "start");
@@ -291,6 +288,13 @@ impl ProvisionHost<'_> {
 
     pub fn lane(&self, work: ReversibleActions) -> Lane {
         Lane::new(LaneLocation::for_host(self.host), work)
+    }
+
+    /// Releases a fence only now, so that no other tool can start etcd with the excluded member's configuration.
+    fn enable_and_start(&self) -> ReversibleActions {
+        let (service, fenced) = (self.service(), self.etcd().is_some_and(EtcdFacts::is_fenced));
+        let release = if fenced { service.release_fence() } else { ReversibleActions::default() };
+        release.then(service.enable_and_start(self.etcd().is_some_and(|e| e.unit_enabled)))
     }
 
     /// A guard that no etcd process or data has appeared on the host since the survey. A retry can happen days after

@@ -2,6 +2,8 @@
 //!
 //! A hold blocks the unit from starting. It consists of a marker file and a drop-in that tests for that file. Both are
 //! in one directory, so a missing or late mount cannot expose one without the other. The unit file is not changed.
+//!
+//! A fence is one drop-in that tests for its own existence. It survives playbooks, which rewrite the unit file.
 
 use super::{STOP_SECONDS, Service, ServiceManager, ServiceStatus};
 use crate::effect::{Action, Condition, Effect, Run};
@@ -10,6 +12,7 @@ use async_trait::async_trait;
 use quorate_domain::Timestamp;
 use quorate_domain::backups::snapshots::SurvivorState;
 use quorate_domain::clusters::UnitState;
+use quorate_domain::etcd::conf::FENCE_DROP_IN;
 use quorate_remote::{Command, Host, JournalEntry, JournalStart, RemoteError};
 use std::time::Duration;
 
@@ -58,6 +61,11 @@ pub fn unmask(unit: &str) -> Action {
     Run::new(["systemctl", "unmask", "--no-reload", unit]).into()
 }
 
+fn put(path: &str, content: String) -> Action {
+    let (owner, group) = ("root".to_owned(), "root".to_owned());
+    Effect::PutFile { path: path.into(), owner, group, mode: 0o644, content, before: None }.into()
+}
+
 pub struct Systemd {
     unit: String,
 }
@@ -85,6 +93,10 @@ impl Systemd {
 
     fn drop_in_dir(&self) -> String {
         format!("/etc/systemd/system/{}.d", self.unit)
+    }
+
+    fn fence_path(&self) -> String {
+        format!("{}/{FENCE_DROP_IN}", self.drop_in_dir())
     }
 }
 
@@ -151,19 +163,11 @@ impl ServiceManager for Systemd {
     fn hold(&self) -> Vec<Action> {
         let (unit, directory, hold_file) = (&self.unit, self.drop_in_dir(), self.hold_path());
         let (drop_in, condition) = (format!("{hold_file}.conf"), format!("ConditionPathExists=!{hold_file}\n"));
-        let put = |path: &str, content: String| Effect::PutFile {
-            path: path.into(),
-            owner: "root".into(),
-            group: "root".into(),
-            mode: 0o644,
-            content,
-            before: None,
-        };
         let otherwise = format!("systemd does not load {drop_in} for {unit}. Roll back and check the unit name");
         vec![
             Run::new(["mkdir", "--parents", &directory]).into(),
-            put(&hold_file, HOLD_NOTICE.into()).into(),
-            put(&drop_in, format!("[Unit]\n{condition}")).into(),
+            put(&hold_file, HOLD_NOTICE.into()),
+            put(&drop_in, format!("[Unit]\n{condition}")),
             // Sync the directory entries too, so that the hold survives a power failure.
             Run::new(["sync", &directory]).into(),
             daemon_reload(),
@@ -184,6 +188,30 @@ impl ServiceManager for Systemd {
     /// Removing this file lifts the hold without a reload.
     fn hold_path(&self) -> String {
         format!("{}/quorate-hold", self.drop_in_dir())
+    }
+
+    fn fence(&self) -> Vec<Action> {
+        let (directory, path) = (self.drop_in_dir(), self.fence_path());
+        let content = format!(
+            "# Written by Quorate: a quorum recovery excluded this host. If etcd starts here, it can form a second cluster.\n\
+             # Quorate removes this file when it adds a member on this host. To release the host manually, run:\n\
+             #   rm {path} && systemctl daemon-reload\n\
+             [Unit]\n\
+             ConditionPathExists=!{path}\n"
+        );
+        vec![
+            Run::new(["mkdir", "--parents", &directory]).into(),
+            put(&path, content),
+            Run::new(["sync", &directory]).into(),
+            daemon_reload(),
+        ]
+    }
+
+    fn release_fence(&self) -> ReversibleActions {
+        let remove = Run::new(["rm", "-f", &self.fence_path()]);
+        // Without the sync, a power failure could bring the fence back on a voting member.
+        let sync = Run::new(["sync", &self.drop_in_dir()]).allow_status(1);
+        ReversibleActions { actions: vec![remove.into(), sync.into(), daemon_reload()], undo: self.fence() }
     }
 
     /// systemd tests for the hold file when the start job runs, not when it is queued.
@@ -283,6 +311,15 @@ mod tests {
         let position = |text: &str| json.find(text).expect(text);
         assert!(position("must not start") < position("[Unit]"));
         assert!(position("sync") < position("daemon-reload"));
+    }
+
+    #[test]
+    fn fence_tests_for_its_own_drop_in_and_returns_on_rollback() {
+        let service = Systemd::service("kv.service");
+        let Effect::PutFile { path, content, .. } = service.fence().remove(1).effect else { panic!("no drop-in") };
+        assert_eq!(path, "/etc/systemd/system/kv.service.d/quorate-fence.conf");
+        assert!(content.ends_with(&format!("\n[Unit]\nConditionPathExists=!{path}\n")), "{content}");
+        assert_eq!(service.release_fence().undo, service.fence());
     }
 
     #[test]

@@ -29,6 +29,13 @@ impl Retirement<'_> {
         self.service.retire().then(self.move_aside())
     }
 
+    /// Like [`Self::actions`], and fences the service. The fence follows the stop, which must succeed even if the disk is
+    /// full.
+    pub fn with_fence(&self) -> ReversibleActions {
+        let actions = [self.service.retire().actions, self.service.fence(), self.move_aside().actions].concat();
+        ReversibleActions { actions, undo: Vec::new() }
+    }
+
     /// The short form of [`Self::actions`], for an operator to type.
     pub fn manual_actions(&self) -> Vec<Action> {
         [vec![self.service.retire_command().into()], self.move_aside().actions].concat()

@@ -2,7 +2,7 @@
 //! The facts must have been collected for the same directory and ports.
 
 use super::{MIN_BIN_FREE_BYTES, MIN_DATA_FREE_BYTES, check, format_mib, pass_or};
-use crate::etcd::conf::{DROP_IN_PATH, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
+use crate::etcd::conf::{DROP_IN_PATH, FENCE_DROP_IN, LOCAL_UNIT_PATH, UNIT, UNIT_PATH};
 use crate::hosts::{EtcdFacts, HostFacts};
 use crate::operations::install::Footprint;
 use crate::operations::plan::{Check, Verdict};
@@ -75,7 +75,7 @@ fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
             || path.starts_with("/usr/lib/systemd/system/")
             || (path == LOCAL_UNIT_PATH && etcd.local_unit.as_deref() == Some(UNIT))
     };
-    let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str);
+    let drop_ins = etcd.unit_drop_ins.iter().map(String::as_str).filter(|path| !path.ends_with(FENCE_DROP_IN));
     let foreign: Vec<&str> = drop_ins.filter(|path| *path != DROP_IN_PATH && !planned(path)).collect();
     match (etcd.unit_load.as_deref(), etcd.unit_path.as_deref()) {
         (Some("masked"), _) => failed(
@@ -93,6 +93,10 @@ fn unit_check(name: &str, etcd: &EtcdFacts, footprint: &Footprint) -> Check {
             "Drop-in files change how etcd runs without the console's knowledge. Remove them, then run \
              systemctl daemon-reload",
         ),
+        _ if etcd.is_fenced() => {
+            let message = format!("{unit} is fenced after a quorum recovery; a new member releases the fence");
+            check("unit", name, Verdict::Pass, message, "")
+        }
         (_, Some(path)) if etcd.packaged && path == UNIT_PATH => {
             check("unit", name, Verdict::Pass, "the packaged unit is not modified", "")
         }
@@ -156,6 +160,7 @@ mod tests {
         assert_eq!(verdict("", "", &[]), Pass);
         assert_eq!(verdict("loaded", UNIT_PATH, &[]), Pass);
         assert_eq!(verdict("loaded", UNIT_PATH, &[DROP_IN_PATH]), Pass);
+        assert_eq!(verdict("loaded", UNIT_PATH, &["/etc/systemd/system/etcd.service.d/quorate-fence.conf"]), Pass);
         assert_eq!(verdict("bad-setting", UNIT_PATH, &[]), Pass, "the invalid unit is replaced");
         assert_eq!(verdict("masked", "/etc/systemd/system/etcd.service", &[]), Fail);
         assert_eq!(verdict("loaded", "/etc/systemd/system/etcd.service", &[]), Fail);

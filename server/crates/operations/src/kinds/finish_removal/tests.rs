@@ -117,6 +117,16 @@ fn removes_the_start_block_from_the_removed_members_unit() {
 }
 
 #[test]
+fn only_a_member_that_a_recovery_excluded_is_fenced() {
+    let params = FinishRemovalParams { task: task().id };
+    for fences_member in [false, true] {
+        let task = HostTask { fences_member, ..task() };
+        let plan = plan_for_task(&params, &task, &leftover(Some(CONF), true), &MembershipStatus::NotMember);
+        assert_eq!(serde_json::to_string(&plan.steps).expect("json").contains("quorate-fence.conf"), fences_member);
+    }
+}
+
+#[test]
 fn rejoined_member_is_left_running() {
     let state = || leftover(Some(CONF), true);
     assert!(!plan_for(&state(), &MembershipStatus::Rejoined).can_start());

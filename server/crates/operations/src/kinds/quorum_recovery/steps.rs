@@ -275,11 +275,11 @@ impl ExcludedMember<'_> {
         self.service().stop_and_verify(&self.member.data_dir, ports(self.member), service::STOP_WITHOUT_QUORUM_SECONDS)
     }
 
-    /// Moves the data aside, disables the unit, and then removes the unit's start block.
+    /// Moves the data aside, disables the unit, and replaces its hold with a fence.
     fn retire(&self, token: &str) -> ReversibleActions {
         let retirement =
             Retirement { service: self.service(), data_dir: &self.member.data_dir, wal_dir: self.wal_dir, token }
-                .actions();
+                .with_fence();
         retirement.then(ReversibleActions { actions: self.service().lift_hold(), undo: Vec::new() })
     }
 }
