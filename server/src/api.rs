@@ -121,6 +121,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(findings::get_finding_settings, findings::set_finding_settings))
         .routes(routes!(findings::list_alerts))
         .routes(routes!(fleet::set_cluster_labels))
+        .routes(routes!(fleet::set_cluster_managed_by))
         .routes(routes!(fleet::set_cluster_maintenance, fleet::end_cluster_maintenance))
         .routes(routes!(fleet::list_filters, fleet::save_filter, fleet::delete_filter))
         .routes(routes!(clusters::list_cluster_events))

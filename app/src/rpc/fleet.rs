@@ -83,6 +83,14 @@ pub(crate) async fn set_labels(id: ClusterId, labels: Vec<String>) -> Result<(),
     Ok(())
 }
 
+/// Records the other tool that manages a cluster. An empty name clears it.
+#[server(prefix = "/rpc", endpoint = "set_managed_by", protocol = Wire)]
+pub(crate) async fn set_managed_by(id: ClusterId, tool: String) -> Result<(), AppError> {
+    let (console, permit) = permitted_in::<act::ConfigureClusters>(Scope::Cluster(id)).await?;
+    console.clusters.set_managed_by(&permit, &tool).await?;
+    Ok(())
+}
+
 /// Schedules a maintenance window that starts in `in_minutes` and lasts `for_minutes`.
 #[server(prefix = "/rpc", endpoint = "set_maintenance", protocol = Wire)]
 pub(crate) async fn set_maintenance(

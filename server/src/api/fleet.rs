@@ -10,8 +10,8 @@ use quorate_core::permit::act;
 use quorate_domain::clusters::fleet::{Maintenance, NewMaintenance, SavedFilter};
 use quorate_domain::monitoring::trend::Trend;
 use quorate_domain::{ClusterId, Scope};
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 /// The resolution of a trend.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -54,6 +54,30 @@ pub async fn set_cluster_labels(
 ) -> Result<Json<Vec<String>>, ApiProblem> {
     let permit = state.console.auth.permit::<act::ConfigureClusters>(&caller.0, Scope::Cluster(id)).await?;
     Ok(Json(state.console.clusters.set_labels(&permit, &labels).await?))
+}
+
+/// The other tool that manages a cluster's hosts.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ManagedBy {
+    /// The tool's name, such as `Ansible`: one line of at most 200 characters. An empty name clears the note.
+    pub managed_by: String,
+}
+
+/// Set the other tool that manages a cluster
+///
+/// Plans that change the cluster's members, version, settings or certificates then end with the changes to make in
+/// that tool.
+#[utoipa::path(put, path = "/api/v1/clusters/{id}/managed-by", tag = "clusters", params(("id" = ClusterId, Path)),
+    request_body = ManagedBy, responses((status = 200, body = ManagedBy)))]
+pub async fn set_cluster_managed_by(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+    Body(body): Body<ManagedBy>,
+) -> Result<Json<ManagedBy>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ConfigureClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(ManagedBy { managed_by: state.console.clusters.set_managed_by(&permit, &body.managed_by).await? }))
 }
 
 /// Start a maintenance window

@@ -95,6 +95,8 @@ fn access_table() -> Vec<AccessRule> {
         row("get_cluster_metrics", "GET /clusters/c-none/metrics", Viewer),
         row("get_cluster_trend", "GET /clusters/c-none/trend", Viewer),
         row("set_cluster_labels", "PUT /clusters/c-none/labels", Operator).with(json!(["env=prod"])),
+        row("set_cluster_managed_by", "PUT /clusters/c-none/managed-by", Operator)
+            .with(json!({"managed_by": "Ansible"})),
         row("set_cluster_maintenance", "PUT /clusters/c-none/maintenance", Operator)
             .with(json!({"until": 0, "reason": "disks"})),
         row("end_cluster_maintenance", "DELETE /clusters/c-none/maintenance", Operator),

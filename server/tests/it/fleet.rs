@@ -51,6 +51,19 @@ impl ClusterFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn managed_by_note_is_stored_validated_and_cleared() {
+    let fixture = ClusterFixture::new(1).await;
+    let set =
+        async |tool: &str| fixture.send(Role::Operator, Method::PUT, "/managed-by", &json!({"managed_by": tool})).await;
+    for (input, stored) in [(" Ansible ", "Ansible"), ("", "")] {
+        assert_eq!(set(input).await, (StatusCode::OK, json!({"managed_by": stored})));
+        until("the view shows the note", async || fixture.get("", &[]).await["notes"]["managed_by"] == stored).await;
+    }
+    set("two\nlines").await.assert_invalid("managed_by");
+    assert!(fixture.app.audit_log().await.iter().any(|row| row.starts_with("cluster.managed_by|ok|")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cluster_labels_are_stored_shown_and_filterable() {
     let fixture = ClusterFixture::new(1).await;
     let (status, labels) = fixture.set_labels(json!(["team=db", " env=prod "])).await;

@@ -27,7 +27,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let may = |action| session.can_in(Some(&id), action);
     let (can_configure, can_run_dangerous, can_remove) =
         (may(Action::ConfigureClusters), may(Action::RunDangerous), may(Action::ForgetClusters));
-    let (labels, maintenance) = (RwSignal::new(false), RwSignal::new(false));
+    let (labels, managed_by, maintenance) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let (rule, removal, connect) = (RwSignal::new(false), RwSignal::new(false), RwSignal::new(false));
     let open_dialog = |dialog: RwSignal<bool>| MenuAction::Run(Callback::new(move |()| dialog.set(true)));
     let capabilities = Capabilities::get();
@@ -42,6 +42,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     });
     let entries: Vec<MenuEntry> = [
         (can_configure, "Edit labels…", open_dialog(labels)),
+        (can_configure, "Managed by…", open_dialog(managed_by)),
         (can_configure, "Maintenance window…", open_dialog(maintenance)),
         (can_run_dangerous, "Two-person rule…", open_dialog(rule)),
         (can_run_dangerous, "Connection…", open_dialog(connect)),
@@ -62,10 +63,11 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let content = view! { <span>"Actions"</span>{Icon::Down.view()} }.into_any();
     let button = menu("Actions", ("button", content), Signal::stored(String::new()), entries);
     let note_dialogs = can_configure.then(|| notes::dialogs(view.clone(), labels, maintenance));
+    let managed_by_dialog = can_configure.then(|| notes::managed_by_dialog(view.clone(), managed_by));
     let rule_dialog = can_run_dangerous.then(|| two_person_rule::dialog(view.clone(), rule));
     let connection_dialog = can_run_dangerous.then(|| connection::dialog(view.clone(), connect));
     let removal_dialog = can_remove.then(|| view! { <RemoveClusterDialog view=view open=removal/> }.boxed());
-    view! { <div class="page-actions">{button}{note_dialogs}{rule_dialog}{connection_dialog}{removal_dialog}</div> }
+    view! { <div class="page-actions">{button}{note_dialogs}{managed_by_dialog}{rule_dialog}{connection_dialog}{removal_dialog}</div> }
         .boxed()
 }
 

@@ -1,4 +1,4 @@
-//! A cluster's labels and maintenance window.
+//! A cluster's labels, "managed by" note and maintenance window.
 //!
 //! The banner shows who scheduled the maintenance window, the reason and the end time. It also states that alerts are
 //! silenced and that other users cannot start operations.
@@ -86,9 +86,36 @@ pub(super) fn banner(view: ClusterSignal) -> AnyView {
     .boxed()
 }
 
-/// The label list in the cluster header.
+/// The labels and the "managed by" note in the cluster header.
 pub(super) fn labels(view: ClusterSignal) -> AnyView {
-    label_list(memo(move || view.with(|v| v.notes.labels.clone())))
+    label_list(memo(move || {
+        view.with(|v| {
+            let managed_by = (!v.notes.managed_by.is_empty()).then(|| format!("Managed by {}", v.notes.managed_by));
+            v.notes.labels.iter().cloned().chain(managed_by).collect::<Vec<String>>()
+        })
+    }))
+}
+
+/// The dialog that edits the "managed by" note.
+pub(super) fn managed_by_dialog(view: ClusterSignal, open: RwSignal<bool>) -> AnyView {
+    let id = StoredValue::new(view.with_untracked(|v| v.id.clone()));
+    let content = move || view.with_untracked(|v| managed_by_form(id, &v.notes.managed_by, open));
+    view! { <Dialog open=open title="Managed by">{content()}</Dialog> }.boxed()
+}
+
+fn managed_by_form(id: StoredValue<ClusterId>, current: &str, open: RwSignal<bool>) -> AnyView {
+    let (tool, task, toasts) = (RwSignal::new(current.to_owned()), Task::new(), Toasts::get());
+    let submit = task.callback(move || async move {
+        rpc::fleet::set_managed_by(id.get_value(), tool.get_untracked()).await?;
+        toasts.show("Note saved");
+        let _ = open.try_set(false);
+        Ok(())
+    });
+    let fields = view! {
+        <p>"If another tool also manages this cluster, each plan ends with the changes to make in that tool."</p>
+        <Field label="Tool" name="managed_by" value=tool error=task.field_error("managed_by") hint="For example, Ansible. Leave empty for none."/>
+    };
+    form(task, submit, fields.into_any(), dialog_buttons("Save", task, open))
 }
 
 /// The dialogs that edit labels and schedule a maintenance window.

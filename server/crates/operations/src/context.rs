@@ -72,6 +72,11 @@ pub trait ClusterStore: Send + Sync {
     /// Waits until the status that the console shows for a cluster reflects all changes so far.
     async fn refresh_status(&self, _id: &ClusterId) {}
 
+    /// The other tool that manages a cluster's hosts; empty for none.
+    async fn managed_by(&self, _id: &ClusterId) -> Result<String, StoreError> {
+        Ok(String::new())
+    }
+
     /// The recorded revisions of a cluster, oldest first.
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }

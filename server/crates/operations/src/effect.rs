@@ -292,6 +292,9 @@ pub struct NewCluster {
     /// Also create a daily snapshot schedule. Omitted when false, so that the digests of other plans do not change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub daily_backup: bool,
+    /// The other tools that were found on the hosts at adoption.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub managed_by: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

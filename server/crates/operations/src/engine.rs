@@ -101,6 +101,7 @@ impl Engine {
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
+        self.0.planner.add_managed_by_note(&mut plan).await?;
         Ok(plan)
     }
 

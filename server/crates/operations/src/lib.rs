@@ -18,6 +18,7 @@ pub mod engine;
 pub mod error;
 pub mod executor;
 pub mod kinds;
+mod managed_by;
 mod membership;
 pub mod observe;
 mod patroni;

@@ -1,6 +1,9 @@
 //! Hosts on which another tool, such as an Ansible playbook, also manages etcd.
 
+use super::LabEnv;
 use super::cluster::LabCluster;
+use quorate_testkit::app::text;
+use quorate_testkit::json::ValueExt;
 
 /// Does what a playbook does to a stopped etcd, and prints the unit's state.
 const PLAYBOOK: &str = "sed -i '/^initial-cluster-state/s/existing/new/' /etc/etcd/etcd.conf
@@ -18,4 +21,22 @@ async fn soak_fenced_host_cannot_start_etcd_until_it_is_added_again() {
     cluster.run("add_member", cluster.add_params(1)).await;
     cluster.wait_healthy(2).await;
     assert_eq!(cluster.exec(1, "ls /etc/systemd/system/etcd.service.d").await, "quorate.conf\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_new_member_of_a_cluster_that_a_playbook_manages() {
+    let env = LabEnv::with_layout("env-tls+fast", 2, 1).await;
+    let mark =
+        "echo '# Ansible managed' >>$(systemctl show --property=FragmentPath --value etcd); systemctl daemon-reload";
+    env.lab.exec(&env.lab.hosts()[0], mark).await;
+    let params = env.adopt_params().await;
+    let cluster = LabCluster::adopt(env, params).await;
+    cluster.wait_healthy(1).await;
+    cluster.import_ca().await;
+
+    let plan = cluster.plan("add_member", cluster.add_params(1)).await;
+    let name = text(&plan["params"]["members"][0]["name"]);
+    let note = text(plan["warnings"].items().last().expect("a note"));
+    assert!(note.contains("managed by Ansible"), "{note}");
+    assert!(note.contains(&format!("add member {name} on host {}", cluster.host(1).name)), "{note}");
 }

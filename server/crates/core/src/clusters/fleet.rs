@@ -4,7 +4,9 @@ use crate::audit::AuditDraft;
 use crate::clusters::Clusters;
 use crate::error::{CoreError, chain};
 use crate::permit::{Permit, act};
-use quorate_domain::clusters::fleet::{ClusterNotes, Filter, SavedFilter, normalize_labels, search_text};
+use quorate_domain::clusters::fleet::{
+    ClusterNotes, Filter, SavedFilter, normalize_labels, normalize_managed_by, search_text,
+};
 use quorate_domain::clusters::{ClusterRecord, ClusterView};
 use quorate_domain::monitoring::trend::Trend;
 use quorate_domain::{ClusterId, HostId, Problem, ProblemKind};
@@ -70,6 +72,28 @@ impl Clusters {
         tx.commit().await?;
         self.publish_notes(id, notes);
         Ok(labels)
+    }
+
+    /// Records the other tool that manages the permit's cluster, and returns its trimmed name. An empty name clears it.
+    pub async fn set_managed_by(
+        &self,
+        permit: &Permit<act::ConfigureClusters>,
+        tool: &str,
+    ) -> Result<String, CoreError> {
+        let id = permit.cluster()?;
+        let record = self.record_of(id).await?;
+        let tool = normalize_managed_by(tool).map_err(|reason| Problem::field("managed_by", reason))?;
+        let mut tx = self.store.begin().await?;
+        tx.set_managed_by(id, &tool).await?;
+        let detail = if tool.is_empty() { "none".to_owned() } else { tool.clone() };
+        AuditDraft::by(permit.actor(), "cluster.managed_by", &record.name)
+            .detail(&detail)
+            .write(&mut tx, self.clock.now())
+            .await?;
+        let notes = tx.notes_of(id).await?;
+        tx.commit().await?;
+        self.publish_notes(id, notes);
+        Ok(tool)
     }
 
     /// Lists the actor's saved filters, sorted by name.

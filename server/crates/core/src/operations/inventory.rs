@@ -105,6 +105,9 @@ impl ClusterStore for ConsoleInventory {
         };
         let mut tx = self.0.store.begin().await?;
         let inserted = tx.insert_cluster(&record).await?;
+        if inserted && !new.managed_by.is_empty() {
+            tx.set_managed_by(id, &new.managed_by).await?;
+        }
         // A retried step finds the cluster already registered and must not add a second schedule.
         if let Some((schedule, audit)) = daily.filter(|_| inserted) {
             tx.insert_schedule(&schedule).await?;
@@ -161,6 +164,10 @@ impl ClusterStore for ConsoleInventory {
         if let Some(revision) = view.and_then(|view| Some(view.leader_member()?.status.as_ref()?.revision)) {
             self.0.keys.await_index(id, revision).await;
         }
+    }
+
+    async fn managed_by(&self, id: &ClusterId) -> Result<String, StoreError> {
+        Ok(self.0.store.notes_of(id).await?.managed_by)
     }
 
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
@@ -448,6 +455,7 @@ mod tests {
                 adopted: false,
                 access: None,
                 daily_backup,
+                managed_by: String::new(),
             };
             // The serialized effect is part of the plan digest.
             assert_eq!(serde_json::to_value(&new).expect("JSON").get("daily_backup").is_some(), daily_backup);

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 const MAX_LABELS: usize = 20;
 /// Maximum length of a label's key, and of its value.
 const MAX_LABEL_PART_CHARS: usize = 63;
+const MAX_MANAGED_BY_CHARS: usize = 200;
 
 /// The labels, maintenance window and approval settings of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -33,6 +34,18 @@ pub struct ClusterNotes {
     /// Number of open approval requests.
     #[serde(default)]
     pub requests: u32,
+    /// The other tool that manages the cluster's hosts, such as Ansible; empty for none.
+    #[serde(default)]
+    pub managed_by: String,
+}
+
+/// Validates and trims the name of the other tool that manages a cluster.
+pub fn normalize_managed_by(input: &str) -> Result<String, String> {
+    let tool = input.trim();
+    if tool.chars().count() > MAX_MANAGED_BY_CHARS || tool.chars().any(char::is_control) {
+        return Err(format!("Enter one line of at most {MAX_MANAGED_BY_CHARS} characters"));
+    }
+    Ok(tool.to_owned())
 }
 
 /// Validates, trims and sorts labels.

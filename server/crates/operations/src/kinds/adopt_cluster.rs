@@ -84,6 +84,7 @@ fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Sch
         adopted: true,
         access: params.access.clone(),
         daily_backup: false,
+        managed_by: crate::discover::managed_by(inspection.members.iter().flat_map(|m| m.other_tools.iter().copied())),
     }
 }
 

@@ -37,6 +37,7 @@ fn notes_from_row(row: &SqliteRow) -> Result<ClusterNotes> {
         maintenance: maintenance.map(|text| cells::from_json("maintenance", &text)).transpose()?,
         two_person_rule: row.cell("two_persons")?,
         requests: row.unsigned("requests")?,
+        managed_by: row.cell("managed_by")?,
     })
 }
 
@@ -44,7 +45,7 @@ fn notes_from_row(row: &SqliteRow) -> Result<ClusterNotes> {
 macro_rules! select {
     ($tail:literal) => {
         sqlx::query(concat!(
-            "SELECT cluster, labels, maintenance, two_persons,
+            "SELECT cluster, labels, maintenance, two_persons, managed_by,
                  (SELECT count(*) FROM approvals WHERE cluster = n.cluster AND state = 'open') AS requests
              FROM cluster_notes n ",
             $tail
@@ -108,6 +109,15 @@ impl Tx {
              ON CONFLICT (cluster) DO UPDATE SET labels = excluded.labels",
         );
         self.execute(query.bind(id.as_str()).bind(cells::json("labels", &labels)?), UPDATING).await?;
+        Ok(())
+    }
+
+    pub async fn set_managed_by(&mut self, id: &ClusterId, tool: &str) -> Result<()> {
+        let query = sqlx::query(
+            "INSERT INTO cluster_notes (cluster, managed_by) VALUES (?, ?)
+             ON CONFLICT (cluster) DO UPDATE SET managed_by = excluded.managed_by",
+        );
+        self.execute(query.bind(id.as_str()).bind(tool.to_owned()), UPDATING).await?;
         Ok(())
     }
 

@@ -192,6 +192,7 @@ fn register(params: &InstallParams, target: &ClusterTarget) -> Action {
         adopted: false,
         access: target.access.clone(),
         daily_backup: params.daily_backup,
+        managed_by: String::new(),
     })
     .into()
 }
