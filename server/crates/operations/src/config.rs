@@ -92,6 +92,11 @@ impl MemberConfig {
         Systemd::service(&self.unit)
     }
 
+    /// The home directory of the user that runs etcd; empty if unknown.
+    pub fn home(&self) -> &str {
+        &self.context.home
+    }
+
     /// The layout that the console installs, with this YAML file. Invalid YAML has no settings.
     pub fn from_yaml(text: &str) -> Self {
         let files = vec![

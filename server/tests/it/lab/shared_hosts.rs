@@ -29,6 +29,8 @@ async fn soak_new_member_of_a_cluster_that_a_playbook_manages() {
     let mark =
         "echo '# Ansible managed' >>$(systemctl show --property=FragmentPath --value etcd); systemctl daemon-reload";
     env.lab.exec(&env.lab.hosts()[0], mark).await;
+    // usermod refuses to change an account that has running processes.
+    env.lab.exec(&env.lab.hosts()[0], "sed -i '/^etcd:/s,:/home/etcd:,:/var/lib/etcd:,' /etc/passwd").await;
     let params = env.adopt_params().await;
     let cluster = LabCluster::adopt(env, params).await;
     cluster.wait_healthy(1).await;
@@ -39,4 +41,7 @@ async fn soak_new_member_of_a_cluster_that_a_playbook_manages() {
     let note = text(plan["warnings"].items().last().expect("a note"));
     assert!(note.contains("managed by Ansible"), "{note}");
     assert!(note.contains(&format!("add member {name} on host {}", cluster.host(1).name)), "{note}");
+
+    cluster.run("add_member", cluster.add_params(1)).await;
+    assert_eq!(cluster.exec(1, "getent passwd etcd | cut -d: -f6").await, "/var/lib/etcd\n");
 }

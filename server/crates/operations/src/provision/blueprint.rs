@@ -8,6 +8,8 @@ use quorate_domain::operations::install::Footprint;
 pub(crate) struct Blueprint {
     pub footprint: Footprint,
     pub group: String,
+    /// The home directory of a new user; empty for the host's default.
+    pub home: String,
     /// The directories that must exist, parents first.
     pub directories: Vec<Directory>,
     /// The files whose existence the host survey checks.
@@ -32,6 +34,7 @@ impl Blueprint {
         Self {
             footprint: Footprint::new(data_dir),
             group: accounts::USER.into(),
+            home: String::new(),
             directories: vec![etcd_directory("/etc/etcd", 0o755), etcd_directory(data_dir, 0o700)],
             files: Vec::new(),
         }

@@ -182,7 +182,7 @@ impl<'a> Provision<'a> {
     fn directories(&self, member_host: &ProvisionHost<'_>) -> ReversibleActions {
         let (blueprint, Footprint { user, data_dir, .. }) = (&member_host.surveyed.blueprint, member_host.footprint);
         let existed = member_host.etcd().is_some_and(|e| e.user_exists);
-        let mut work = accounts::service_user(user, &blueprint.group, existed, data_dir);
+        let mut work = accounts::service_user(user, &blueprint.group, &blueprint.home, existed, data_dir);
         for directory in &blueprint.directories {
             let before = member_host.surveyed.ownership.get(&directory.path);
             if before.is_none() || !directory.shared {

@@ -12,13 +12,17 @@ pub fn etcd_ownership(mode: u32) -> Ownership {
 }
 
 /// Creates the user and the group unless they exist. The rollback removes a user that did not exist at planning.
-pub fn service_user(user: &str, group: &str, existed: bool, data_dir: &str) -> ReversibleActions {
+pub fn service_user(user: &str, group: &str, home: &str, existed: bool, data_dir: &str) -> ReversibleActions {
     let (groupadd, primary) = if group == user {
         (ReversibleActions::default(), "--user-group".to_owned())
     } else {
         (ReversibleActions::run(Run::new(["groupadd", "--system", "--force", group])), format!("--gid={group}"))
     };
-    let useradd = Run::new(["useradd", "--system", &primary, "--no-create-home", "--shell", "/usr/sbin/nologin", user]);
+    let mut useradd = Run::new(["useradd", "--system", &primary, "--no-create-home", "--shell", "/usr/sbin/nologin"]);
+    if !home.is_empty() {
+        useradd.argv.push(format!("--home-dir={home}"));
+    }
+    useradd.argv.push(user.to_owned());
     let user_exists = Condition::succeeds(["id", "-u", user]);
     let remove = Action::from(Run::new(["userdel", user]).allow_status(6)).unless(Condition::exists(data_dir));
     let undo = if existed { Vec::new() } else { vec![remove] };

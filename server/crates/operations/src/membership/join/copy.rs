@@ -144,6 +144,7 @@ impl Template {
         Blueprint {
             footprint: Footprint { data_dir: data_dir.clone(), unit_files, ..self.footprint() },
             group: config.group.clone(),
+            home: self.translate_path(translation, config.home()),
             directories: directories.into_values().collect(),
             files: paths
                 .into_iter()
