@@ -42,13 +42,13 @@ fn wizard(view: &ClusterView, hosts: Vec<HostSummary>, host_id: &str) -> AnyView
     let reusable = orphaned_hosts(view, &hosts);
     let selected = hosts.iter().find(|host| host.id.as_str() == host_id).map(|host| InstallMember {
         host: host.id.clone(),
-        name: host.name.clone(),
+        name: String::new(),
         address: String::new(),
     });
     let form = AddMemberForm {
         params: StoredValue::new(AddMemberParams::new(view.id.clone(), [])),
         voters: view.members.iter().filter(|m| m.role == MemberRole::Voter).count(),
-        picker: HostPicker::new(hosts, task, usize::MAX, reusable),
+        picker: HostPicker::new(hosts, task, usize::MAX, reusable).with_automatic_names(),
         source: SourceFields::for_new_members(),
         learner: RwSignal::new(false),
         restart: RwSignal::new(false),

@@ -50,7 +50,7 @@ fn wizard(
     let form = ReplaceForm {
         cluster: StoredValue::new(view.id.clone()),
         member: member.id,
-        picker: HostPicker::new(hosts, task, 1, reusable),
+        picker: HostPicker::new(hosts, task, 1, reusable).with_automatic_names(),
         source: SourceFields::for_new_members(),
         task,
     };

@@ -30,6 +30,8 @@ pub(crate) struct HostPicker {
     /// Hosts that can be selected although they belong to a cluster, because their member is removed first or is
     /// already gone.
     reusable: StoredValue<Vec<HostId>>,
+    /// Whether selecting a host enters its name as the member name. Otherwise the planner chooses the name.
+    prefill_names: bool,
     filter: RwSignal<String>,
     task: Task,
 }
@@ -42,9 +44,15 @@ impl HostPicker {
             members: RwSignal::new(Vec::new()),
             max_selected,
             reusable: StoredValue::new(reusable),
+            prefill_names: true,
             filter: RwSignal::new(String::new()),
             task,
         }
+    }
+
+    /// Leaves member names empty, so that they continue the names in an existing cluster.
+    pub(crate) fn with_automatic_names(self) -> Self {
+        Self { prefill_names: false, ..self }
     }
 
     /// Renders the list. `legend` labels it for screen readers.
@@ -96,6 +104,7 @@ impl HostPicker {
             badge(tone, state)
         };
         let selected = memo(move || members.with(|m| id.with_value(|id| m.iter().any(|m| m.host == *id))));
+        let prefill_names = self.prefill_names;
         let toggle = move |checked: bool| {
             members.update(|m| {
                 m.retain(|m| m.host != id.get_value());
@@ -103,7 +112,8 @@ impl HostPicker {
                     if m.len() >= max_selected {
                         m.remove(0);
                     }
-                    let name = host.with_untracked(|host| host.name.clone());
+                    let name =
+                        if prefill_names { host.with_untracked(|host| host.name.clone()) } else { String::new() };
                     m.push(InstallMember { host: id.get_value(), name, address: String::new() });
                 }
             });
@@ -168,7 +178,7 @@ impl HostPicker {
         view! {
             <div class="choice-fields">
                 <label>"Member name "
-                    <input type="text" spellcheck="false" autocomplete="off" value=get(|m| m.name.clone())
+                    <input type="text" spellcheck="false" autocomplete="off" placeholder="Automatic" value=get(|m| m.name.clone())
                         on:input=move |event| set(|m| &mut m.name, event_target_value(&event))/>
                 </label>
                 <label>"Address "

@@ -24,6 +24,22 @@ pub fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Continues numbered names: `etcd1` and `etcd2` give `etcd3`. The number also exceeds those in `reserved`. `None` if
+/// `names` differ in more than a final number.
+pub fn next_in_sequence(names: &[String], reserved: &[String]) -> Option<String> {
+    let first = names.first()?;
+    let prefix = first.trim_end_matches(|c: char| c.is_ascii_digit());
+    // The last part of an address, as in `etcd-10-0-0-7`, is not a sequence number.
+    if !prefix.trim_end_matches(['.', '_', '-']).ends_with(|c: char| c.is_ascii_alphabetic()) {
+        return None;
+    }
+    let number = |name: &String| name.strip_prefix(prefix)?.parse::<u32>().ok();
+    let numbers: Vec<u32> = names.iter().map(number).collect::<Option<_>>()?;
+    let next = numbers.into_iter().chain(reserved.iter().filter_map(number)).max()?.checked_add(1)?;
+    let width = names.iter().map(|name| name.len() - prefix.len()).min()?;
+    Some(format!("{prefix}{next:0width$}"))
+}
+
 fn describe_char(c: char) -> String {
     match c {
         ' ' => "a space".into(),
@@ -148,6 +164,22 @@ pub fn is_loopback(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn continues_numbered_names() {
+        let list = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+        for (names, reserved, next) in [
+            ("etcd1 etcd2", "", Some("etcd3")),
+            ("etcd-1", "etcd-2 other7", Some("etcd-3")),
+            ("kv03 kv01", "", Some("kv04")),
+            ("etcd1 db2", "", None),
+            ("default", "", None),
+            ("etcd-10-0-0-7", "", None),
+            ("", "", None),
+        ] {
+            assert_eq!(next_in_sequence(&list(names), &list(reserved)).as_deref(), next, "{names}");
+        }
+    }
     use proptest::prelude::*;
 
     #[test]

@@ -19,10 +19,10 @@ impl LabCluster {
     }
 
     /// Stops the member on `host` and replaces it on the same host.
-    async fn replace_in_place(&self, host: usize, name: &str, voters: usize) {
+    async fn replace_in_place(&self, host: usize, voters: usize) {
         let view = self.view().await;
-        let member = view["members"].items().find(|member| member["name"] == name);
-        let id = text(&member.expect(name)["id"]);
+        let member = view["members"].items().find(|member| member["host"] == self.env.host_ids[host]);
+        let id = text(&member.expect("a member on the host")["id"]);
         self.exec(host, "systemctl stop etcd").await;
         self.wait_for_voters(voters - 1, voters).await;
         self.run("replace_member", self.replace_params(&id, host)).await;
@@ -63,7 +63,7 @@ async fn soak_new_member_of_a_debian_cluster_uses_the_package_if_available() {
     cluster.run("add_member", cluster.add_params(2)).await;
     assert_eq!(cluster.exec(2, state).await, "/etc/systemd/system/etcd.service\nenabled\nmember\n");
     cluster.wait_healthy(3).await;
-    cluster.replace_in_place(1, &cluster.env.lab.hosts()[1].name, 3).await;
+    cluster.replace_in_place(1, 3).await;
     assert_eq!(cluster.env.etcdctl(1, "member list").await.lines().count(), 3);
 }
 
@@ -87,7 +87,7 @@ async fn soak_a_replacement_on_the_same_host_keeps_its_certificate_without_the_c
     let cluster = LabCluster::adopted("flags", 3, 3).await;
     let files = "sha256sum /etc/etcd/own.*";
     let before = cluster.exec(2, files).await;
-    cluster.replace_in_place(2, &cluster.env.lab.hosts()[2].name.replace("lab", "node"), 3).await;
+    cluster.replace_in_place(2, 3).await;
     cluster.env.etcdctl(2, "put through new").await;
     assert_eq!(cluster.exec(2, files).await, before);
 }

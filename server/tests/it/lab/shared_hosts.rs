@@ -38,6 +38,7 @@ async fn soak_new_member_of_a_cluster_that_a_playbook_manages() {
 
     let plan = cluster.plan("add_member", cluster.add_params(1)).await;
     let name = text(&plan["params"]["members"][0]["name"]);
+    assert_eq!(name, format!("node{}", cluster.host(0).number + 1));
     let note = text(plan["warnings"].items().last().expect("a note"));
     assert!(note.contains("managed by Ansible"), "{note}");
     assert!(note.contains(&format!("add member {name} on host {}", cluster.host(1).name)), "{note}");

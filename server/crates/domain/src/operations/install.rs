@@ -70,7 +70,8 @@ impl Footprint {
 pub struct InstallMember {
     /// The host.
     pub host: HostId,
-    /// Member name; defaults to the host's name if empty.
+    /// Member name; defaults to the host's name if empty. In an existing cluster with numbered members, the default is
+    /// the next number, and a replacement on the same host keeps its name.
     #[serde(default)]
     pub name: String,
     /// The IP address for peers and clients; defaults to the host's address if empty.

@@ -16,7 +16,7 @@ use quorate_domain::MemberId;
 use quorate_domain::clusters::is_local_url;
 use quorate_domain::etcd::version::Version;
 use quorate_domain::hosts::{EtcdFacts, HostFacts, HostSummary};
-use quorate_domain::names::split_url;
+use quorate_domain::names::{next_in_sequence, split_url};
 use quorate_domain::operations::install::{BinarySource, InstallMember, InstallParams};
 use quorate_domain::operations::membership::check_new_members;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -38,6 +38,7 @@ pub(crate) async fn inspect_hosts(
         Ok(template) => template,
         Err(reason) => return Ok(joining.without_template(&reason.to_string())),
     };
+    fill_names(context, &mut joining, request.leaving);
     let facts = fill_defaults(planner, &mut joining, &template, &request).await;
     request.members.clone_from(&joining.params.members);
     *request.source = Some(joining.params.source.clone());
@@ -73,8 +74,29 @@ pub(crate) async fn inspect_hosts(
     Ok(joining)
 }
 
-/// Fills in the members' names and addresses and the source of the binaries. This must precede the host survey, because
-/// a member's paths depend on its name.
+/// Fills in the members' names. This must precede the host survey, because a member's paths depend on its name.
+fn fill_names(context: &PlanningContext, joining: &mut JoinPlan, leaving: &[&ClusterMember]) {
+    let names: Vec<String> = context.members.iter().map(ClusterMember::name).collect();
+    let named_after_hosts = context.members.iter().all(|member| {
+        let name = member.name();
+        member.host.as_ref().is_none_or(|host| {
+            let hostname = host.facts.as_ref().map_or("", |facts| facts.hostname.as_str());
+            [host.name.as_str(), hostname].iter().any(|known| known.split('.').next() == name.split('.').next())
+        })
+    });
+    let mut reserved: Vec<String> = joining.params.members.iter().map(|member| member.name.clone()).collect();
+    for (member, host) in joining.params.members.iter_mut().zip(&joining.hosts) {
+        if !member.name.is_empty() {
+            continue;
+        }
+        let replaced = leaving.iter().find(|old| old.host.as_ref().is_some_and(|old_host| old_host.id == host.id));
+        let numbered = next_in_sequence(&names, &reserved).filter(|_| !named_after_hosts);
+        member.name = replaced.map(|old| old.name()).or(numbered).unwrap_or_else(|| host.name.clone());
+        reserved.push(member.name.clone());
+    }
+}
+
+/// Fills in the members' addresses and the source of the binaries.
 async fn fill_defaults(
     planner: &Planner,
     joining: &mut JoinPlan,
@@ -93,9 +115,6 @@ async fn fill_defaults(
     let results = join_all(joining.hosts.iter().map(|host| provision::gather(planner, params, host, &footprint))).await;
     let facts: Vec<Option<HostFacts>> = results.into_iter().map(|result| result.ok().map(|(_, facts)| facts)).collect();
     for ((member, host), facts) in params.members.iter_mut().zip(&joining.hosts).zip(&facts) {
-        if member.name.is_empty() {
-            member.name.clone_from(&host.name);
-        }
         if member.address.is_empty() {
             // The SSH address can be in a management network that the members do not use.
             let default_address = provision::default_peer_address(host, facts.as_ref());
