@@ -32,6 +32,7 @@ pub trait CertificateStore: Send + Sync {
         issuer: &Issuer,
         common_name: &str,
         names: &[String],
+        lifetime_days: Option<u32>,
     ) -> Result<KeyPair, CallError>;
 
     /// The CAs in `cas` and `extra_pem` as one PEM file.
@@ -97,6 +98,7 @@ pub fn managed_files(name: &str, names: &[String], user: &str, group: &str, toke
         issuer: Issuer::Ca(CaSlot::Current),
         common_name: name.into(),
         names: names.to_vec(),
+        lifetime_days: None,
         certificate: MANAGED_CERTIFICATE.into(),
         key: MANAGED_KEY.into(),
         owner: user.into(),

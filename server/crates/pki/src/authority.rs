@@ -65,7 +65,19 @@ impl Authority {
     /// # Errors
     /// A name is invalid, or the CA's constraints forbid it.
     pub fn issue_member(&self, common_name: &str, names: &[String], now: Timestamp) -> Result<KeyPair, PkiError> {
-        let mut params = new_params("etcd member", common_name, names, now, LEAF_LIFETIME)?;
+        self.issue_member_for(common_name, names, now, None)
+    }
+
+    /// Like [`Self::issue_member`], valid for `days` if given.
+    pub fn issue_member_for(
+        &self,
+        common_name: &str,
+        names: &[String],
+        now: Timestamp,
+        days: Option<u32>,
+    ) -> Result<KeyPair, PkiError> {
+        let lifetime = days.map_or(LEAF_LIFETIME, |days| Duration::days(i64::from(days)));
+        let mut params = new_params("etcd member", common_name, names, now, lifetime)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let (pair, chain) = self.issue(params)?;
         verify_as_server(&chain, self.0.chain.last().cloned().into_iter().collect(), now)?;

@@ -16,8 +16,9 @@ impl CertificateStore for Operations {
         issuer: &Issuer,
         common_name: &str,
         names: &[String],
+        lifetime_days: Option<u32>,
     ) -> Result<KeyPair, CallError> {
-        self.pki.member_certificate(cluster, issuer, common_name, names).await.map_err(CallError::from)
+        self.pki.member_certificate(cluster, issuer, common_name, names, lifetime_days).await.map_err(CallError::from)
     }
 
     async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], also: &str) -> Result<String, CallError> {

@@ -52,7 +52,8 @@ impl Operations {
         {
             return Ok(());
         }
-        let params = RenewParams { cluster: cluster.id.clone(), only_due: true, token: String::new() };
+        let params =
+            RenewParams { cluster: cluster.id.clone(), only_due: true, lifetime_days: None, token: String::new() };
         let plan = self.engine()?.plan(OperationParams::RenewCertificates(params)).await?;
         if plan.steps.is_empty() {
             return Ok(());

@@ -16,11 +16,15 @@ impl Pki {
         issuer: &Issuer,
         common_name: &str,
         names: &[String],
+        lifetime_days: Option<u32>,
     ) -> Result<KeyPair, CoreError> {
         match issuer {
-            Issuer::Ca(slot) => {
-                Ok(self.authority(cluster, *slot).await?.issue_member(common_name, names, self.now())?)
-            }
+            Issuer::Ca(slot) => Ok(self.authority(cluster, *slot).await?.issue_member_for(
+                common_name,
+                names,
+                self.now(),
+                lifetime_days,
+            )?),
             Issuer::Supplied { member } => {
                 let stored = self.store.certificate_with_key(cluster, &CertificateName::Member(member.clone())).await?;
                 let (certificate, key) =

@@ -4,6 +4,10 @@ use crate::pki::CertificateInfo;
 use crate::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+/// The lifetime of a member certificate unless a renewal sets another one.
+pub const DEFAULT_LIFETIME_DAYS: u32 = 365;
+pub const MAX_LIFETIME_DAYS: u32 = 36_500;
+
 /// Parameters of `enable_tls` and `rotate_ca`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -26,6 +30,10 @@ pub struct RenewParams {
     /// Renew only certificates that the console issued and that have at most a third of their lifetime left.
     #[serde(default)]
     pub only_due: bool,
+    /// Lifetime of the members' new certificates in days, from 1 to 36500; a certificate never outlasts its CA. The
+    /// default is 365. With `only_due`, the default is each certificate's current lifetime.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lifetime_days: Option<u32>,
     /// Unique name for the files that the operation saves on hosts; generated if empty.
     #[serde(default)]
     pub token: String,

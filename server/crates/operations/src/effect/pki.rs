@@ -36,6 +36,9 @@ pub enum PkiWork {
         common_name: String,
         /// DNS names and IP addresses.
         names: Vec<String>,
+        /// The lifetime of a certificate from a CA; `None` for one year.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        lifetime_days: Option<u32>,
         certificate: String,
         key: String,
         /// Owner of both files: the user that runs etcd.

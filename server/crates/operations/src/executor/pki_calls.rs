@@ -37,8 +37,8 @@ impl StepExecutor {
         };
         self.print(location, work.summary());
         match work {
-            PkiWork::WriteCertificate { issuer, common_name, names, certificate, key, owner, group } => {
-                let pair = store.member_certificate(cluster, issuer, common_name, names).await;
+            PkiWork::WriteCertificate { issuer, common_name, names, lifetime_days, certificate, key, owner, group } => {
+                let pair = store.member_certificate(cluster, issuer, common_name, names, *lifetime_days).await;
                 let command = write_pair(&pair?, [key, certificate, owner, group]);
                 let (name, host) = self.connect_host(location).await?;
                 let output = host.run(command).await.map_err(|source| OperationError::Host { host: name, source })?;

@@ -12,8 +12,10 @@ use crate::steps::ReversibleActions;
 use quorate_domain::names::split_url;
 use quorate_domain::operations::OperationKind;
 use quorate_domain::operations::plan::{Check, Verdict};
-use quorate_domain::operations::tls::{RenewParams, is_renewal_due};
+use quorate_domain::operations::tls::{DEFAULT_LIFETIME_DAYS, MAX_LIFETIME_DAYS, RenewParams, is_renewal_due};
 use quorate_domain::pki::{CaSlot, CertificateInfo};
+
+const DAY_MILLIS: u64 = 86_400_000;
 
 pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<Plan, PlanError> {
     let survey = TlsSurvey::inspect(planner, &params.cluster).await?;
@@ -22,6 +24,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RenewParams) -> Result<P
 }
 
 fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanError> {
+    if params.lifetime_days.is_some_and(|days| !(1..=MAX_LIFETIME_DAYS).contains(&days)) {
+        return Err(PlanError::field("lifetime_days", format!("Enter 1 to {MAX_LIFETIME_DAYS} days")));
+    }
     let mut plan = survey.plan(OperationKind::RenewCertificates, "renew certificates", params)?;
     // An alarm or a member that is down must not prevent a renewal.
     plan.checks.retain(|check| check.name == "members_confirmed");
@@ -36,7 +41,12 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
         let mut work = ReversibleActions::default();
         for pair in node.files.pairs.iter().filter(|pair| should_renew(&pair.info)) {
             match issuer(survey, node, pair) {
-                Ok(issuer) => work = work.then(replace_pair(node, pair, issuer, &params.token)),
+                Ok(issuer) => {
+                    // An automatic renewal keeps the lifetime that a user chose.
+                    let days = params.lifetime_days.or(params.only_due.then_some(lifetime_days(&pair.info)));
+                    plan.warnings.extend(lifetime_change(survey, node, pair, &issuer, days));
+                    work = work.then(replace_pair(node, pair, issuer, days, &params.token));
+                }
                 Err(check) => refusals.push(check),
             }
         }
@@ -87,6 +97,35 @@ fn build_plan(survey: &TlsSurvey, params: &RenewParams) -> Result<Plan, PlanErro
 }
 
 const UPLOAD_CHECK: &str = "uploaded_certificate";
+
+/// Rounds to the nearest day, because issuers backdate certificates slightly.
+fn whole_days(millis: u64) -> u32 {
+    u32::try_from((millis + DAY_MILLIS / 2) / DAY_MILLIS).unwrap_or(MAX_LIFETIME_DAYS).max(1)
+}
+
+fn lifetime_days(certificate: &CertificateInfo) -> u32 {
+    whole_days(certificate.not_after.since(certificate.not_before))
+}
+
+/// A warning if the replacement of `pair` has another lifetime.
+fn lifetime_change(
+    survey: &TlsSurvey,
+    node: &Node,
+    pair: &KeyPairFiles,
+    issuer: &Issuer,
+    days: Option<u32>,
+) -> Option<String> {
+    let requested = days.unwrap_or(DEFAULT_LIFETIME_DAYS);
+    let ca_days = survey.pki.current.as_ref().map_or(requested, |ca| whole_days(ca.not_after.since(survey.now)));
+    let (new, reason) = match issuer {
+        Issuer::Supplied { member } => (lifetime_days(survey.pki.supplied.get(member)?), "as uploaded"),
+        Issuer::Ca(_) if ca_days < requested => (ca_days, "because the CA expires then"),
+        Issuer::Ca(_) if days.is_none() => (requested, "the default of the parameter lifetime_days"),
+        Issuer::Ca(_) => (requested, "as requested"),
+    };
+    let (old, name, path) = (lifetime_days(&pair.info), node.name(), &pair.certificate);
+    (new != old).then(|| format!("{name}: the lifetime of {path} changes from {old} to {new} days, {reason}."))
+}
 
 /// The members that are down for a reason other than an expired certificate.
 fn members_staying_down(survey: &TlsSurvey) -> Vec<String> {
@@ -162,7 +201,12 @@ pub(crate) mod tests {
     use crate::kinds::tls::sample::{NOW, YEAR, failure_text, keys, secured, unreachable_after};
 
     fn plan_for(survey: &TlsSurvey, only_due: bool) -> Plan {
-        let params = RenewParams { cluster: survey.context.record.id.clone(), only_due, token: "tok".into() };
+        let params = RenewParams {
+            cluster: survey.context.record.id.clone(),
+            only_due,
+            lifetime_days: None,
+            token: "tok".into(),
+        };
         build_plan(survey, &params).expect("a plan")
     }
 
@@ -177,6 +221,20 @@ pub(crate) mod tests {
         let mut survey = TlsSurvey { now: NOW.plus_millis(YEAR * 3 / 4), ..secured() };
         survey.nodes[0].files.pairs[0].info.issued_by_console = false;
         assert_eq!(plan_for(&survey, true).steps[0].lanes.len(), 2);
+    }
+
+    #[test]
+    fn states_a_change_of_lifetime() {
+        let survey = secured();
+        let plan = |lifetime_days| {
+            let cluster = survey.context.record.id.clone();
+            build_plan(&survey, &RenewParams { cluster, only_due: false, lifetime_days, token: "tok".into() })
+        };
+        let warnings = |days| plan(days).expect("a plan").warnings.join("\n");
+        assert!(!warnings(None).contains("lifetime"));
+        assert!(warnings(Some(90)).contains("from 365 to 90 days, as requested"));
+        assert!(warnings(Some(MAX_LIFETIME_DAYS)).contains("to 3653 days, because the CA expires"));
+        assert!(plan(Some(0)).is_err());
     }
 
     #[test]

@@ -168,7 +168,7 @@ impl Rotation<'_> {
 
     fn certificates(&self, node: &Node) -> ReversibleActions {
         let replacements =
-            node.files.pairs.iter().map(|pair| replace_pair(node, pair, Issuer::Ca(CaSlot::Next), self.token));
+            node.files.pairs.iter().map(|pair| replace_pair(node, pair, Issuer::Ca(CaSlot::Next), None, self.token));
         replacements.fold(ReversibleActions::default(), ReversibleActions::then)
     }
 

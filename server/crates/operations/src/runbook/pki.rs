@@ -23,7 +23,7 @@ new_ca() {
 }
 issue() { # CA FILE SUBJECT OPTION...
   need "$1.crt" "$1.key"
-  new_pair "$2" 365 "$3" -CA "$PKI/$1.crt" -CAkey "$PKI/$1.key" -addext basicConstraints=critical,CA:FALSE \
+  new_pair "$2" "${LIFETIME_DAYS:-365}" "$3" -CA "$PKI/$1.crt" -CAkey "$PKI/$1.key" -addext basicConstraints=critical,CA:FALSE \
     -addext keyUsage=critical,digitalSignature "${@:4}"
   cat "$PKI/$1.crt" >>"$2.crt"
 }
@@ -57,9 +57,11 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
         PkiWork::ActivateNextCa => {
             "for f in key crt; do [ ! -e \"$PKI/next.$f\" ] || mv \"$PKI/next.$f\" \"$PKI/current.$f\"; done".into()
         }
-        PkiWork::WriteCertificate { issuer, common_name, names, certificate, key, owner, group } => {
+        PkiWork::WriteCertificate { issuer, common_name, names, lifetime_days, certificate, key, owner, group } => {
             let (source, cleanup) = match issuer {
-                Issuer::Ca(slot) => (issue_member(*slot, common_name, names), "\nrm \"$pair\" \"$pair\".*"),
+                Issuer::Ca(slot) => {
+                    (issue_member(*slot, common_name, names, *lifetime_days), "\nrm \"$pair\" \"$pair\".*")
+                }
                 Issuer::Supplied { member } => {
                     let name = quote(&format!("member-{member}"));
                     (format!("need {name}.crt {name}.key; pair=\"$PKI\"/{name}"), "")
@@ -91,7 +93,8 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
 }
 
 /// Returns the commands that issue a member certificate and key as `$pair.crt` and `$pair.key`.
-fn issue_member(slot: CaSlot, common_name: &str, names: &[String]) -> String {
+fn issue_member(slot: CaSlot, common_name: &str, names: &[String], lifetime_days: Option<u32>) -> String {
+    let days = lifetime_days.map(|days| format!("LIFETIME_DAYS={days} ")).unwrap_or_default();
     let kind = |name: &str| if name.parse::<IpAddr>().is_ok() { "IP" } else { "DNS" };
     let names: Vec<String> = names.iter().map(|name| format!("{}:{name}", kind(name))).collect();
     let mut subject = "/OU=etcd member".to_owned();
@@ -99,7 +102,7 @@ fn issue_member(slot: CaSlot, common_name: &str, names: &[String]) -> String {
         subject += &format!("/CN={}", common_name.replace('\\', "\\\\").replace('/', "\\/").replace('+', "\\+"));
     }
     format!(
-        "pair=$(mktemp -p \"$PKI\")\nissue {} \"$pair\" {} -addext extendedKeyUsage=serverAuth,clientAuth -addext {}",
+        "pair=$(mktemp -p \"$PKI\")\n{days}issue {} \"$pair\" {} -addext extendedKeyUsage=serverAuth,clientAuth -addext {}",
         slot.as_str(),
         quote(&subject),
         quote(&format!("subjectAltName={}", names.join(",")))
@@ -132,6 +135,7 @@ mod tests {
                 issuer: Issuer::Ca(CaSlot::Current),
                 common_name: "it's/m1".into(),
                 names: vec!["db1".into(), "10.0.0.1".into()],
+                lifetime_days: Some(30),
                 certificate: path("m.crt"),
                 key: path("m.key"),
                 owner,
@@ -149,6 +153,7 @@ mod tests {
         let info = inspect(&certificate).unwrap();
         KeyPair::of_member(&certificate, &key, Some(&ca), info.not_before).unwrap();
         assert_eq!(info.common_name, "it's/m1");
+        assert_eq!((info.not_after.since(info.not_before) + 60_000) / 86_400_000, 30);
         assert_eq!(info.names, ["db1", "10.0.0.1"]);
         assert_eq!(fs::read_dir(dir.path().join("pki")).unwrap().count(), 2, "only the CA stays");
     }

@@ -22,11 +22,18 @@ pub fn create_ca(survey: &TlsSurvey, slot: CaSlot) -> Option<Step> {
 
 /// Replaces a certificate and its key, keeping the Common Name and the subject alternative names. etcd reads both files
 /// at each handshake.
-pub fn replace_pair(node: &Node, pair: &KeyPairFiles, issuer: Issuer, token: &str) -> ReversibleActions {
+pub fn replace_pair(
+    node: &Node,
+    pair: &KeyPairFiles,
+    issuer: Issuer,
+    lifetime_days: Option<u32>,
+    token: &str,
+) -> ReversibleActions {
     let write = PkiWork::WriteCertificate {
         issuer,
         common_name: pair.info.common_name.clone(),
         names: pair.info.names.clone(),
+        lifetime_days,
         certificate: pair.certificate.clone(),
         key: pair.key.clone(),
         owner: node.config.user.clone(),

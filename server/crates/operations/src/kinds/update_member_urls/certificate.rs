@@ -78,6 +78,7 @@ fn reissue_actions(
             issuer,
             common_name: pair.info.common_name.clone(),
             names: [pair.info.names.clone(), missing].concat(),
+            lifetime_days: None,
             certificate: pair.certificate.clone(),
             key: pair.key.clone(),
             owner: config.user.clone(),

@@ -68,6 +68,7 @@ impl Template {
                         issuer,
                         common_name: requirements.common_name(translation.rename(&pair.info.common_name)),
                         names: requirements.all_names(translation, config, &pair.info),
+                        lifetime_days: None,
                         certificate,
                         key,
                         owner: config.user.clone(),
