@@ -4,7 +4,7 @@
 //! ID.
 
 use crate::components::Task;
-use crate::components::forms::{Field, Select, TextArea};
+use crate::components::forms::{CheckBox, Field, Select, TextArea};
 use crate::data::PageData;
 use crate::error::AppError;
 use crate::pages::load_page;
@@ -36,6 +36,8 @@ struct AdoptForm {
     endpoint: RwSignal<String>,
     host: RwSignal<String>,
     connection_mode: RwSignal<String>,
+    credentials_from_host: RwSignal<bool>,
+    import_ca_key: RwSignal<bool>,
     ca: RwSignal<String>,
     certificate: RwSignal<String>,
     key: RwSignal<String>,
@@ -69,6 +71,8 @@ impl AdoptForm {
             endpoint: empty(),
             host: empty(),
             connection_mode: RwSignal::new("direct".into()),
+            credentials_from_host: RwSignal::new(true),
+            import_ca_key: RwSignal::new(false),
             ca: empty(),
             certificate: empty(),
             key: empty(),
@@ -80,6 +84,7 @@ impl AdoptForm {
 
     fn draft(self) -> AdoptDraft {
         let text = |signal: RwSignal<String>| signal.read_untracked().trim().to_owned();
+        let has_host = !text(self.host).is_empty();
         AdoptDraft {
             params: AdoptParams {
                 name: text(self.name),
@@ -87,6 +92,8 @@ impl AdoptForm {
                 host: text(self.host).parse().ok(),
                 reach: super::parse_connection_mode(&self.connection_mode.read_untracked()),
                 access: None,
+                credentials_from_host: has_host && self.credentials_from_host.get_untracked(),
+                import_ca_key: has_host && self.import_ca_key.get_untracked(),
             },
             ca: text(self.ca),
             certificate: text(self.certificate),
@@ -130,6 +137,10 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
     let has_credential_error = Signal::derive(move || {
         task.problem.with(|p| p.as_ref().is_some_and(|p| secrets.iter().any(|field| p.message_for(field).is_some())))
     });
+    let no_host = Signal::derive(move || form.host.with(String::is_empty));
+    // A checkbox has no place for an error.
+    let host_errors = ["host", "credentials_from_host", "import_ca_key"].map(|field| task.field_error(field));
+    let host_error = Signal::derive(move || host_errors.iter().find_map(|error| error.get()));
     let fields = view! {
         <p class="muted">"Register an existing cluster with the console. Nothing is changed on the cluster. The plan shows \
          what was discovered and what the console cannot manage."</p>
@@ -137,7 +148,9 @@ fn form_view(form: AdoptForm, hosts: &[HostSummary], plan: RwSignal<Option<PlanV
             <h2>"Cluster"</h2>
             <Field label="Cluster name" name="name" value=form.name error=task.field_error("name") hint="The name shown in this console."/>
             <Field label="Endpoint" name="endpoint" mono=true value=form.endpoint error=task.field_error("endpoint") placeholder="https://10.0.0.11:2379" hint="Client URL of any member, or a comma-separated list. The scheme and port are optional."/>
-            <Select label="Or a member's host" name="host" value=form.host options=choices error=task.field_error("host") hint="The endpoint is read from the etcd on this host."/>
+            <Select label="Or a member's host" name="host" value=form.host options=choices error=host_error hint="Discovery starts from the etcd on this host. It also works if the cluster is down."/>
+            <CheckBox label="Read the TLS credentials from the host" name="credentials_from_host" value=form.credentials_from_host disabled=no_host/>
+            <CheckBox label="Import the CA key from the host, so that the console can issue certificates" name="import_ca_key" value=form.import_ca_key disabled=no_host/>
             <Select label="Connection mode" name="reach" value=form.connection_mode options=connection_modes hint="SSH needs registered hosts. The console switches to it if the client ports cannot be reached directly."/>
         </section>
         <details class="panel" open=move || has_credential_error.get()>

@@ -2,6 +2,7 @@
 //! starts.
 
 mod adopt;
+mod adopt_broken;
 mod alerts;
 mod authentication;
 mod back_to_back;

@@ -159,6 +159,12 @@ impl Access {
         self.tls.is_some()
     }
 
+    /// Combines these certificates with the login of `other`.
+    #[must_use]
+    pub fn with_login_of(self, other: &Self) -> Self {
+        Self { login: other.login.clone(), ..self }
+    }
+
     /// Returns only the login, for a member that is reached locally without TLS.
     #[must_use]
     pub fn without_tls(&self) -> Self {

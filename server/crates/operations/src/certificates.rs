@@ -1,9 +1,12 @@
 //! Member certificates in plans: a member's TLS files, the choice of issuer, and the console's own TLS layout.
 
 mod files;
+mod import;
 mod issuer;
 
 pub use files::{KeyPairFiles, Side, TlsFiles, TrustFile};
+pub use import::CredentialFiles;
+pub(crate) use import::{read_ca, read_certificates};
 pub use issuer::issuer;
 
 use crate::config::SettingChange;
@@ -14,6 +17,7 @@ use crate::steps::files::backup_path;
 use async_trait::async_trait;
 use quorate_domain::pki::CaSlot;
 use quorate_domain::{ClusterId, SecretId};
+use quorate_etcd::RawCredentials;
 use quorate_pki::KeyPair;
 use sha2::{Digest, Sha256};
 
@@ -37,6 +41,18 @@ pub trait CertificateStore: Send + Sync {
 
     /// The CAs in `cas` and `extra_pem` as one PEM file.
     async fn trust(&self, cluster: &ClusterId, cas: &[CaSlot], extra_pem: &str) -> Result<String, CallError>;
+
+    /// Stores the certificates and the key of `imported` as the credentials `id`. Idempotent.
+    async fn import_credentials(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        keep_login: bool,
+        imported: RawCredentials,
+    ) -> Result<(), CallError>;
+
+    /// Stores `ca` as the current CA. Idempotent.
+    async fn import_ca(&self, cluster: &ClusterId, ca: &KeyPair) -> Result<(), CallError>;
 
     async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError>;
 }

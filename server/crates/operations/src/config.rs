@@ -137,6 +137,11 @@ impl MemberConfig {
         self.get(name).map(|path| text::absolute(&self.working_directory, path))
     }
 
+    /// The absolute path in `ETCDCTL_CACERT`, `ETCDCTL_CERT` or `ETCDCTL_KEY`, if the unit's environment sets it.
+    pub fn etcdctl_path(&self, variable: &str) -> Option<String> {
+        self.resolved.etcdctl_files.get(variable).map(|path| text::absolute(&self.working_directory, path))
+    }
+
     pub fn settings(&self) -> &BTreeMap<String, String> {
         &self.resolved.settings
     }

@@ -89,7 +89,7 @@ async fn layout(host: &Host, running: &ProcessInfo) -> Result<(Layout, Option<Me
 }
 
 /// The etcd servers that the units of a host would start, whether they run or not.
-async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
+pub(crate) async fn installed_servers(host: &Host) -> Result<Vec<EtcdServer>, CallError> {
     let mut servers = Vec::new();
     for unit in command_output(host, Command::script(LIST_UNITS_SCRIPT, &[])).await?.lines() {
         if let Ok(config) = MemberConfig::read(host, unit).await {

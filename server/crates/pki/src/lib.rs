@@ -7,7 +7,7 @@ mod pair;
 mod tests;
 
 pub use authority::Authority;
-pub use certificate::{bundle, check_dates, covers, inspect, inspect_each, trusts};
+pub use certificate::{allows_client_auth, bundle, check_dates, covers, inspect, inspect_each, trusts};
 pub use pair::KeyPair;
 
 /// The organization in the subject of every certificate that this crate creates.

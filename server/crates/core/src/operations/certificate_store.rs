@@ -1,8 +1,9 @@
 //! Connects the executor's certificate effects to the `pki` area.
 
 use crate::operations::Operations;
-use quorate_domain::ClusterId;
 use quorate_domain::pki::CaSlot;
+use quorate_domain::{ClusterId, SecretId};
+use quorate_etcd::RawCredentials;
 use quorate_operations::CallError;
 use quorate_operations::certificates::CertificateStore;
 use quorate_operations::effect::{Issuer, PkiWork};
@@ -25,6 +26,27 @@ impl CertificateStore for Operations {
         self.pki.trust(cluster, cas, also).await.map_err(CallError::from)
     }
 
+    async fn import_credentials(
+        &self,
+        cluster: &ClusterId,
+        id: &SecretId,
+        keep_login: bool,
+        mut imported: RawCredentials,
+    ) -> Result<(), CallError> {
+        let replace = move |stored: &mut RawCredentials| {
+            if keep_login {
+                (imported.user, imported.password) = (stored.user.clone(), stored.password.clone());
+            }
+            *stored = imported;
+            Ok(())
+        };
+        self.clusters.update_access(cluster, id, replace).await.map_err(CallError::from)
+    }
+
+    async fn import_ca(&self, cluster: &ClusterId, ca: &KeyPair) -> Result<(), CallError> {
+        self.pki.store_current_ca(cluster, ca).await.map_err(CallError::from)
+    }
+
     async fn apply(&self, cluster: &ClusterId, work: &PkiWork) -> Result<(), CallError> {
         let applied = match work {
             PkiWork::CreateCa { slot } => self.pki.create_ca(cluster, *slot).await,
@@ -38,8 +60,11 @@ impl CertificateStore for Operations {
                     .await
                     .map(|()| self.keys.evict_cluster(cluster))
             }
-            PkiWork::WriteCertificate { .. } | PkiWork::WriteTrust { .. } => {
-                return Err("writing a certificate file needs a host".into());
+            PkiWork::WriteCertificate { .. }
+            | PkiWork::WriteTrust { .. }
+            | PkiWork::ImportCredentials { .. }
+            | PkiWork::ImportCa { .. } => {
+                return Err("reading or writing a certificate file needs a host".into());
             }
         };
         applied.map_err(CallError::from)

@@ -55,6 +55,12 @@ impl Pki {
         Ok(tx.commit().await?)
     }
 
+    pub(crate) async fn store_current_ca(&self, cluster: &ClusterId, ca: &KeyPair) -> Result<(), CoreError> {
+        let mut tx = self.store.begin().await?;
+        tx.put_certificate(cluster, &CertificateName::Ca(CaSlot::Current), &ca.certificate, &ca.key).await?;
+        Ok(tx.commit().await?)
+    }
+
     pub(crate) async fn discard_ca(&self, cluster: &ClusterId, slot: CaSlot) -> Result<(), CoreError> {
         let mut tx = self.store.begin().await?;
         tx.delete_certificate(cluster, &CertificateName::Ca(slot)).await?;

@@ -29,6 +29,13 @@ pub struct AdoptParams {
     /// ID of the client credentials stored with `POST /credentials`.
     #[serde(default)]
     pub access: Option<SecretId>,
+    /// Read the CA certificate, a client certificate and its key from `host`, and store them encrypted. Has no effect
+    /// if the cluster does not use TLS, or if `access` contains certificates.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub credentials_from_host: bool,
+    /// Import the CA key that is stored beside the CA certificate on `host`, so that the console can issue certificates.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub import_ca_key: bool,
 }
 
 impl AdoptParams {
@@ -46,6 +53,9 @@ impl AdoptParams {
             }
             (Some(_), "") => {}
             (_, url) => check("endpoint", client_urls(url, Scheme::Http).map(drop)),
+        }
+        if self.host.is_none() && (self.credentials_from_host || self.import_ca_key) {
+            check("host", Err("Select the host from which to read the TLS files".into()));
         }
         errors
     }
@@ -108,6 +118,7 @@ mod tests {
         assert_eq!(fields(&params), ["endpoint"]);
         let host = AdoptParams { host: Some(HostId::from_random([1; 10])), ..params.clone() };
         assert!(fields(&host).is_empty());
+        assert_eq!(fields(&AdoptParams { endpoint: "db1".into(), import_ca_key: true, ..params.clone() }), ["host"]);
         assert_eq!(
             fields(&AdoptParams { name: String::new(), endpoint: "x:y".into(), ..params }),
             ["name", "endpoint"]

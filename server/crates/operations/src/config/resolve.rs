@@ -20,6 +20,8 @@ pub(super) struct Resolved {
     /// The source of each setting; empty if etcd uses a YAML file.
     pub sources: BTreeMap<String, Source>,
     pub ignored: Vec<String>,
+    /// The variables that name etcdctl's TLS files.
+    pub etcdctl_files: BTreeMap<String, String>,
     pub conflicts: Vec<String>,
     /// The flags and variables that the command line sets, even if they are empty.
     pub inline: Vec<String>,
@@ -105,6 +107,9 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
     })?;
     resolved.inline = invocation.flags.keys().chain(invocation.assignments.keys()).cloned().collect();
     variables.extend(invocation.assignments);
+    for variable in ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"] {
+        resolved.etcdctl_files.extend(variables.remove_entry(variable).filter(|(_, path)| !path.is_empty()));
+    }
     variables.retain(|variable, _| is_setting(variable));
     let mut flags = invocation.flags;
     let config_paths = [flags.remove("config-file"), variables.remove("ETCD_CONFIG_FILE")];

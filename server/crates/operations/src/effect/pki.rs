@@ -1,6 +1,7 @@
 //! CA and certificate effects. An effect refers to a CA by its slot, so a plan contains no private key.
 
 use super::{Action, Effect};
+use crate::certificates::CredentialFiles;
 use quorate_domain::SecretId;
 use quorate_domain::pki::CaSlot;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,7 @@ pub enum Issuer {
     },
 }
 
-/// An action on the certificates of the operation's cluster. `WriteCertificate` and `WriteTrust` need a host lane.
+/// An action on the certificates of the operation's cluster. Writing and importing files need a host lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PkiWork {
@@ -68,6 +69,19 @@ pub enum PkiWork {
         #[serde(rename = "also")]
         extra_pem: String,
     },
+    /// Stores TLS files of the lane's host as the console's credentials.
+    ImportCredentials {
+        /// The ID of the secret that holds the credentials.
+        access: SecretId,
+        /// Whether the secret holds a login for this cluster. A removed cluster can leave a secret with the same ID.
+        keep_login: bool,
+        files: CredentialFiles,
+    },
+    /// Stores a CA with its key from these paths on the lane's host as the current CA.
+    ImportCa {
+        certificate: String,
+        key: String,
+    },
 }
 
 impl From<PkiWork> for Action {
@@ -83,6 +97,12 @@ impl PkiWork {
                 format!("generate the {} CA unless it exists; its key stays encrypted in the console", slot.as_str())
             }
             Self::DiscardCa { slot } => format!("delete the {} CA from the console", slot.as_str()),
+            Self::ImportCredentials { files, .. } => {
+                format!("read {} into the console's encrypted credentials", files.describe())
+            }
+            Self::ImportCa { certificate, key } => {
+                format!("read the CA certificate {certificate} and its key {key}, and store the key encrypted")
+            }
             Self::ActivateNextCa => "make the next CA the current CA and delete the previous CA's key".into(),
             Self::WriteCertificate { issuer, names, certificate, key, owner, group, .. } => {
                 let source = match issuer {

@@ -2,6 +2,7 @@
 //! output.
 
 use super::StepExecutor;
+use crate::certificates::read_ca;
 use crate::effect::{LaneLocation, PkiWork};
 use crate::error::OperationError;
 use quorate_pki::KeyPair;
@@ -56,6 +57,16 @@ impl StepExecutor {
                 let (name, host) = self.connect_host(location).await?;
                 let file = PutFile { path, owner, group, mode: 0o644, content: pem.as_bytes() };
                 host.put_file(&file).await.map_err(|source| OperationError::Host { host: name, source })
+            }
+            PkiWork::ImportCredentials { access, keep_login, files } => {
+                let (_, host) = self.connect_host(location).await?;
+                let imported = files.read(&host).await?;
+                store.import_credentials(cluster, access, *keep_login, imported).await.map_err(OperationError::Call)
+            }
+            PkiWork::ImportCa { certificate, key } => {
+                let (_, host) = self.connect_host(location).await?;
+                let ca = read_ca(&host, certificate, key, self.planner.environment.now()).await?;
+                store.import_ca(cluster, &ca).await.map_err(OperationError::Call)
             }
             _ => store.apply(cluster, work).await.map_err(OperationError::Call),
         }

@@ -2,7 +2,10 @@
 //! each member and which operations will be unavailable.
 
 mod connect;
+mod credentials;
 mod inspect;
+mod offline;
+mod seed;
 
 use crate::context::Planner;
 use crate::effect::{Effect, LaneLocation, NewCluster};
@@ -43,22 +46,24 @@ pub(super) async fn plan(planner: &Planner, mut params: AdoptParams) -> Result<P
 
 fn build_plan(params: &AdoptParams, inspection: &ClusterInspection) -> Result<Plan, PlanError> {
     let scheme = if params.endpoint.starts_with("https:") { Scheme::Https } else { Scheme::Http };
-    let version = &inspection.status.status.version;
+    let version = &inspection.version;
     let version: Version = version
         .parse()
         .map_err(|_| PlanError::field("endpoint", format!("etcd version {version} is not recognized")))?;
     let new = new_cluster(params, inspection, scheme, version);
-    let checks = [checks(params, inspection, version), available_operation_checks(&new)].concat();
+    let checks = [checks(params, inspection, version), available_operation_checks(&new, inspection)].concat();
     let register = ReversibleActions {
         actions: vec![Effect::RegisterCluster(new).into()],
         undo: vec![Effect::ForgetCluster { name: params.name.clone() }.into()],
     };
     let location = LaneLocation::Cluster { name: params.name.clone() };
     let hosts = inspection.members.iter().filter_map(|m| m.host.as_ref());
+    let mut steps = inspection.imports.steps.clone();
+    steps.push(Step::new("register", REGISTER_TITLE, vec![Lane::new(location, register)]));
     Ok(Plan {
         cluster_name: params.name.clone(),
         hosts: hosts.clone().map(|host| host.id.clone()).collect::<BTreeSet<_>>().into_iter().collect(),
-        steps: vec![Step::new("register", REGISTER_TITLE, vec![Lane::new(location, register)])],
+        steps,
         checks,
         warnings: warnings(inspection, scheme),
         expected_seconds: 1,
@@ -82,7 +87,7 @@ fn new_cluster(params: &AdoptParams, inspection: &ClusterInspection, scheme: Sch
         quota: JsonU64(processes().map(|p| p.quota).max().unwrap_or_default()),
         members: inspection.members.iter().map(member_record).collect(),
         adopted: true,
-        access: params.access.clone(),
+        access: inspection.imports.access.clone().or_else(|| params.access.clone()),
         daily_backup: false,
         managed_by: crate::discover::managed_by(inspection.members.iter().flat_map(|m| m.other_tools.iter().copied())),
     }
@@ -106,19 +111,26 @@ fn checks(params: &AdoptParams, inspection: &ClusterInspection, version: Version
     let mut check = |name: &str, subject: &str, verdict, message: String, advice: &str| {
         checks.push(Check::new(name, subject, verdict, message, advice));
     };
-    match &inspection.confirmed {
-        Ok(()) => check(
+    match (&inspection.offline, &inspection.confirmed) {
+        (Some((source, reason)), _) => check(
+            "members_confirmed",
+            "",
+            Verdict::Warn,
+            format!("member list read from {source}: {}; cannot query etcd: {reason}", names.join(", ")),
+            "The list can be outdated. After adoption, follow the cluster's findings to repair it",
+        ),
+        (None, Ok(())) => check(
             "members_confirmed",
             "",
             Verdict::Pass,
             format!("member list confirmed by a quorum: {}", names.join(", ")),
             "",
         ),
-        Err(reason) => check(
+        (None, Err(reason)) => check(
             "members_confirmed",
             "",
             Verdict::Warn,
-            format!("member list reported only by {}: {}; {reason}", params.endpoint, names.join(", ")),
+            format!("member list reported by only one member: {}; {reason}", names.join(", ")),
             "The console can monitor the cluster, but cannot change it until quorum is restored",
         ),
     }
@@ -207,11 +219,12 @@ fn member_checks(params: &AdoptParams, member: &InspectedMember) -> Vec<Check> {
     checks
 }
 
-fn available_operation_checks(new: &NewCluster) -> Vec<Check> {
+fn available_operation_checks(new: &NewCluster, inspection: &ClusterInspection) -> Vec<Check> {
     let NewCluster { name, scheme, reach, version, token, quota, members, adopted, access, .. } = new.clone();
     let (id, created_at) = (ClusterId::from_random([0; 10]), Timestamp(0));
     let record = ClusterRecord { id, name, scheme, reach, version, token, quota, members, created_at, adopted, access };
-    capability_checks(&capabilities(&record, &ClusterPki::default()), scheme)
+    let pki = ClusterPki { current: inspection.imports.ca.clone(), ..ClusterPki::default() };
+    capability_checks(&capabilities(&record, &pki), scheme)
 }
 
 fn warnings(inspection: &ClusterInspection, scheme: Scheme) -> Vec<String> {

@@ -31,7 +31,8 @@ issue() { # CA FILE SUBJECT OPTION...
 
 /// The shell functions, if the plan has certificate effects.
 pub fn preamble(plan: &Plan) -> String {
-    if !plan.effects().any(|effect| matches!(effect, Effect::Pki(_))) {
+    let is_import = |work: &PkiWork| matches!(work, PkiWork::ImportCredentials { .. } | PkiWork::ImportCa { .. });
+    if !plan.effects().any(|effect| matches!(effect, Effect::Pki(work) if !is_import(work))) {
         return String::new();
     }
     let directory = quote(&format!("./{}-pki", plan.cluster_name));
@@ -86,6 +87,9 @@ pub fn script(work: &PkiWork, login: Option<&Login>) -> String {
              issue {} \"$PKI/console\" /OU=console -addext extendedKeyUsage=clientAuth",
             slot.as_str()
         ),
+        PkiWork::ImportCredentials { .. } | PkiWork::ImportCa { .. } => {
+            format!(": # in Quorate: {}", work.summary().replace('\n', " "))
+        }
         PkiWork::ConsoleCredentials { issuer: None, .. } => {
             ": # in Quorate: update the CA certificates in the cluster's credentials".into()
         }

@@ -164,6 +164,13 @@ pub async fn inspect_data_dir(host: &Host, data_dir: &str, wal_dir: Option<&str>
 
 #[derive(serde::Deserialize)]
 pub struct StoredMember {
+    #[serde(default)]
+    pub id: u64,
+    /// Empty if the member has never started.
+    #[serde(default)]
+    pub name: String,
+    #[serde(default, rename = "clientURLs")]
+    pub client_urls: Vec<String>,
     #[serde(rename = "peerURLs")]
     pub peer_urls: Vec<String>,
     /// Whether the member joined as a learner. etcd before 3.5.20 does not record a promotion here.

@@ -4,11 +4,10 @@ use super::inspect::{DEADLINE, status_error};
 use crate::context::Planner;
 use crate::discover::Locator;
 use crate::effect::{ClusterTarget, MemberTarget};
-use crate::error::{CallError, PlanError};
+use crate::error::CallError;
 use futures::future::join_all;
 use quorate_domain::HostId;
-use quorate_domain::clusters::{ConnectionMode, Scheme, client_url, is_local_url};
-use quorate_domain::hosts::HostSummary;
+use quorate_domain::clusters::{ConnectionMode, Scheme, is_local_url};
 use quorate_domain::names::split_url;
 use quorate_domain::operations::adopt::{AdoptParams, client_urls};
 use quorate_etcd::{MemberClient, StatusReply};
@@ -22,42 +21,8 @@ pub(super) fn target(params: &AdoptParams) -> ClusterTarget {
     ClusterTarget { name: params.name.clone(), reach: params.reach, access: params.access.clone(), members: Vec::new() }
 }
 
-/// Connects to the first endpoint that responds, and sets `params.endpoint` to its URL.
+/// Connects to the first of `params.endpoint` that responds.
 pub(super) async fn first_member(
-    planner: &Planner,
-    hosts: &[HostSummary],
-    locator: &mut Locator<'_>,
-    params: &mut AdoptParams,
-) -> Result<(MemberClient, StatusReply), PlanError> {
-    if let Some(id) = &params.host
-        && params.endpoint.is_empty()
-    {
-        let host = hosts.iter().find(|h| h.id == *id).ok_or_else(|| PlanError::field("host", "Host not found"))?;
-        params.endpoint = endpoint_on(locator, host).await.map_err(|reason| PlanError::field("host", reason))?;
-    }
-    let (client, status) =
-        connect(planner, locator, params).await.map_err(|reason| PlanError::field("endpoint", reason))?;
-    params.endpoint.clone_from(&client.endpoint().url);
-    Ok((client, status))
-}
-
-async fn endpoint_on(locator: &mut Locator<'_>, host: &HostSummary) -> Result<String, CallError> {
-    let running = locator.running_on(host).await?;
-    let urls: Vec<String> = running.iter().filter_map(|p| client_url(&p.client_urls, &p.peer_urls, None)).collect();
-    match urls.as_slice() {
-        [] => {
-            Err(format!("No etcd process is listening on {}. Choose another host or enter an endpoint", host.name)
-                .into())
-        }
-        [url] => Ok(url.clone()),
-        _ => {
-            Err(format!("{} runs several etcd processes. Enter one of these endpoints: {}", host.name, urls.join(", "))
-                .into())
-        }
-    }
-}
-
-async fn connect(
     planner: &Planner,
     locator: &mut Locator<'_>,
     params: &AdoptParams,

@@ -1,17 +1,19 @@
 //! Inspects a cluster for adoption without changing it. An unreachable member or host becomes a check; only a failure
-//! to reach the cluster at all is an error.
+//! to obtain any member list is an error.
 
-use super::connect;
+use super::credentials::{self, Imports};
+use super::seed::{self, Seed};
+use super::{connect, offline};
 use crate::context::Planner;
 use crate::discover::{self, EtcdServer, Locator, MemberLocation};
 use crate::effect::{ClusterTarget, MemberTarget};
 use crate::error::{CallError, PlanError};
 use crate::observe::advertised_target;
 use futures::future::join_all;
-use quorate_domain::clusters::{ClusterRecord, ConnectionMode, Layout, client_url};
+use quorate_domain::clusters::{ClusterRecord, ConnectionMode, Layout, client_url, is_local_url};
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::adopt::AdoptParams;
-use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList, StatusReply};
+use quorate_etcd::{Consistency, EtcdError, ListedMember, MemberClient, MemberList};
 use std::time::Duration;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
@@ -19,8 +21,10 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(5);
 const PROBE_KEY: &[u8] = b"quorate/canary/adopt";
 
 pub(super) struct ClusterInspection {
-    /// The status of the first member that responded.
-    pub status: StatusReply,
+    pub version: String,
+    /// If no member responds: the file that supplied the member list, and the connection error.
+    pub offline: Option<(String, CallError)>,
+    pub imports: Imports,
     pub members: Vec<InspectedMember>,
     /// Whether a majority confirmed the member list, or why not.
     pub confirmed: Result<(), CallError>,
@@ -88,22 +92,35 @@ pub(super) async fn inspect_cluster(
         return Err(PlanError::field("access", message));
     }
     let mut locator = Locator::new(planner, &hosts, params.host.clone());
-    let (client, status) = connect::first_member(planner, &hosts, &mut locator, params).await?;
-    let list = member_list(&client).await.map_err(|error| PlanError::field("endpoint", error.to_string()))?;
-    let urls: Vec<Vec<String>> = list.members.iter().map(|m| [&m.peer_urls[..], &m.client_urls[..]].concat()).collect();
+    let seed = Box::pin(seed::find(planner, &hosts, &mut locator, params)).await;
+    if params.endpoint.is_empty() {
+        params.endpoint.clone_from(&seed.as_ref().map_err(|error| PlanError::field("host", error))?.url);
+    }
+    let (imports, planner) = Box::pin(credentials::prepare(planner, &seed, params)).await?;
+    let planner = &planner;
+    // Restored below, because the imported credentials are not stored yet when the plan is created again.
+    let entered_access = params.access.clone();
+    params.access = imports.access.clone().or(params.access.take());
+    let Membership { client, version, members: list, offline } =
+        Box::pin(membership(planner, &mut locator, seed.as_ref().ok(), params)).await?;
+    let urls: Vec<Vec<String>> = list.iter().map(|m| [&m.peer_urls[..], &m.client_urls[..]].concat()).collect();
     let locations = locator.locate(&urls).await;
     // With several members, the endpoint could be a load balancer.
-    let known_endpoint = (list.members.len() == 1).then_some(params.endpoint.as_str());
+    let known_endpoint =
+        (list.len() == 1).then_some(client.as_ref().map_or(&params.endpoint, |client| &client.endpoint().url).as_str());
     let mut target = connect::target(params);
-    for (listed, location) in list.members.iter().zip(&locations) {
+    params.access = entered_access;
+    for (listed, location) in list.iter().zip(&locations) {
         target.members.push(MemberTarget {
             host: location.as_ref().map(|location| location.host.id.clone()),
             client_url: client_url(&listed.client_urls, &listed.peer_urls, known_endpoint).unwrap_or_default(),
             ..advertised_target(listed)
         });
     }
-    let fell_back_to_ssh =
-        params.reach == ConnectionMode::Direct && connect::tunnel_reaches_more(planner, &target).await;
+    // Members that are down cannot be probed, but a loopback URL always needs the tunnel.
+    let needs_tunnel = offline.is_some() && target.members.iter().all(|member| is_local_url(&member.client_url));
+    let fell_back_to_ssh = params.reach == ConnectionMode::Direct
+        && (needs_tunnel || connect::tunnel_reaches_more(planner, &target).await);
     if fell_back_to_ssh {
         (params.reach, target.reach) = (ConnectionMode::Ssh, ConnectionMode::Ssh);
         // Record a host, so that the endpoint is reachable through SSH when the plan is created again.
@@ -111,12 +128,12 @@ pub(super) async fn inspect_cluster(
     }
     let observation = planner.observe(&target).await;
     let status_errors = match &observation {
-        Ok(observation) => list.members.iter().map(|member| observation.errors.get(&member.id).cloned()).collect(),
+        Ok(observation) => list.iter().map(|member| observation.errors.get(&member.id).cloned()).collect(),
         Err(_) => join_all(target.members.iter().map(|member| status_error(planner, &target, member))).await,
     };
     let mut members = Vec::new();
     for (((listed, member_target), location), status_errors) in
-        list.members.iter().zip(&target.members).zip(locations).zip(status_errors)
+        list.iter().zip(&target.members).zip(locations).zip(status_errors)
     {
         let (listed, client_url) = (listed.clone(), member_target.client_url.clone());
         let member = InspectedMember {
@@ -130,15 +147,81 @@ pub(super) async fn inspect_cluster(
         };
         members.push(inspect_host(planner, &clusters, member, location));
     }
+    let (permission_error, has_v2_keys) = match &client {
+        Some(client) => (permission_error(client).await, client.has_v2_keys().await),
+        None => (None, false),
+    };
     Ok(ClusterInspection {
-        permission_error: permission_error(&client).await,
-        has_v2_keys: client.has_v2_keys().await,
-        status,
+        permission_error,
+        has_v2_keys,
+        version,
+        offline,
+        imports,
         members: join_all(members).await.into_iter().collect::<Result<_, PlanError>>()?,
         confirmed: observation.map(drop),
         managed_as: managed_as(&clusters, &list),
         fell_back_to_ssh,
     })
+}
+
+struct Membership {
+    /// The member that supplied the list; `None` if no member responds.
+    client: Option<MemberClient>,
+    version: String,
+    members: Vec<ListedMember>,
+    offline: Option<(String, CallError)>,
+}
+
+/// Obtains the member list from the endpoint, or else from the other members that the selected host knows, or else from
+/// that host's files. Completes `params.endpoint`.
+async fn membership(
+    planner: &Planner,
+    locator: &mut Locator<'_>,
+    seed: Option<&Seed>,
+    params: &mut AdoptParams,
+) -> Result<Membership, PlanError> {
+    let error = match Box::pin(live_membership(planner, locator, params)).await {
+        Ok((url, live)) => {
+            params.endpoint = url;
+            return Ok(live);
+        }
+        Err(error) => error,
+    };
+    // A rejected login or a wrong scheme does not mean that the member is down.
+    let rejected = matches!(&error, CallError::Etcd(error) if error.is_auth_error());
+    let wrong_scheme = |seed: &Seed| params.endpoint.starts_with("http:") && seed.url.starts_with("https:");
+    let Some(seed) = seed.filter(|seed| !rejected && !wrong_scheme(seed) && seed.serves(&params.endpoint)) else {
+        return Err(PlanError::field("endpoint", error));
+    };
+    params.endpoint.clone_from(&seed.url);
+    let unreadable = |reason: CallError| {
+        let name = &seed.host.name;
+        PlanError::field("host", format!("Cannot query etcd on {name} ({error}), and {reason}. Choose another host"))
+    };
+    let (members, source) = Box::pin(offline::members(planner, locator, seed)).await.map_err(unreadable)?;
+    let mut others: Vec<String> =
+        members.iter().filter_map(|member| client_url(&member.client_urls, &member.peer_urls, None)).collect();
+    others.retain(|url| *url != seed.url);
+    let others = AdoptParams { endpoint: others.join(","), ..params.clone() };
+    if !others.endpoint.is_empty()
+        && let Ok((_, live)) = Box::pin(live_membership(planner, locator, &others)).await
+    {
+        return Ok(live);
+    }
+    let version = Box::pin(offline::version(planner, seed)).await.map_err(unreadable)?;
+    Ok(Membership { client: None, version, members, offline: Some((source, error)) })
+}
+
+/// Also returns the URL that responded.
+async fn live_membership(
+    planner: &Planner,
+    locator: &mut Locator<'_>,
+    params: &AdoptParams,
+) -> Result<(String, Membership), CallError> {
+    let (client, status) = connect::first_member(planner, locator, params).await?;
+    let members = member_list(&client).await?.members;
+    let url = client.endpoint().url.clone();
+    Ok((url, Membership { client: Some(client), version: status.status.version, members, offline: None }))
 }
 
 /// The member list, read linearizably if the cluster has quorum and serializably otherwise.
@@ -175,10 +258,9 @@ async fn inspect_host(
 }
 
 /// The name of a managed cluster that already has one of these members.
-fn managed_as(clusters: &[ClusterRecord], list: &MemberList) -> Option<String> {
-    let shares_member = |c: &&ClusterRecord| {
-        c.members.iter().any(|m| list.members.iter().any(|listed| listed.peer_urls.contains(&m.peer_url)))
-    };
+fn managed_as(clusters: &[ClusterRecord], list: &[ListedMember]) -> Option<String> {
+    let shares_member =
+        |c: &&ClusterRecord| c.members.iter().any(|m| list.iter().any(|listed| listed.peer_urls.contains(&m.peer_url)));
     clusters.iter().find(shares_member).map(|c| c.name.clone())
 }
 

@@ -1,26 +1,12 @@
+use super::credentials::Imports;
 use super::*;
 use crate::config::MemberConfig;
 use crate::discover::EtcdServer;
 use crate::kinds::install_cluster::tests::host;
-use quorate_domain::clusters::{Layout, MemberStatus};
+use quorate_domain::clusters::Layout;
 use quorate_domain::{MemberId, SecretId};
-use quorate_etcd::{ListedMember, StatusReply};
+use quorate_etcd::ListedMember;
 use std::collections::BTreeSet;
-
-fn status(version: &str) -> StatusReply {
-    StatusReply {
-        member_id: MemberId(1),
-        cluster_id: 7,
-        is_learner: false,
-        status: MemberStatus {
-            version: version.into(),
-            raft_index: JsonU64(9),
-            raft_applied: JsonU64(9),
-            ..quorate_domain::fixtures::member_status()
-        },
-        quota: None,
-    }
-}
 
 fn member(n: u8) -> InspectedMember {
     let url = |port: u16| format!("http://10.77.0.1{n}:{port}");
@@ -51,7 +37,9 @@ fn member(n: u8) -> InspectedMember {
 
 fn inspection() -> ClusterInspection {
     ClusterInspection {
-        status: status("3.5.16"),
+        version: "3.5.16".into(),
+        offline: None,
+        imports: Imports::default(),
         members: (1..=3).map(member).collect(),
         confirmed: Ok(()),
         managed_as: None,
@@ -116,6 +104,17 @@ fn uninspected_members_get_warnings_and_stay_unmanaged() {
 }
 
 #[test]
+fn a_cluster_that_is_down_is_adopted_with_the_imported_credentials() {
+    let access = Some(SecretId::from_random([4; 10]));
+    let imports = Imports { access: access.clone(), ..Imports::default() };
+    let offline = Some(("db on lab1".to_owned(), "connection refused".into()));
+    let plan = plan(&ClusterInspection { offline, imports, ..inspection() });
+    assert!(plan.can_start() && plan.params["access"].is_null());
+    assert_eq!(verdict(&plan, "members_confirmed", ""), Some(Verdict::Warn));
+    assert_eq!(registered_cluster(&plan).access, access);
+}
+
+#[test]
 fn other_tools_and_missing_permissions_are_reported() {
     let mut inspection = inspection();
     inspection.members[0].other_tools = vec!["Ansible", "kubeadm (a static pod)"];
@@ -147,11 +146,11 @@ fn records_the_credentials_id_and_warns_about_an_old_version() {
     let access = Some(SecretId::from_random([4; 10]));
     let tls_params = AdoptParams { access: access.clone(), endpoint: "https://10.77.0.11:2379".into(), ..params() };
     let plan =
-        build_plan(&tls_params, &ClusterInspection { status: status("3.4.23"), ..inspection() }).expect("a plan");
+        build_plan(&tls_params, &ClusterInspection { version: "3.4.23".into(), ..inspection() }).expect("a plan");
     let new = registered_cluster(&plan);
     assert_eq!((new.access, new.scheme), (access, Scheme::Https));
     assert_eq!(verdict(&plan, "version", ""), Some(Verdict::Warn));
-    let unknown = build_plan(&params(), &ClusterInspection { status: status("four"), ..inspection() });
+    let unknown = build_plan(&params(), &ClusterInspection { version: "four".into(), ..inspection() });
     assert!(matches!(unknown, Err(PlanError::Invalid(_))));
 }
 

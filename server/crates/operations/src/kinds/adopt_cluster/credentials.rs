@@ -1,0 +1,215 @@
+//! Chooses the TLS files that adoption imports from the selected host. Planning connects with them, but stores nothing.
+
+use super::seed::Seed;
+use crate::certificates::{CredentialFiles, credentials_id, read_ca, read_certificates};
+use crate::config::MemberConfig;
+use crate::context::{CredentialStore, Planner};
+use crate::effect::{LaneLocation, PkiWork};
+use crate::error::{CallError, PlanError};
+use crate::plan::{Lane, Step};
+use crate::steps::ReversibleActions;
+use async_trait::async_trait;
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::operations::adopt::AdoptParams;
+use quorate_domain::pki::{CaSlot, CertificateInfo};
+use quorate_domain::{ClusterId, SecretId, Timestamp};
+use quorate_etcd::Access;
+use quorate_pki::{allows_client_auth, check_dates, inspect, inspect_each, trusts};
+use quorate_remote::Host;
+use secrecy::SecretString;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The settings and variables that name a CA file, in order of preference.
+const CAS: [&str; 3] = ["ETCDCTL_CACERT", "trusted-ca-file", "peer-trusted-ca-file"];
+/// The settings and variables that name a certificate and its key, in order of preference.
+const PAIRS: [(&str, &str); 5] = [
+    ("ETCDCTL_CERT", "ETCDCTL_KEY"),
+    ("client-cert-file", "client-key-file"),
+    ("peer-client-cert-file", "peer-client-key-file"),
+    ("peer-cert-file", "peer-key-file"),
+    ("cert-file", "key-file"),
+];
+
+/// The imports of a plan. Contains no key.
+#[derive(Default)]
+pub(super) struct Imports {
+    pub steps: Vec<Step>,
+    /// The ID under which the imported credentials will be stored.
+    pub access: Option<SecretId>,
+    /// The CA whose key is imported.
+    pub ca: Option<CertificateInfo>,
+}
+
+/// Returns the imports that `params` request, and a planner that connects with the imported credentials.
+pub(super) async fn prepare(
+    planner: &Planner,
+    seed: &Result<Seed, CallError>,
+    params: &AdoptParams,
+) -> Result<(Imports, Planner), PlanError> {
+    let (mut imports, mut planner) = (Imports::default(), planner.clone());
+    let entered = match &params.access {
+        Some(id) => planner.secrets.credentials(id).await.map_err(|error| PlanError::field("endpoint", error))?,
+        None => Access::default(),
+    };
+    // Certificates that the user entered take precedence.
+    let lacks_tls = !entered.has_tls() && !params.endpoint.starts_with("http:");
+    let seed = match seed {
+        Ok(seed) => seed,
+        Err(error) if params.import_ca_key || (params.credentials_from_host && lacks_tls) => {
+            return Err(PlanError::field("host", error));
+        }
+        Err(_) => return Ok((imports, planner)),
+    };
+    let (name, uses_tls) = (&seed.host.name, seed.url.starts_with("https:"));
+    if uses_tls && lacks_tls {
+        if !params.credentials_from_host {
+            let message = format!(
+                "etcd on {name} uses TLS. Select \"Read the TLS credentials from the host\" (credentials_from_host), \
+                 or enter the certificates"
+            );
+            return Err(PlanError::field("credentials_from_host", message));
+        }
+        let (files, access) = Box::pin(credentials(&planner, seed)).await.map_err(|error| {
+            let message = format!("Cannot read the credentials on {name}: {error}. Enter the certificates instead");
+            PlanError::field("credentials_from_host", message)
+        })?;
+        let id = params.access.clone().unwrap_or_else(|| credentials_id(&params.name, "adopted"));
+        let work = PkiWork::ImportCredentials { access: id.clone(), keep_login: params.access.is_some(), files };
+        let actions = ReversibleActions { actions: vec![work.into()], undo: Vec::new() };
+        imports.steps.push(step("credentials", "Store the TLS credentials from the host", &seed.host, actions));
+        imports.access = Some(id);
+        planner.secrets = Arc::new(InMemory(access.with_login_of(&entered)));
+    }
+    if params.import_ca_key {
+        let (work, ca) = Box::pin(ca_key(&planner, seed)).await.map_err(|error| {
+            let message = format!(
+                "Cannot import the CA key from {name}: {error}. Adopt the cluster without it, then import or rotate \
+                 the CA on the Security tab"
+            );
+            PlanError::field("import_ca_key", message)
+        })?;
+        let discard = PkiWork::DiscardCa { slot: CaSlot::Current };
+        let actions = ReversibleActions { actions: vec![work.into()], undo: vec![discard.into()] };
+        imports.steps.push(step("import_ca", "Import the CA key from the host", &seed.host, actions));
+        imports.ca = Some(ca);
+    }
+    Ok((imports, planner))
+}
+
+fn step(key: &str, title: &str, host: &HostSummary, actions: ReversibleActions) -> Step {
+    Step::new(key, title, vec![Lane::new(LaneLocation::for_host(host), actions)])
+}
+
+async fn credentials(planner: &Planner, seed: &Seed) -> Result<(CredentialFiles, Access), CallError> {
+    let host = planner.connect(&seed.host.id, &seed.host.name).await?;
+    let files = find_files(&host, seed, planner.environment.now()).await?;
+    let access = files.read(&host).await?.access().map_err(|invalid| invalid.message)?;
+    Ok((files, access))
+}
+
+/// Looks for the key beside the CA certificate, under the names that OpenSSL, kubeadm and cfssl use.
+async fn ca_key(planner: &Planner, seed: &Seed) -> Result<(PkiWork, CertificateInfo), CallError> {
+    let (host, now) = (planner.connect(&seed.host.id, &seed.host.name).await?, planner.environment.now());
+    let certificate = find_files(&host, seed, now).await?.ca;
+    let stem = certificate.trim_end_matches(".pem").trim_end_matches(".crt").to_owned();
+    let mut errors = Vec::new();
+    for key in [format!("{stem}.key"), format!("{stem}-key.pem")] {
+        let result = read_ca(&host, &certificate, &key, now).await;
+        match result {
+            Ok(pair) => {
+                let info = inspect(&pair.certificate).map_err(|error| error.message)?;
+                return Ok((PkiWork::ImportCa { certificate, key }, info));
+            }
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    Err(errors.join("; ").into())
+}
+
+async fn find_files(host: &Host, seed: &Seed, now: Timestamp) -> Result<CredentialFiles, CallError> {
+    let config = seed.server.config.as_ref().ok_or_else(|| seed.server.layout.unmanaged_reason.clone())?;
+    let names: Vec<&str> = [CAS.to_vec(), PAIRS.map(|pair| pair.0).to_vec()].concat();
+    let (mut certificates, mut errors) = (BTreeMap::new(), BTreeMap::new());
+    for name in names {
+        let Some(path) = path_of(config, name) else { continue };
+        if certificates.contains_key(&path) || errors.contains_key(&path) {
+            continue;
+        }
+        let result = read_certificates(host, &path).await;
+        match result {
+            Ok(pem) => _ = certificates.insert(path, pem),
+            Err(error) => _ = errors.insert(path, error),
+        }
+    }
+    choose(config, &certificates, now)
+        .ok_or_else(|| errors.into_values().next().unwrap_or_else(|| "etcd's configuration names no CA file".into()))
+}
+
+fn path_of(config: &MemberConfig, name: &str) -> Option<String> {
+    config.path(name).or_else(|| config.etcdctl_path(name))
+}
+
+/// Chooses among `certificates`, which maps paths to PEM. Prefers files that work now, and otherwise files with the
+/// right issuer, which have probably expired. `None` if there is no CA file.
+fn choose(config: &MemberConfig, certificates: &BTreeMap<String, String>, now: Timestamp) -> Option<CredentialFiles> {
+    let file = |name: &str| certificates.get_key_value(&path_of(config, name)?);
+    let rank = |cas: &str, chain: &str| {
+        let issuers: Vec<String> = inspect_each(chain).into_iter().map(|info| info.issuer).collect();
+        let works = trusts(cas, chain, now) && check_dates(chain, now).is_ok();
+        (!works, !inspect_each(cas).iter().any(|ca| issuers.contains(&ca.subject)))
+    };
+    let server = file("cert-file").map_or("", |(_, pem)| pem.as_str());
+    let (ca, ca_pem) = CAS.into_iter().filter_map(file).min_by_key(|(_, pem)| rank(pem, server))?;
+    let accepted = file("trusted-ca-file").map_or(ca_pem, |(_, pem)| pem);
+    let pairs = PAIRS.into_iter().filter_map(|(certificate, key)| {
+        let (path, pem) = file(certificate).filter(|(_, pem)| allows_client_auth(pem))?;
+        Some((rank(accepted, pem), (path.clone(), path_of(config, key)?)))
+    });
+    Some(CredentialFiles { ca: ca.clone(), client: pairs.min_by_key(|pair| pair.0).map(|pair| pair.1) })
+}
+
+/// Credentials that are not stored yet.
+struct InMemory(Access);
+
+#[async_trait]
+impl CredentialStore for InMemory {
+    async fn credentials(&self, _id: &SecretId) -> Result<Access, CallError> {
+        Ok(self.0.clone())
+    }
+
+    async fn store_login(&self, _: &ClusterId, _: &SecretId, _: &str, _: SecretString) -> Result<(), CallError> {
+        Err("planning cannot store credentials".into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_pki::Authority;
+
+    const NOW: Timestamp = Timestamp(1_800_000_000_000);
+    const YEAR: i64 = 365 * 86_400_000;
+
+    #[test]
+    fn prefers_the_configured_client_certificate_if_etcd_accepts_it() {
+        let [ca, other] = ["a", "b"].map(|name| Authority::generate(name, NOW).expect("a CA"));
+        let config = MemberConfig::from_environment(
+            "ETCD_TRUSTED_CA_FILE=/ca.pem\nETCD_CERT_FILE=/m.pem\nETCD_KEY_FILE=/m.key\n\
+             ETCDCTL_CERT=/admin.pem\nETCDCTL_KEY=/admin.key\n",
+        );
+        let chosen_key = |admin_ca: &Authority, now: Timestamp| {
+            let certificates = BTreeMap::from([
+                ("/ca.pem".to_owned(), ca.pair().certificate.clone()),
+                ("/m.pem".to_owned(), ca.issue_member("m", &["db1".into()], NOW).expect("issued").certificate),
+                ("/admin.pem".to_owned(), admin_ca.issue_client("admin", "root", NOW).expect("issued").certificate),
+            ]);
+            choose(&config, &certificates, now).expect("a CA").client.expect("a pair").1
+        };
+        for now in [NOW, NOW.plus_millis(2 * YEAR)] {
+            assert_eq!(chosen_key(&ca, now), "/admin.key");
+            assert_eq!(chosen_key(&other, now), "/m.key");
+        }
+        assert_eq!(choose(&config, &BTreeMap::new(), NOW), None);
+    }
+}

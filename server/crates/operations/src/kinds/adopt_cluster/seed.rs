@@ -1,0 +1,82 @@
+//! Finds the etcd on the host that the user selected, whether it runs or not.
+
+use crate::context::Planner;
+use crate::discover::{self, EtcdServer, Locator};
+use crate::error::CallError;
+use quorate_domain::clusters::{Scheme, client_url};
+use quorate_domain::hosts::HostSummary;
+use quorate_domain::names::split_url;
+use quorate_domain::operations::adopt::{AdoptParams, client_urls};
+
+/// The member from which adoption by host starts.
+pub(super) struct Seed {
+    pub host: HostSummary,
+    pub server: EtcdServer,
+    pub url: String,
+}
+
+impl Seed {
+    /// Whether one of the comma-separated `endpoints` is this member.
+    pub fn serves(&self, endpoints: &str) -> bool {
+        serves(&self.server, endpoints)
+    }
+}
+
+pub(super) async fn find(
+    planner: &Planner,
+    hosts: &[HostSummary],
+    locator: &mut Locator<'_>,
+    params: &AdoptParams,
+) -> Result<Seed, CallError> {
+    let host = hosts.iter().find(|host| params.host.as_ref() == Some(&host.id)).ok_or("Host not found")?;
+    let endpoint = params.endpoint.as_str();
+    let mut servers = locator.running_on(host).await?;
+    if !servers.iter().any(|server| endpoint.is_empty() || serves(server, endpoint)) {
+        let connection = planner.connect(&host.id, &host.name).await?;
+        for installed in discover::installed_servers(&connection).await? {
+            if !is_alias(&installed) && servers.iter().all(|server| server.layout.unit != installed.layout.unit) {
+                servers.push(installed);
+            }
+        }
+    }
+    if let Some(index) = servers.iter().position(|server| serves(server, endpoint)) {
+        servers = vec![servers.swap_remove(index)];
+    }
+    let name = &host.name;
+    match servers.as_slice() {
+        [] => Err(format!("{name} has no etcd process or unit. Choose another host or enter an endpoint").into()),
+        [server] => Ok(Seed { host: host.clone(), server: server.clone(), url: url_of(server) }),
+        several => {
+            let urls: Vec<String> = several.iter().map(url_of).collect();
+            Err(format!("{name} has several etcd servers. Enter one of these endpoints: {}", urls.join(", ")).into())
+        }
+    }
+}
+
+fn url_of(server: &EtcdServer) -> String {
+    client_url(&server.client_urls, &server.peer_urls, None).unwrap_or_default()
+}
+
+fn serves(server: &EtcdServer, endpoints: &str) -> bool {
+    let Ok(address) = split_url(&url_of(server)) else { return false };
+    let urls = client_urls(endpoints, Scheme::Http).unwrap_or_default();
+    urls.iter().any(|url| split_url(url).is_ok_and(|other| other == address))
+}
+
+/// Whether the unit is another name of a unit, as Debian's `etcd2.service` is.
+fn is_alias(server: &EtcdServer) -> bool {
+    let unit_file = server.config.as_ref().and_then(|config| config.files().first());
+    unit_file.is_some_and(|file| !file.loaded_as.ends_with(&format!("/{}", server.layout.unit)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_selects_a_server_by_address_and_port() {
+        let server = EtcdServer { client_urls: vec!["https://db1:2379".into()], ..EtcdServer::default() };
+        assert!(serves(&server, "db2,db1") && serves(&server, "https://db1:2379"));
+        assert!(!serves(&server, "db1:2382") && !serves(&server, ""));
+    }
+}
