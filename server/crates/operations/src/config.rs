@@ -7,6 +7,7 @@ mod command;
 mod edit;
 mod env_file;
 mod inline;
+mod passwords;
 mod read;
 mod resolve;
 mod secrets;

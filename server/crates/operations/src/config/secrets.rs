@@ -2,7 +2,7 @@
 //! `ETCDCTL_USER=root:password`, so a variable is private unless it is known to be harmless.
 
 use super::edit::without_variable;
-use super::{ConfigFile, FileRole, MemberConfig, env_file, text, unit};
+use super::{ConfigFile, FileRole, MemberConfig, env_file, passwords, text, unit};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -33,22 +33,41 @@ pub(super) fn is_private(name: &str, command: &str) -> bool {
     !harmless || ["PASS", "SECRET"].iter().any(|word| name.contains(word))
 }
 
+/// Replaces `range`, which ends at the end of a line, with one placeholder per line.
+fn hide(shown: &str, range: Range<usize>) -> String {
+    let hidden = format!("{HIDDEN}\n").repeat(shown[range.clone()].lines().count().max(1));
+    text::splice(shown, range, &hidden)
+}
+
 impl MemberConfig {
-    /// The text of `file` for display, without the values of private variables.
+    /// The text of `file` for display, without passwords and the values of private variables.
     pub fn public_text(&self, file: &ConfigFile) -> String {
-        self.private_values(file).into_iter().rev().fold(file.text.clone(), |shown, (_, value)| {
-            let hidden = format!("{HIDDEN}\n").repeat(shown[value.clone()].lines().count().max(1));
-            text::splice(&shown, value, &hidden)
+        passwords::replace(&self.without_private_values(file), file.role == FileRole::Yaml, HIDDEN)
+    }
+
+    /// The text of `file` for a plan that replaces `old`. The host restores hidden lines from `old`, so a password on a
+    /// changed line cannot be hidden. Refusing such an edit would block the recovery of the member.
+    pub(super) fn staged_text(&self, file: &ConfigFile, old: &str) -> String {
+        let (shown, old) = (self.without_private_values(file), format!("\n{old}\n"));
+        passwords::find(&shown, file.role == FileRole::Yaml).into_iter().rev().fold(shown, |shown, value| {
+            let lines = text::line_at(&shown, value.start).start..text::line_at(&shown, value.end).end;
+            let unchanged = old.contains(&format!("\n{}\n", shown[lines.clone()].trim_end_matches('\n')));
+            if unchanged { hide(&shown, value.start..lines.end) } else { shown }
         })
     }
 
-    /// The text of `file` for another host, without the private variables.
+    fn without_private_values(&self, file: &ConfigFile) -> String {
+        self.private_values(file).into_iter().rev().fold(file.text.clone(), |shown, (_, value)| hide(&shown, value))
+    }
+
+    /// The text of `file` for another host, without passwords and private variables.
     pub fn portable_text(&self, file: &ConfigFile) -> String {
         let mut file = file.clone();
         for variable in self.private_variables() {
             file.text = without_variable(&file, &variable);
         }
-        self.public_text(&file)
+        // A member that joins does not use discovery. A plain word is valid in every format.
+        passwords::replace(&self.without_private_values(&file), file.role == FileRole::Yaml, "removed")
     }
 
     /// The names of the variables that [`Self::portable_text`] leaves out.

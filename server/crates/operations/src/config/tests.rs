@@ -181,6 +181,17 @@ fn private_variables_are_omitted_from_actions_and_preserved_on_disk() {
 }
 
 #[test]
+fn discovery_passwords_are_omitted_from_pages_plans_and_copies() {
+    let unit = "[Service]\nExecStart=/bin/etcd \\\n  --discovery-password=s3cret \\\n  --name=a\n";
+    for before in [MemberConfig::from_yaml("discovery-password: s3cret\nname: a\n"), member(&[(LOCAL, unit)])] {
+        let after = before.with(&[("name", Some("b".into()))]).expect("the change applies");
+        let texts: Vec<_> = after.files().iter().map(|f| (after.public_text(f), after.portable_text(f))).collect();
+        let shown = format!("{:?} {texts:?}", after.write(&before, "tok"));
+        assert!(!shown.contains("s3cret") && shown.contains(".quorate-edit"), "{shown}");
+    }
+}
+
+#[test]
 fn write_follows_symlinks_and_only_unit_changes_need_a_daemon_reload() {
     let mut linked = MemberConfig::from_yaml("name: a\n");
     linked.files[2].path = "/srv/etcd.yaml".into();

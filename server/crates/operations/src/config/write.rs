@@ -42,7 +42,7 @@ impl MemberConfig {
         for file in &self.files {
             let old = before.file(&file.path);
             if old.is_none_or(|old| (&old.text, &old.ownership) != (&file.text, &file.ownership)) {
-                actions = actions.then(back_up(file)).then(self.put(file, old.map(|old| before.public_text(old))));
+                actions = actions.then(back_up(file)).then(self.put(file, old, before));
                 reload |= file.is_unit();
             }
         }
@@ -53,12 +53,14 @@ impl MemberConfig {
         if reload { systemd::with_daemon_reload(actions) } else { actions }
     }
 
-    fn put(&self, file: &ConfigFile, before: Option<String>) -> ReversibleActions {
+    fn put(&self, file: &ConfigFile, old: Option<&ConfigFile>, previous: &Self) -> ReversibleActions {
+        let before = old.map(|old| previous.staged_text(old, &old.text));
         let put = |path: &str, content: String| {
             let files::Ownership { owner, group, mode } = file.ownership.clone();
             Action::from(Effect::PutFile { path: path.into(), owner, group, mode, content, before: before.clone() })
         };
-        let (public, staged) = (self.public_text(file), format!("{}.quorate-edit", file.path));
+        let public = self.staged_text(file, old.map_or("", |old| old.text.as_str()));
+        let staged = format!("{}.quorate-edit", file.path);
         let (actions, undo) = if before.is_none() {
             let directory = Run::new(["mkdir", "--parents", "--mode=0755", text::directory(&file.path)]);
             (vec![directory.into(), put(&file.path, self.portable_text(file))], Vec::new())
