@@ -21,11 +21,15 @@ test("a leader without power: new leader, silent member, member back", async ({ 
   await markDocument(page);
   await expect(health(page)).toHaveText("Healthy: 3 of 3 voters, can lose 1");
   const timeline = page.getByRole("list", { name: "Events, newest first" });
+  const map = page.getByRole("region", { name: "Cluster map" });
+  const links = map.getByRole("list", { name: "Peer links" }).getByRole("listitem");
+  await expect(links).toHaveText([/ Up/, / Up/, / Up/], { timeout: 20_000 });
   const fleet = await context.newPage();
   await open(fleet, "/");
   await live(fleet);
   const lost = await leaderHost(page, cluster);
   const row = page.getByRole("row", { name: new RegExp(`^${lost.name}`) });
+  await expect(map.getByRole("img")).toHaveAccessibleName(new RegExp(`${lost.name}: Leader`));
   try {
     await labAsync(["kill", lost.number]);
     await expect(facts(page)).toHaveText(new RegExp(`^leader lab(?!${lost.number})\\d`), { timeout: 20_000 });
@@ -34,6 +38,11 @@ test("a leader without power: new leader, silent member, member back", async ({ 
     await expect(timeline).toContainText(`${lost.name} became unreachable`);
     await expect(timeline).toContainText(/lab\d was elected leader/);
     await expect(page.getByRole("region", { name: "Findings" })).toContainText(`Member down: ${lost.name}`);
+    await page.bringToFront();
+    await expect(map.getByRole("img")).toHaveAccessibleName(new RegExp(`${lost.name}: Unreachable`));
+    await expect(links.filter({ hasText: lost.name })).toHaveText([/ Down/, / Down/], { timeout: 30_000 });
+    await expect(links.filter({ hasNotText: lost.name })).toHaveText([/ Up/]);
+    await expect(map.locator(".map-link.tone-bad")).toHaveCount(2);
     await shotsWideAndNarrow(page, "cluster-at-risk");
 
     const attention = fleet.getByRole("region", { name: "Needs attention" });

@@ -109,6 +109,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::get_cluster, clusters::forget_cluster))
         .routes(routes!(clusters::get_cluster_status))
         .routes(routes!(clusters::list_cluster_members))
+        .routes(routes!(clusters::get_cluster_links))
         .routes(routes!(connection::list_cluster_capabilities))
         .routes(routes!(connection::set_cluster_connection))
         .routes(routes!(connection::set_member_host))

@@ -11,6 +11,7 @@ mod connection;
 mod findings;
 mod logs;
 mod maintenance;
+mod map;
 mod member_actions;
 mod members;
 mod metrics;
@@ -167,6 +168,7 @@ fn overview(page: ClusterPage) -> AnyView {
             {ready_hosts}
         </section>
         {member_actions::dialog(view.clone(), selected_member)}
+        {map::panel(view.clone())}
         {capabilities::panel(view.clone())}
         {patroni::panel(id.clone())}
         <div class="columns">

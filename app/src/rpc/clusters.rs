@@ -10,6 +10,7 @@ use leptos::prelude::*;
 use quorate_core::RawCredentials;
 use quorate_domain::backups::snapshots::{self, BackupHealth};
 use quorate_domain::clusters::config::MemberConfig;
+use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::{Capability, ClusterEvent, ClusterView, ConnectionMode};
 use quorate_domain::hosts::task::HostTask;
@@ -129,6 +130,13 @@ pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result
         .permit_run(&actor, quorate_domain::operations::OperationKind::RescueCluster.name(), &params)
         .await?;
     Ok(console.operations.survivors(&permit, &id, also.as_ref()).await?)
+}
+
+/// Reads the peer links and zones of a cluster.
+#[server(prefix = "/rpc", endpoint = "cluster_links", protocol = Wire)]
+pub(crate) async fn cluster_links(id: ClusterId) -> Result<ClusterLinks, AppError> {
+    let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
+    Ok(console.clusters.links(&permit).await?)
 }
 
 /// Queries the Patroni scopes that store their state in a cluster.

@@ -11,6 +11,7 @@ use quorate_core::permit::act;
 use quorate_domain::backups::snapshots::SurvivorSummary;
 use quorate_domain::clusters::config::MemberConfig;
 use quorate_domain::clusters::journal::MemberJournal;
+use quorate_domain::clusters::links::ClusterLinks;
 use quorate_domain::clusters::patroni::PatroniScope;
 use quorate_domain::clusters::quorum::Tolerance;
 use quorate_domain::clusters::{ClusterEvent, ClusterView, Health, MemberView};
@@ -99,6 +100,21 @@ pub async fn list_cluster_members(
     Id(id): Id<ClusterId>,
 ) -> Result<Json<Vec<MemberView>>, ApiProblem> {
     Ok(Json(cluster_view(&state, &caller, id).await?.members))
+}
+
+/// Get the peer links of a cluster
+///
+/// Reads the metrics of the reachable members, and returns the state and round-trip time of each link and the zone of
+/// each member. The result can be four seconds old.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/links", tag = "clusters", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = ClusterLinks)))]
+pub async fn get_cluster_links(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Json<ClusterLinks>, ApiProblem> {
+    let permit = state.console.auth.permit::<act::ViewClusters>(&caller.0, Scope::Cluster(id)).await?;
+    Ok(Json(state.console.clusters.links(&permit).await?))
 }
 
 /// Pagination of cluster events.

@@ -87,6 +87,7 @@ fn access_table() -> Vec<AccessRule> {
         row("forget_cluster", "DELETE /clusters/c-none", Admin),
         row("get_cluster_status", "GET /clusters/c-none/status", Viewer),
         row("list_cluster_members", "GET /clusters/c-none/members", Viewer),
+        row("get_cluster_links", "GET /clusters/c-none/links", Viewer),
         row("check_cluster_consistency", "POST /clusters/c-none/consistency-check", Operator),
         row("diagnose_cluster", "POST /clusters/c-none/diagnosis", Operator),
         row("list_cluster_capabilities", "GET /clusters/c-none/capabilities", Viewer),

@@ -31,6 +31,7 @@ mod jump;
 mod keys;
 mod layouts;
 mod many_hosts;
+mod map;
 mod matrix;
 mod member_failures;
 mod membership;

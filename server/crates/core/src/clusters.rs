@@ -4,10 +4,12 @@
 mod credentials;
 mod fleet;
 mod journals;
+mod links;
 mod maintenance;
 mod units;
 mod update_access;
 
+use crate::clusters::links::LinkCache;
 use crate::clusters::units::units;
 use crate::context::area;
 use crate::error::{CoreError, chain};
@@ -28,7 +30,7 @@ const OUTPUT_PAGE_SIZE: u32 = 1000;
 
 area! {
     Clusters { hosts: Hosts }
-    state {}
+    state { link_cache: LinkCache }
 }
 
 impl Clusters {

@@ -10,6 +10,7 @@ pub mod events;
 pub(crate) mod fixtures;
 mod hub;
 mod link;
+mod peers;
 mod poll_schedule;
 mod poller;
 mod recorder;
@@ -21,6 +22,7 @@ mod trend;
 pub use events::NewEvent;
 pub use hub::{LiveSubscription, OutputSource};
 pub use link::DirectEndpoints;
+pub(crate) use peers::PeerReading;
 pub use serialized_message::SerializedMessage;
 
 use crate::clock::Clock;
@@ -33,7 +35,7 @@ use quorate_domain::clusters::{ClusterEvent, ClusterRecord, ClusterView, UnitSta
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::history::{RecentMetrics, Sample};
 use quorate_domain::monitoring::trend::Trend;
-use quorate_domain::{ClusterId, HostId, OperationId, Timestamp};
+use quorate_domain::{ClusterId, HostId, MemberId, OperationId, Timestamp};
 use quorate_etcd::MemberEndpoint;
 use recorder::{EventBatch, EventRecorder};
 use std::collections::BTreeMap;
@@ -248,6 +250,11 @@ impl Live {
     pub fn recent(&self, cluster: &ClusterId) -> RecentMetrics {
         let now = self.inner.clock.now();
         self.inner.hub.sampler(cluster).map(|sampler| sampler.lock().recent(now)).unwrap_or_default()
+    }
+
+    /// A member's peer metrics from one to two minutes ago; empty if there are none.
+    pub(crate) fn peer_baseline(&self, cluster: &ClusterId, member: MemberId) -> PeerReading {
+        self.inner.hub.sampler(cluster).and_then(|sampler| sampler.lock().peer_baseline(member)).unwrap_or_default()
     }
 
     /// Removes and returns the samples that were taken since the last call.

@@ -12,10 +12,12 @@ pub mod fleet;
 mod health;
 pub mod journal;
 mod layout;
+pub mod links;
 pub mod live;
 pub mod patroni;
 pub mod quorum;
 pub mod space;
+pub mod zones;
 
 pub use alarm::{Alarm, CORRUPT, NOSPACE, alarms};
 pub use capabilities::{Capability, capabilities, capability, capability_checks};

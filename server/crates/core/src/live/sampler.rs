@@ -1,5 +1,6 @@
 //! The recent metrics of one cluster, in memory: the samples that are not stored yet, and the last hour for findings.
 
+use super::peers::PeerReading;
 use super::scrape::MetricsReading;
 use super::trend::TrendBuffer;
 use quorate_domain::clusters::MemberStatus;
@@ -40,6 +41,9 @@ pub(super) struct Samples {
 #[derive(Default)]
 struct MemberSamples {
     reading: Option<(Instant, MetricsReading)>,
+    /// The peer metrics of the reading before `reading`. etcd observes a round trip only every 30 seconds, so the latest
+    /// reading can be too recent for a mean.
+    peer_baseline: PeerReading,
     /// The samples of the last hour, oldest first.
     points: VecDeque<SamplePoint>,
 }
@@ -81,8 +85,14 @@ impl Samples {
         let values = [size, in_use, quota, rate, fsync, commit, rtt, watchers, memory];
         self.unsaved.push(Sample { at, member: name, values });
         member.points.push_back(SamplePoint { at, db_size: status.db_size.0, latencies });
-        member.reading = reading.or(member.reading.take());
+        if let Some((_, previous)) = reading.and_then(|reading| member.reading.replace(reading)) {
+            member.peer_baseline = previous.peers;
+        }
         latencies
+    }
+
+    pub fn peer_baseline(&self, id: MemberId) -> Option<PeerReading> {
+        self.members.get(&id).map(|member| member.peer_baseline.clone())
     }
 
     pub fn record_election(&mut self, at: Timestamp) {

@@ -2,6 +2,7 @@
 //! hours ago does not count. A member writes about 2,000 lines, so lines are selected by prefix and the rest is not
 //! parsed.
 
+use super::peers::PeerReading;
 use std::collections::BTreeMap;
 
 const WAL_FSYNC_BUCKET: &str = "etcd_disk_wal_fsync_duration_seconds_bucket{";
@@ -22,6 +23,7 @@ pub(super) struct MetricsReading {
     backend: Buckets,
     /// The peer round-trip histogram, summed over all peers.
     rtt: Buckets,
+    pub peers: PeerReading,
     requests: Option<f64>,
     pub quota: Option<f64>,
     pub watchers: Option<f64>,
@@ -61,6 +63,8 @@ impl MetricsReading {
             self.watchers = value();
         } else if line.starts_with("process_resident_memory_bytes ") {
             self.memory = value();
+        } else {
+            self.peers.parse_line(line);
         }
     }
 

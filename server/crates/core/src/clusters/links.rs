@@ -1,0 +1,100 @@
+//! Reads the state of peer links on request. The poller's scrape, once a minute, is too slow to show a partition, and a
+//! faster scrape would cost CPU for clusters that nobody is viewing.
+
+use crate::clusters::Clusters;
+use crate::error::CoreError;
+use crate::live::{EndpointResolver, MemberAddress, PeerReading};
+use crate::permit::{Permit, act};
+use futures::future::join_all;
+use quorate_domain::clusters::links::{ClusterLinks, LinkedMember, peer_links};
+use quorate_domain::clusters::zones::{critical_zones, zone_of};
+use quorate_domain::clusters::{ClusterRecord, ClusterView, MemberView, Reachability};
+use quorate_domain::{ClusterId, MemberId};
+use quorate_etcd::{EtcdError, MemberClient};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
+
+const DEADLINE: Duration = Duration::from_secs(4);
+/// How long requests share one reading, so that the load on etcd does not grow with the number of open pages.
+const MAX_AGE: Duration = Duration::from_secs(4);
+
+type SharedReading = Arc<OnceCell<ClusterLinks>>;
+
+#[derive(Default)]
+pub(super) struct LinkCache(Mutex<BTreeMap<ClusterId, (Instant, SharedReading)>>);
+
+impl LinkCache {
+    fn reading(&self, cluster: &ClusterId) -> SharedReading {
+        let mut readings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        readings.retain(|_, (started, _)| started.elapsed() < MAX_AGE);
+        readings.entry(cluster.clone()).or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
+    }
+}
+
+impl Clusters {
+    /// Returns the peer links and zones of the permit's cluster. Read errors are reported per member.
+    pub async fn links(&self, permit: &Permit<act::ViewClusters>) -> Result<ClusterLinks, CoreError> {
+        let view = self.view_of(permit.cluster()?)?;
+        let reading = self.link_cache.reading(&view.id);
+        let links = reading.get_or_try_init(|| self.read_links(&view)).await?;
+        Ok(links.clone())
+    }
+
+    /// Returns the `zone` label of each member whose host has one.
+    pub(crate) async fn zones(&self, view: &ClusterView) -> Result<BTreeMap<MemberId, String>, CoreError> {
+        let mut zones = BTreeMap::new();
+        for member in &view.members {
+            if let Some(id) = &member.host
+                && let Some(host) = self.store.host(id).await?
+                && let Some(zone) = zone_of(&host.labels)
+            {
+                zones.insert(member.id, zone.to_owned());
+            }
+        }
+        Ok(zones)
+    }
+
+    /// Returns a member's `/metrics`, which etcd also serves without quorum.
+    pub(crate) async fn member_metrics(&self, record: &ClusterRecord, member: &MemberView) -> Result<String, String> {
+        if let Reachability::Unreachable { reason, .. } = &member.reachability {
+            return Err(reason.clone());
+        }
+        let address = MemberAddress {
+            name: member.name.clone(),
+            host: member.host.clone(),
+            client_urls: member.client_urls.clone(),
+        };
+        let read = async {
+            let endpoint = EndpointResolver::endpoint(self, record, &address).await?;
+            let client = MemberClient::connect(&endpoint).map_err(|error| error.to_string())?;
+            client.metrics(DEADLINE).await.map_err(|error| error.to_string())
+        };
+        timeout(DEADLINE, read).await.unwrap_or_else(|_| Err(EtcdError::Deadline { deadline: DEADLINE }.to_string()))
+    }
+
+    async fn read_links(&self, view: &ClusterView) -> Result<ClusterLinks, CoreError> {
+        let (record, taken_at) = (self.record_of(&view.id).await?, self.now());
+        let zones = self.zones(view).await?;
+        let texts = join_all(view.members.iter().map(|member| self.member_metrics(&record, member))).await;
+        let (mut members, mut reports) = (Vec::new(), BTreeMap::new());
+        for (member, text) in view.members.iter().zip(texts) {
+            let id = member.id;
+            if let Ok(text) = &text {
+                let peers = PeerReading::parse(text).reports(id, &self.live()?.peer_baseline(&view.id, id));
+                reports.extend(peers.into_iter().map(|(peer, report)| ((id, peer), report)));
+            }
+            members.push(LinkedMember {
+                id,
+                name: member.name.clone(),
+                zone: zones.get(&id).cloned(),
+                problem: text.err(),
+            });
+        }
+        let ids: Vec<MemberId> = view.members.iter().map(|member| member.id).collect();
+        let links = peer_links(&ids, &reports);
+        Ok(ClusterLinks { taken_at, members, links, critical_zones: critical_zones(&view.members, &zones) })
+    }
+}

@@ -1,0 +1,96 @@
+//! Parses the lines about peers in a member's `/metrics`.
+
+use quorate_domain::MemberId;
+use quorate_domain::clusters::links::PeerReport;
+use std::collections::BTreeMap;
+
+const ACTIVE: &str = "etcd_network_active_peers{";
+const RTT_SUM: &str = "etcd_network_peer_round_trip_time_seconds_sum{";
+const RTT_COUNT: &str = "etcd_network_peer_round_trip_time_seconds_count{";
+
+/// A member's metrics about its peers at one moment.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PeerReading {
+    local: Option<MemberId>,
+    peers: BTreeMap<MemberId, Peer>,
+}
+
+/// etcd creates the `active` gauge at the first connection, but observes round trips from the start. A peer that has
+/// only round trips was therefore never connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Peer {
+    active: bool,
+    rtt_seconds: f64,
+    rtt_count: f64,
+}
+
+impl PeerReading {
+    pub fn parse(text: &str) -> Self {
+        let mut reading = Self::default();
+        for line in text.lines() {
+            reading.parse_line(line);
+        }
+        reading
+    }
+
+    /// Adds a line. Returns `None` if the line is not about a peer.
+    pub(super) fn parse_line(&mut self, line: &str) -> Option<()> {
+        let name = [ACTIVE, RTT_SUM, RTT_COUNT].into_iter().find(|name| line.starts_with(name))?;
+        let id = |label: &str| line.split_once(label)?.1.split_once('"')?.0.parse::<MemberId>().ok();
+        let value = line.rsplit_once(' ')?.1.parse::<f64>().ok().filter(|value| value.is_finite())?;
+        let peer = self.peers.entry(id(if name == ACTIVE { "Remote=\"" } else { "To=\"" })?).or_default();
+        match name {
+            ACTIVE => {
+                peer.active = value > 0.0;
+                self.local = id("Local=\"");
+            }
+            RTT_SUM => peer.rtt_seconds += value,
+            _ => peer.rtt_count += value,
+        }
+        Some(())
+    }
+
+    /// The reports of `member` by peer; empty if another member answered at its URL. A round-trip time is the mean since
+    /// `baseline`, or since the member started if there is no newer observation.
+    pub fn reports(&self, member: MemberId, baseline: &Self) -> Vec<(MemberId, PeerReport)> {
+        if self.local.is_some_and(|local| local != member) {
+            return Vec::new();
+        }
+        let mean =
+            |seconds: f64, count: f64| (seconds > 0.0 && count > 0.0).then(|| (seconds / count * 1e6).round() as u32);
+        let report = |(id, peer): (&MemberId, &Peer)| {
+            let before = baseline.peers.get(id).copied().unwrap_or_default();
+            let recent = mean(peer.rtt_seconds - before.rtt_seconds, peer.rtt_count - before.rtt_count);
+            (*id, PeerReport { active: peer.active, rtt_micros: recent.or(mean(peer.rtt_seconds, peer.rtt_count)) })
+        };
+        self.peers.iter().map(report).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(seconds: f64, count: u32) -> PeerReading {
+        PeerReading::parse(&format!(
+            "{ACTIVE}Local=\"a\",Remote=\"b\"}} 1\n{ACTIVE}Local=\"a\",Remote=\"c\"}} 0\n\
+             {RTT_SUM}To=\"b\"}} {seconds}\n{RTT_COUNT}To=\"b\"}} {count}\n\
+             {RTT_SUM}To=\"d\"}} 0\n{RTT_COUNT}To=\"d\"}} 4\n"
+        ))
+    }
+
+    #[test]
+    fn reports_active_inactive_and_never_connected_peers() {
+        let reports = reading(0.004, 2).reports(MemberId(0xa), &PeerReading::default());
+        let found: Vec<_> = reports.iter().map(|(id, report)| (id.0, report.active, report.rtt_micros)).collect();
+        assert_eq!(found, [(0xb, true, Some(2000)), (0xc, false, None), (0xd, false, None)]);
+        assert!(reading(0.004, 2).reports(MemberId(0xb), &PeerReading::default()).is_empty());
+    }
+
+    #[test]
+    fn round_trip_covers_the_time_since_the_baseline() {
+        let rtt = |now: PeerReading| now.reports(MemberId(0xa), &reading(1.0, 100))[0].1.rtt_micros;
+        assert_eq!(rtt(reading(1.1, 102)), Some(50_000));
+        assert_eq!(rtt(reading(0.002, 2)), Some(1000), "a restart resets the counters");
+    }
+}

@@ -1,0 +1,62 @@
+//! Failure zones, from the `zone` label of each member's host.
+
+use crate::clusters::quorum::quorum;
+use crate::clusters::{MemberRole, MemberView};
+use crate::ids::MemberId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The value of the `zone` label among a host's `key=value` labels.
+pub fn zone_of(labels: &[String]) -> Option<&str> {
+    labels.iter().find_map(|label| label.strip_prefix("zone=")).filter(|zone| !zone.is_empty())
+}
+
+/// The zones whose loss would lose quorum even if all other voters were healthy, sorted by name. Empty unless every
+/// voter has a zone.
+pub fn critical_zones(members: &[MemberView], zones: &BTreeMap<MemberId, String>) -> Vec<String> {
+    let voters = members.iter().filter(|member| member.role == MemberRole::Voter);
+    let placed: Vec<&String> = voters.map(|voter| zones.get(&voter.id)).collect::<Option<_>>().unwrap_or_default();
+    let remaining = |lost: &String| placed.iter().filter(|zone| **zone != lost).count();
+    let distinct: BTreeSet<&String> = placed.iter().copied().collect();
+    distinct.into_iter().filter(|zone| remaining(zone) < quorum(placed.len())).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clusters::Reachability;
+
+    /// Each letter is a member in that zone. An uppercase letter is a learner, and `-` is a voter without a zone.
+    fn critical(layout: &str) -> Vec<String> {
+        let placed = || (1..).map(MemberId).zip(layout.chars());
+        let member = |(id, zone): (MemberId, char)| MemberView {
+            id,
+            name: String::new(),
+            role: if zone.is_uppercase() { MemberRole::Learner } else { MemberRole::Voter },
+            peer_urls: Vec::new(),
+            client_urls: Vec::new(),
+            host: None,
+            reachability: Reachability::Answering,
+            status: None,
+            last_seen: None,
+            unit: None,
+        };
+        let zones = placed().filter(|(_, zone)| *zone != '-').map(|(id, zone)| (id, zone.to_lowercase().to_string()));
+        critical_zones(&placed().map(member).collect::<Vec<_>>(), &zones.collect())
+    }
+
+    #[test]
+    fn zone_is_critical_if_the_other_zones_have_no_quorum() {
+        assert_eq!(critical("aab"), ["a"]);
+        assert_eq!(critical("aabb"), ["a", "b"]);
+        assert_eq!(critical("a"), ["a"]);
+        for safe in ["abc", "aabbc", "abcAA", "aa-", ""] {
+            assert!(critical(safe).is_empty(), "{safe}");
+        }
+    }
+
+    #[test]
+    fn reads_only_the_zone_label() {
+        assert_eq!(zone_of(&["timezone=utc".into(), "zone=a".into()]), Some("a"));
+        assert_eq!(zone_of(&["zone=".into()]), None);
+    }
+}
