@@ -83,6 +83,11 @@ pub(crate) fn cluster_logs(id: &ClusterId) -> String {
     format!("/clusters/{id}/logs")
 }
 
+/// The download path for a cluster's support bundle.
+pub(crate) fn support_bundle_file(id: &ClusterId) -> String {
+    format!("/transfers/clusters/{id}/support-bundle")
+}
+
 /// The download path for a cluster's systemd journals.
 pub(crate) fn cluster_logs_file(id: &ClusterId) -> String {
     format!("/transfers/clusters/{id}/journals")

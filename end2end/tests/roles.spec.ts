@@ -10,6 +10,7 @@ const OFFERED: Record<string, Role[]> = {
   "Edit": ["admin"],
   "Remove from console…": ["admin"],
   "Actions > Remove from console…": ["admin"],
+  "Actions > Download support bundle": ["operator", "admin"],
   "Audit log": ["operator", "admin"],
   "Users": ["admin"],
 };

@@ -129,6 +129,7 @@ fn router_and_document() -> (Router<AppState>, utoipa::openapi::OpenApi) {
         .routes(routes!(clusters::list_cluster_configurations))
         .routes(routes!(clusters::list_cluster_survivors))
         .routes(routes!(clusters::list_cluster_journals))
+        .routes(routes!(clusters::download_support_bundle))
         .routes(routes!(clusters::list_cluster_patroni_scopes))
         .routes(routes!(certificates::get_cluster_ca, certificates::import_cluster_ca))
         .routes(routes!(certificates::upload_member_certificate, certificates::delete_member_certificate))

@@ -6,6 +6,7 @@ pub mod audit;
 pub mod files;
 pub mod keys;
 pub mod snapshots;
+pub mod support_bundle;
 
 use crate::api::caller::Id;
 use crate::api::problem::ApiProblem;
@@ -27,6 +28,7 @@ pub fn router(state: &AppState) -> Router {
     Router::new()
         .route("/transfers/audit", routing::get(audit::export))
         .route("/transfers/clusters/{id}/journals", routing::get(journals))
+        .route("/transfers/clusters/{id}/support-bundle", routing::get(support_bundle::download))
         .route("/transfers/clusters/{id}/value", routing::get(keys::value))
         .route("/transfers/clusters/{id}/export", routing::get(files::export))
         .route("/transfers/clusters/{id}/keys/files", routing::post(files::upload))

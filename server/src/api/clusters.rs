@@ -4,8 +4,10 @@
 use crate::api::caller::{Caller, Id, Params};
 use crate::api::problem::ApiProblem;
 use crate::state::AppState;
+use crate::transfers::support_bundle::bundle_response;
 use axum::Json;
 use axum::extract::State;
+use axum::response::Response;
 use http::StatusCode;
 use quorate_core::permit::act;
 use quorate_domain::backups::snapshots::SurvivorSummary;
@@ -234,6 +236,20 @@ pub async fn list_cluster_journals(
     let permit = state.console.auth.permit::<act::CheckHosts>(&caller.0, Scope::Cluster(id)).await?;
     let journals = state.console.clusters.journals(&permit, query.member.as_deref(), query.after, query.lines).await?;
     Ok(Json(journals))
+}
+
+/// Download a support bundle
+///
+/// Returns a `.tar.gz` archive with the status, findings, events, metrics, logs and configuration files, without keys,
+/// values or credentials. It needs no quorum. `README.txt` lists the parts that could not be read.
+#[utoipa::path(get, path = "/api/v1/clusters/{id}/support-bundle", tag = "clusters", params(("id" = ClusterId, Path)),
+    responses((status = 200, body = [u8], content_type = "application/gzip")))]
+pub async fn download_support_bundle(
+    State(state): State<AppState>,
+    caller: Caller,
+    Id(id): Id<ClusterId>,
+) -> Result<Response, ApiProblem> {
+    bundle_response(&state, &caller.0, id).await
 }
 
 /// Remove a cluster from the console

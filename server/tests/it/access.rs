@@ -114,6 +114,7 @@ fn access_table() -> Vec<AccessRule> {
         row("list_cluster_survivors", "GET /clusters/c-none/survivors", Admin),
         row("list_cluster_patroni_scopes", "GET /clusters/c-none/patroni", Viewer),
         row("list_cluster_journals", "GET /clusters/c-none/journals", Operator),
+        row("download_support_bundle", "GET /clusters/c-none/support-bundle", Operator),
         row("get_etcd_auth", "GET /clusters/c-none/etcd-auth", Admin),
         row("put_etcd_user", "PUT /clusters/c-none/etcd-users/x", Admin).with(json!({})),
         row("delete_etcd_user", "DELETE /clusters/c-none/etcd-users/x", Admin),

@@ -53,6 +53,7 @@ mod soak_campaign;
 mod soak_drift;
 mod space;
 mod ssh_keys;
+mod support_bundle;
 mod tls_operations;
 mod trust;
 mod undo;

@@ -11,6 +11,8 @@ use web_sys::{Element, HtmlElement, Node};
 pub(crate) enum MenuAction {
     /// Navigates to this path.
     Link(Signal<String>),
+    /// Downloads the file at this path.
+    Download(Signal<String>),
     /// Runs a callback on the current page.
     Run(Callback<()>),
     /// A link path and an optional reason why the entry is disabled. If there is a reason, it is shown instead of a
@@ -84,6 +86,12 @@ impl Menu {
             MenuAction::Link(href) => view! {
                 <li role="none">
                     <a role="menuitem" tabindex="-1" class="menu-item" href=move || href.get() on:click=move |_| self.close()>{text}</a>
+                </li>
+            }
+            .boxed(),
+            MenuAction::Download(href) => view! {
+                <li role="none">
+                    <a role="menuitem" tabindex="-1" class="menu-item" href=move || href.get() download="" rel="external" on:click=move |_| self.close()>{text}</a>
                 </li>
             }
             .boxed(),

@@ -40,6 +40,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
     let (tls, plain_peers) = view.with_untracked(|v| {
         (v.scheme == Scheme::Https, v.members.iter().flat_map(|m| &m.peer_urls).any(|url| url.starts_with("http:")))
     });
+    let bundle = MenuAction::Download(Signal::stored(routes::support_bundle_file(&id)));
     let entries: Vec<MenuEntry> = [
         (can_configure, "Edit labels…", open_dialog(labels)),
         (can_configure, "Managed by…", open_dialog(managed_by)),
@@ -51,6 +52,7 @@ pub(super) fn header_menu(view: ClusterSignal) -> AnyView {
         (can_run_dangerous && tls, "Rotate CA…", start_operation(OperationKind::RotateCa)),
         (can_run_dangerous, "Upgrade etcd…", start_operation(OperationKind::UpgradeCluster)),
         (can_run_dangerous, "Downgrade etcd…", start_operation(OperationKind::DowngradeCluster)),
+        (may(Action::CheckHosts), "Download support bundle", bundle),
         (can_run_dangerous, "Uninstall cluster…", start_operation(OperationKind::UninstallCluster)),
         (can_remove, "Remove from console…", open_dialog(removal)),
     ]

@@ -4,10 +4,12 @@
 mod fleet;
 mod metrics;
 mod restored;
+mod support_bundle;
 
 #[cfg(test)]
 pub(crate) use self::metrics::job_metrics;
 pub use self::restored::AfterRestore;
+pub use self::support_bundle::SupportBundle;
 
 use crate::audit::Audit;
 use crate::auth::Auth;

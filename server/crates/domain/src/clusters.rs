@@ -16,6 +16,7 @@ pub mod links;
 pub mod live;
 pub mod patroni;
 pub mod quorum;
+pub mod redaction;
 pub mod space;
 pub mod zones;
 

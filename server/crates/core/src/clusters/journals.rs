@@ -98,15 +98,19 @@ impl Clusters {
         }
     }
 
+    pub(crate) async fn journal_entries(
+        &self,
+        member: &ClusterMemberRecord,
+        from: &JournalStart,
+    ) -> Result<Vec<JournalEntry>, String> {
+        let host = member.host.as_ref().ok_or("no host is registered for this member")?;
+        member.layout.check_controllable()?;
+        let host = self.hosts.connected(host).await?;
+        service::of(&member.layout).logs(&host, from).await.map_err(|error| error.to_string())
+    }
+
     async fn journal(&self, member: &ClusterMemberRecord, from: &JournalStart) -> MemberJournal {
-        let read = async {
-            let host = member.host.as_ref().ok_or("no host is registered for this member")?;
-            member.layout.check_controllable()?;
-            let host = self.hosts.connected(host).await?;
-            let entries = service::of(&member.layout).logs(&host, from).await.map_err(|error| error.to_string())?;
-            Ok::<_, String>(entries)
-        };
-        let (entries, problem) = match read.await {
+        let (entries, problem) = match self.journal_entries(member, from).await {
             Ok(entries) => (entries, None),
             Err(problem) => (Vec::new(), Some(problem)),
         };

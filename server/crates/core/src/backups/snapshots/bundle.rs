@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const DEADLINE: Duration = Duration::from_secs(15);
 
 impl Backups {
-    pub(super) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
+    pub(crate) async fn member_files(&self, record: &ClusterRecord) -> Vec<MemberFiles> {
         join_all(record.members.iter().map(|member| async move {
             let read = timeout(DEADLINE, self.files_of(member)).await;
             let (files, problem) = match read.unwrap_or_else(|_| Err("the connection to the host timed out".into())) {

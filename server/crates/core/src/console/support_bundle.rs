@@ -1,0 +1,151 @@
+//! The support bundle: one archive that describes a cluster. Each part is read independently and without quorum, and a
+//! part that cannot be read is listed in `README.txt`.
+
+use crate::console::Console;
+use crate::error::{CoreError, chain};
+use crate::permit::{Permit, act};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures::future::join_all;
+use quorate_domain::Timestamp;
+use quorate_domain::clusters::{ClusterMemberRecord, redaction};
+use quorate_domain::monitoring::history::MetricRange;
+use quorate_remote::JournalStart;
+use serde::Serialize;
+use std::io;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const EVENTS: u32 = 200;
+const LOG_LINES: u32 = 5000;
+const LOG_DEADLINE: Duration = Duration::from_secs(25);
+
+/// A gzip-compressed tar archive.
+pub struct SupportBundle {
+    /// Contains only characters that are safe in a header and a path.
+    pub file_name: String,
+    pub bytes: Vec<u8>,
+}
+
+/// A path in the archive, and its content or the reason why it could not be read.
+type Part = (String, Result<String, String>);
+
+impl Console {
+    /// Builds the support bundle of the permits' cluster. It contains logs and configuration, so it needs their permit.
+    pub async fn support_bundle(
+        &self,
+        permit: &Permit<act::CheckHosts>,
+        viewer: &Permit<act::ViewClusters>,
+    ) -> Result<SupportBundle, CoreError> {
+        let view = self.clusters.cluster(viewer).await?;
+        if permit.cluster()? != &view.id {
+            return Err(CoreError::internal("the permits are for different clusters"));
+        }
+        let (record, now) = (self.clusters.record_of(&view.id).await?, self.now());
+        let (links, configs, logs, metrics) = tokio::join!(
+            self.clusters.links(viewer),
+            self.backups.member_files(&record),
+            join_all(record.members.iter().map(|member| self.redacted_log(member))),
+            join_all(view.members.iter().map(|member| self.clusters.member_metrics(&record, member))),
+        );
+        let events = self.clusters.cluster_events(viewer, None, EVENTS).await;
+        let history = self.history.metrics(viewer, MetricRange::Day).await;
+        let mut parts = vec![
+            json("status.json", Ok(serde_json::json!({"health": view.health(), "cluster": view}))),
+            json("findings.json", self.monitoring.cluster_findings(viewer)),
+            json("events.json", events),
+            json("links.json", links),
+            json("metric-history.json", history),
+        ];
+        for (member, log) in record.members.iter().zip(logs) {
+            parts.push((format!("members/{}/etcd.log", safe_name(&member.name)), log));
+        }
+        for (member, text) in view.members.iter().zip(metrics) {
+            let name = if member.name.is_empty() { member.id.to_string() } else { safe_name(&member.name) };
+            parts.push((format!("members/{name}/metrics.txt"), text));
+        }
+        for config in configs {
+            let directory = format!("members/{}/config", safe_name(&config.member));
+            for (path, text) in config.files {
+                let path: Vec<String> = path.split('/').filter(|name| !name.is_empty()).map(safe_name).collect();
+                parts.push((format!("{directory}/{}", path.join("/")), Ok(redaction::config_text(&text))));
+            }
+            if !config.problem.is_empty() {
+                parts.push((directory, Err(config.problem)));
+            }
+        }
+        let title = format!("Support bundle of {}, {}, Quorate {}", view.name, now.to_rfc3339(), self.config.version);
+        parts.insert(0, ("README.txt".to_owned(), Ok(readme(&title, &parts))));
+        let root = format!("support-{}-{}", safe_name(&view.name), now.to_compact());
+        let file_name = format!("{root}.tar.gz");
+        let packed = tokio::task::spawn_blocking(move || archive(&root, now, &parts)).await;
+        let bytes = packed.map_err(io::Error::other).and_then(|written| written);
+        Ok(SupportBundle {
+            file_name,
+            bytes: bytes.map_err(|e| CoreError::caused("cannot write the support bundle", e))?,
+        })
+    }
+
+    async fn redacted_log(&self, member: &ClusterMemberRecord) -> Result<String, String> {
+        let from = JournalStart::Last(LOG_LINES);
+        let read = timeout(LOG_DEADLINE, self.clusters.journal_entries(member, &from)).await;
+        let entries = read.unwrap_or_else(|_| Err("the connection to the host timed out".to_owned()))?;
+        let messages: Vec<&str> = entries.iter().map(|entry| entry.message.as_str()).collect();
+        let mut text = String::new();
+        for (entry, line) in entries.iter().zip(redaction::log_lines(&messages)) {
+            let at = Timestamp(i64::try_from(entry.micros / 1000).unwrap_or(i64::MAX));
+            text.push_str(&format!("{} {line}\n", at.to_rfc3339()));
+        }
+        Ok(text)
+    }
+}
+
+fn json(path: &str, content: Result<impl Serialize, CoreError>) -> Part {
+    let text = content.map_err(|error| chain(&error)).and_then(|content| {
+        let mut value = serde_json::to_value(content).map_err(|error| error.to_string())?;
+        redaction::document(&mut value);
+        Ok(format!("{value:#}\n"))
+    });
+    (path.to_owned(), text)
+}
+
+fn readme(title: &str, parts: &[Part]) -> String {
+    let problems = parts.iter().filter_map(|(path, content)| Some(format!("{path}: {}", content.as_ref().err()?)));
+    let problems = redaction::config_text(&problems.collect::<Vec<_>>().join("\n"));
+    let result = if problems.is_empty() { "All parts were read.\n" } else { "These parts could not be read:\n" };
+    format!(
+        "{title}\n\nKey names, key values and credentials were removed. The bundle contains host names, addresses and \
+         user names.\nReview it before you share it.\n\n{result}{problems}"
+    )
+}
+
+/// Converts a name into one path component. Names come from etcd and from hosts, and can contain anything.
+fn safe_name(name: &str) -> String {
+    let safe = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"._-@".contains(c), "_");
+    if safe.chars().all(|c| c == '.') { format!("_{safe}") } else { safe }
+}
+
+fn archive(root: &str, at: Timestamp, parts: &[Part]) -> io::Result<Vec<u8>> {
+    let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    for (path, content) in parts {
+        let Ok(text) = content else { continue };
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(u64::try_from(at.0 / 1000).unwrap_or_default());
+        builder.append_data(&mut header, format!("{root}/{path}"), text.as_bytes())?;
+    }
+    builder.into_inner()?.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_cannot_leave_their_directory() {
+        assert_eq!(["db-1.a", "../a\"\n", "..", ""].map(safe_name), ["db-1.a", ".._a__", "_..", "_"]);
+    }
+}

@@ -1,0 +1,179 @@
+//! Removes key names, key values and credentials from text that leaves the console in a support bundle.
+//!
+//! A key or value can contain any delimiter, so its end cannot be found. A structured field is therefore hidden as a
+//! whole, and plain text is cut at the first sign of sensitive content.
+
+use serde_json::Value;
+
+const HIDDEN: &str = "<hidden>";
+/// journald splits a line at 48 KiB, and the later parts have no context that would identify their content.
+const MAX_LINE_BYTES: usize = 32 << 10;
+
+/// Lowercase text after which etcd, systemd or a command line can have a credential.
+const CREDENTIAL_MARKERS: [&str; 12] = [
+    "password:",
+    "password=",
+    "password\"",
+    "-password ",
+    "--user ",
+    "--user=",
+    "secret=",
+    "auth token",
+    "deleting token",
+    "token is ",
+    "environment assignment",
+    "environment variable ",
+];
+/// Lowercase text after which a message can quote a key, a value or a token.
+const DATA_MARKERS: [&str; 17] = [
+    "request \"",
+    "request\"",
+    "request=",
+    "request content",
+    "key:",
+    "key=",
+    "key\"",
+    "key \"",
+    " of key ",
+    "revoked key",
+    "range_begin",
+    "range_end",
+    "range-end",
+    "value:",
+    "value=",
+    "token=",
+    "token\"",
+];
+/// A structured log field is hidden if its name contains one of these words.
+const SENSITIVE_WORDS: [&str; 16] = [
+    "args",
+    "compare",
+    "detail",
+    "entry",
+    "environment",
+    "key",
+    "pass",
+    "perm",
+    "prefix",
+    "range",
+    "request",
+    "secret",
+    "steps",
+    "token",
+    "txn",
+    "value",
+];
+
+/// Redacts consecutive journal messages, and returns one line for each.
+pub fn log_lines(messages: &[&str]) -> Vec<String> {
+    let is_long = |message: &&str| message.len() > MAX_LINE_BYTES;
+    let redact = |(index, message): (usize, &&str)| match serde_json::from_str::<Value>(message) {
+        Ok(mut line) if line.get("msg").is_some() => {
+            redact_json(&mut line, is_sensitive_field);
+            line.to_string()
+        }
+        _ if is_long(message) || messages[..index].last().is_some_and(is_long) => HIDDEN.to_owned(),
+        _ => message_text(message),
+    };
+    messages.iter().enumerate().map(redact).collect()
+}
+
+/// Redacts the strings in one of the console's own documents, which can quote a log line.
+pub fn document(value: &mut Value) {
+    redact_json(value, |_| false);
+}
+
+/// Redacts credentials in commands, comments and URLs of a configuration file.
+pub fn config_text(text: &str) -> String {
+    text.lines().map(|line| cut(line, &[&CREDENTIAL_MARKERS]) + "\n").collect()
+}
+
+fn message_text(text: &str) -> String {
+    cut(text, &[&CREDENTIAL_MARKERS, &DATA_MARKERS])
+}
+
+fn is_sensitive_field(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let is_path = name.ends_with("file") || name.ends_with("path");
+    ["data", "response"].contains(&name.as_str())
+        || (!is_path && SENSITIVE_WORDS.iter().any(|word| name.contains(word)))
+}
+
+fn redact_json(value: &mut Value, is_sensitive: fn(&str) -> bool) {
+    match value {
+        Value::String(text) => *text = message_text(text),
+        Value::Array(items) => items.iter_mut().for_each(|item| redact_json(item, is_sensitive)),
+        Value::Object(fields) => {
+            // Numbers are counts and sizes, such as `request size`.
+            for (name, field) in fields.iter_mut().filter(|(_, field)| !field.is_number() && !field.is_boolean()) {
+                if is_sensitive(name) {
+                    *field = HIDDEN.into();
+                } else {
+                    redact_json(field, is_sensitive);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Hides everything after the first marker, and the credentials in URLs.
+fn cut(text: &str, markers: &[&[&str]]) -> String {
+    let lowercase = text.to_ascii_lowercase();
+    let ends = markers.iter().copied().flatten().filter_map(|marker| Some(lowercase.find(*marker)? + marker.len()));
+    match ends.min().filter(|end| *end < text.len()) {
+        Some(end) => without_url_credentials(&text[..end]) + HIDDEN,
+        None => without_url_credentials(text),
+    }
+}
+
+fn without_url_credentials(text: &str) -> String {
+    let hide = |(index, part): (usize, &str)| {
+        let authority = part.split(['/', ' ']).next().unwrap_or_default();
+        match authority.rfind('@').filter(|_| index > 0) {
+            Some(at) => format!("{HIDDEN}{}", &part[at..]),
+            None => part.to_owned(),
+        }
+    };
+    text.split("://").enumerate().map(hide).collect::<Vec<_>>().join("://")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_lines_lose_keys_values_and_credentials_and_keep_the_diagnosis() {
+        for (line, kept) in [
+            (r#"{"msg":"apply request took too long","took":"1.2s","request":"put:<key:\"s3cret\" >"}"#, "1.2s"),
+            (r#"{"msg":"request stats","request size":77,"request content":"s3cret"}"#, "77"),
+            (r#"{"msg":"trace[1] range","detail":"{range_begin:s3cret; }","steps":["s3cret"]}"#, "trace[1]"),
+            (r#"{"msg":"revoked a permission on range","role-name":"app","key":"s3cret","range-end":"s3cret"}"#, "app"),
+            (r#"{"msg":"invalid auth token","token":"s3cret"}"#, "invalid auth token"),
+            (r#"{"msg":"Running: ","args":["etcd","--discovery-password","s3cret"]}"#, "Running"),
+            (r#"{"msg":"failed","error":"bad key:\"s3cret\"","key-file":"/etc/a.key"}"#, "/etc/a.key"),
+            (r#"{"msg":"cut off","request":"s3cret"#, "cut off"),
+            (r#"W | etcdserver: read-only range request "key:\"s3cret\" " took too long"#, "read-only range"),
+            ("N | auth: role app's permission of key s3cret is updated as READ", "role app"),
+            ("W | auth: invalid auth token: s3cret", "invalid auth token"),
+            ("Ignoring invalid environment assignment 'A=s3cret'", "Ignoring"),
+            ("proxy https://ops:s3cret@proxy:3128/a@b", "@proxy:3128/a@b"),
+            ("open /var/lib/etcd/member: permission denied", "member: permission denied"),
+        ] {
+            let redacted = log_lines(&[line]).remove(0);
+            assert!(!redacted.contains("s3cret") && redacted.contains(kept), "{redacted}");
+        }
+    }
+
+    #[test]
+    fn parts_of_a_split_line_are_hidden() {
+        let long = "x".repeat(48 << 10);
+        assert_eq!(log_lines(&[long.as_str(), "s3cret", "next"]), [HIDDEN, HIDDEN, "next"]);
+    }
+
+    #[test]
+    fn configuration_keeps_settings_and_loses_credentials() {
+        let text = "key-file: /a.key\nExecStartPost=etcdctl --user root:s3cret put a b\n";
+        assert_eq!(config_text(text), "key-file: /a.key\nExecStartPost=etcdctl --user <hidden>\n");
+    }
+}
