@@ -133,7 +133,7 @@ pub(crate) async fn survivors(id: ClusterId, also: Option<SnapshotId>) -> Result
 }
 
 /// Reads the peer links and zones of a cluster.
-#[server(prefix = "/rpc", endpoint = "cluster_links", protocol = Wire)]
+#[server(prefix = "/rpc", name = LoadClusterLinks, endpoint = "cluster_links", protocol = Wire)]
 pub(crate) async fn cluster_links(id: ClusterId) -> Result<ClusterLinks, AppError> {
     let (console, permit) = permitted_in::<act::ViewClusters>(Scope::Cluster(id)).await?;
     Ok(console.clusters.links(&permit).await?)

@@ -118,6 +118,6 @@ impl Monitoring {
         self.live()?.synchronize(id).await;
         let diagnosis = self.diagnose_cluster(self.clusters.view_of(id)?).await?;
         self.evaluate().await?;
-        Ok(Diagnosis::clone(&diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
+        Ok(Arc::unwrap_or_clone(diagnosis.ok_or_else(|| CoreError::not_found("cluster", id))?))
     }
 }

@@ -4,6 +4,7 @@ use super::Monitoring;
 use crate::error::{CoreError, chain};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use quorate_domain::clusters::zones::critical_zones;
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord, ClusterView};
 use quorate_domain::monitoring::findings::{Disk, Inspection};
 use quorate_domain::{ClusterId, Timestamp};
@@ -95,6 +96,7 @@ impl Monitoring {
         let previous = self.inspections().result(&record.id);
         let mut result = previous.as_deref().cloned().unwrap_or_default();
         result.check_restorable(&record);
+        result.critical_zones = critical_zones(&view.members, &self.clusters.zones(&view).await?);
         let disks = join_all(record.members.iter().map(|member| timeout(DEADLINE, self.disk(member)))).await;
         let previous_disk =
             |member: &ClusterMemberRecord| result.disks.iter().find(|disk| disk.member == member.name).cloned();

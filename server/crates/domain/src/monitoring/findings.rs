@@ -94,6 +94,7 @@ codes! {
     DrillFailed = "drill_failed", "Restore drill failed";
     DrillOverdue = "drill_overdue", "Restore drill overdue";
     NotRestorable = "not_restorable", "Restore not available";
+    ZoneRisk = "zone_risk", "Quorum depends on one zone";
     NoBackup = "no_backup", "No snapshot schedule";
     Fragmentation = "fragmentation", "Database fragmented";
     Drift = "drift", "Configuration drift";
@@ -105,7 +106,15 @@ codes! {
 impl FindingCode {
     /// Whether a user can dismiss this code, because the condition can be a deliberate choice.
     pub fn dismissible(self) -> bool {
-        matches!(self, Self::NotRestorable | Self::NoBackup | Self::Fragmentation | Self::Drift | Self::VersionIssues)
+        matches!(
+            self,
+            Self::NotRestorable
+                | Self::ZoneRisk
+                | Self::NoBackup
+                | Self::Fragmentation
+                | Self::Drift
+                | Self::VersionIssues
+        )
     }
 }
 

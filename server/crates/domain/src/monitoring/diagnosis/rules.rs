@@ -8,7 +8,7 @@ use crate::clusters::{ClusterMemberRecord, is_local_url};
 use crate::etcd::version::Version;
 use crate::monitoring::findings::Severity;
 use crate::names::split_url;
-use crate::plural::{format_bytes, pluralize};
+use crate::plural::format_bytes;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

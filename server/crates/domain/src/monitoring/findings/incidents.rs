@@ -24,6 +24,7 @@ fn delays(code: Code) -> (u64, u64) {
         Code::SlowFsync | Code::SlowCommit | Code::SlowPeers => (300, 300),
         // Time to finish setting up a cluster that was just adopted.
         Code::NotRestorable
+        | Code::ZoneRisk
         | Code::NoBackup
         | Code::Fragmentation
         | Code::Drift

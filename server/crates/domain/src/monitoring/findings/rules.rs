@@ -57,7 +57,7 @@ pub fn evaluate(observed: &ClusterObservation<'_>) -> Evaluation {
         undecided.extend([Code::UnsafeRestart, Code::PendingChange, Code::LoginFailed]);
     }
     if observed.inspection.is_none() {
-        undecided.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable]);
+        undecided.extend([Code::LowDisk, Code::CertificateExpiry, Code::NotRestorable, Code::ZoneRisk]);
     }
 
     let mut findings = match outage {

@@ -61,7 +61,7 @@ thresholds! {
 pub struct FindingSettings {
     /// Thresholds.
     pub thresholds: Thresholds,
-    /// Dismissed codes: any of `drift`, `fragmentation`, `no_backup`, `not_restorable` and `version_issues`.
+    /// Dismissed codes: any of `drift`, `fragmentation`, `no_backup`, `not_restorable`, `version_issues` and `zone_risk`.
     pub dismissed: Vec<FindingCode>,
 }
 

@@ -38,6 +38,8 @@ pub struct Inspection {
     pub repairable: bool,
     /// The result of [`Self::check_restorable`].
     pub not_restorable: Option<Finding>,
+    /// The zones whose loss would cost quorum.
+    pub critical_zones: Vec<String>,
 }
 
 impl Inspection {
@@ -88,6 +90,12 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
         findings.extend(inspection.not_restorable.clone());
         findings.extend(drift(inspection));
+        findings.extend((!inspection.critical_zones.is_empty()).then(|| {
+            let zones = inspection.critical_zones.join(" or ");
+            let evidence =
+                format!("Losing the zone {zones} loses quorum. Spread the voters over at least three zones.");
+            Finding::new(Code::ZoneRisk, Severity::Warning, evidence)
+        }));
     }
     findings.extend(version_issues(observed.view));
     findings
