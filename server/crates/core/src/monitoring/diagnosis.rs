@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 /// Most changes of health are an election or a restart, which end sooner.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// An operation stops members on purpose, but not for this long unless it has paused.
+const OPERATION_SETTLE_TIME: Duration = Duration::from_secs(20);
 /// The first delay between inspections of a cluster with a failed member. It doubles, because hosts log each sudo.
 const MIN_RETRY: Duration = Duration::from_secs(5);
 const MAX_RETRY: Duration = Duration::from_secs(5 * 60);
@@ -70,8 +72,10 @@ impl Diagnoses {
         for view in views.into_iter().filter(|view| view.is_polled()) {
             let (entry, symptoms) = (self.0.entry(view.id.clone()).or_default(), Symptoms::of(&view));
             if entry.symptoms != symptoms {
-                // An operation changes hosts on purpose.
-                let due = symptoms.operation.is_none().then(|| now + SETTLE_TIME);
+                let due = match &symptoms.operation {
+                    None => Some(now + SETTLE_TIME),
+                    Some(_) => (!symptoms.down.is_empty()).then(|| now + OPERATION_SETTLE_TIME),
+                };
                 *entry = Entry { symptoms, due, ..Entry::default() };
             }
             due.extend(entry.due.filter(|due| *due <= now).map(|at| ((entry.result.is_some(), at), view)));

@@ -57,13 +57,16 @@ pub(crate) enum ReadError {
     Host(#[from] RemoteError),
     #[error("{0}")]
     Files(String),
+    /// The start command cannot be interpreted.
+    #[error("{0}")]
+    Unsupported(String),
 }
 
 impl From<ReadError> for CallError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Host(error) => error.into(),
-            ReadError::Files(reason) => reason.into(),
+            ReadError::Files(reason) | ReadError::Unsupported(reason) => reason.into(),
         }
     }
 }
@@ -99,6 +102,7 @@ impl MemberConfig {
             match resolve(unit, files.clone(), context.clone()) {
                 Ok(config) => return Ok(config),
                 Err(Unresolved::Invalid(reason)) => return Err(ReadError::Files(reason)),
+                Err(Unresolved::Unsupported(reason)) => return Err(ReadError::Unsupported(reason)),
                 Err(Unresolved::Needs(role, pattern)) => {
                     let mut matched = parse(&run(host, &["pattern", &pattern]).await?, role);
                     context.matches.insert(pattern, matched.iter().map(|file| file.loaded_as.clone()).collect());

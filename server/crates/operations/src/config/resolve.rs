@@ -47,6 +47,9 @@ pub(super) enum Unresolved {
     Needs(FileRole, String),
     #[error("{0}")]
     Invalid(String),
+    /// The start command cannot be interpreted.
+    #[error("{0}")]
+    Unsupported(String),
 }
 
 pub(super) fn variable_of(name: &str) -> String {
@@ -103,7 +106,7 @@ pub(super) fn resolve(name: &str, mut files: Vec<ConfigFile>, context: Context) 
         .retain(|name, value| !service.unset.contains(name) && !service.unset.contains(&format!("{name}={value}")));
 
     let invocation = command::parse(service.command.clone(), &variables).map_err(|reason| {
-        Unresolved::Invalid(format!("cannot determine etcd's settings: ExecStart of {name} {reason}"))
+        Unresolved::Unsupported(format!("cannot determine etcd's settings: ExecStart of {name} {reason}"))
     })?;
     resolved.inline = invocation.flags.keys().chain(invocation.assignments.keys()).cloned().collect();
     variables.extend(invocation.assignments);

@@ -11,7 +11,9 @@ use quorate_domain::backups::snapshots::{SurvivorState, WalState};
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::clusters::config::Settings;
 use quorate_domain::etcd::version::{Arch, Version};
-use quorate_domain::monitoring::diagnosis::{Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process};
+use quorate_domain::monitoring::diagnosis::{
+    ConfigError, Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process,
+};
 use quorate_domain::names::split_url;
 use quorate_remote::{Command, Host, JournalStart};
 use serde_json::Value;
@@ -88,7 +90,8 @@ pub(super) async fn read(
     let (config, status) = tokio::join!(MemberConfig::try_read(host, &member.layout.unit), service.status(host));
     let (status, config) = match config {
         Ok(config) => (status?, Ok(config)),
-        Err(ReadError::Files(reason)) => (status?, Err(reason)),
+        Err(ReadError::Files(reason)) => (status?, Err(ConfigError::Invalid(reason))),
+        Err(ReadError::Unsupported(_)) => (status?, Err(ConfigError::Unsupported)),
         Err(error) => return Err(error.into()),
     };
     let arguments = arguments(member, config.as_ref().ok(), &status);

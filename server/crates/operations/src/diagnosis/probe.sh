@@ -25,7 +25,6 @@ if [ -n "${db:-}" ]; then
   say age $(($(cut -d. -f1 /proc/uptime) - $(sed 's/.*) //' "/proc/$pid/stat" | cut -d' ' -f20) / 100))
   say db "$(readlink "$db")"
   [ "$(stat -Lc %d:%i "$db")" != "$(stat -Lc %d:%i -- "$data/member/snap/db")" ] || say same_db yes
-  say running "$(timeout 5 "/proc/$pid/exe" --version </dev/null)"
   sed -z '1d; s/^/argument=/' "/proc/$pid/cmdline"
   sed -zn '/^ETCD_/p' "/proc/$pid/environ"
   # The unit can add groups.
@@ -38,6 +37,7 @@ if setpriv --reuid="$user" --regid="$group" "$groups" true 2>/dev/null; then
 else
   as_user() { "$@"; }
 fi
+[ -z "${db:-}" ] || say running "$(as_user timeout 5 "/proc/$pid/exe" --version </dev/null 2>/dev/null)"
 say installed "$(as_user timeout 5 "$binary" --version </dev/null 2>/dev/null)"
 for tool in etcd etcdctl etcdutl; do [ ! -e "${binary%/*}/$tool" ] || say tool $tool; done
 ! command -v restorecon >/dev/null || say selinux yes

@@ -337,7 +337,7 @@ async fn inspect_member(
         let config = match layout.check_controllable() {
             Ok(()) => match MemberConfig::try_read(&connection, &layout.unit).await {
                 Ok(config) => Ok(config),
-                Err(ReadError::Files(reason)) => Err(reason.into()),
+                Err(ReadError::Files(reason) | ReadError::Unsupported(reason)) => Err(reason.into()),
                 Err(ReadError::Host(error)) => return Err(error.into()),
             },
             Err(reason) => Err(reason.into()),

@@ -15,8 +15,7 @@ pub struct MemberInspection {
     /// The file that keeps etcd from starting, if it exists.
     pub hold: Option<String>,
     pub running: Option<Process>,
-    /// The error says why the configuration cannot be read.
-    pub next: Result<NextStart, String>,
+    pub next: Result<NextStart, ConfigError>,
     /// The host's addresses. Empty if they are unknown, or if the host may listen on any address.
     pub addresses: Vec<IpAddr>,
     /// The listening sockets of other processes: address, port and process name.
@@ -28,6 +27,14 @@ pub struct MemberInspection {
     pub log: Vec<String>,
     /// The running peers whose peer port the host cannot connect to. Probed only if the member is down.
     pub unreachable_peers: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConfigError {
+    /// A file is missing or invalid, so etcd would not start.
+    Invalid(String),
+    /// The console cannot interpret the start command, which may still work.
+    Unsupported,
 }
 
 /// An etcd that has opened its database.

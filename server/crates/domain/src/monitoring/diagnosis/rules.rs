@@ -1,6 +1,6 @@
 //! Turns the inspection of one member into causes.
 
-use super::inspection::{Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process};
+use super::inspection::{ConfigError, Data, DataFile, Disk, FileAccess, MemberInspection, NextStart, Process};
 use super::{Cause, CauseKind as Kind, Remedy, Repair, log};
 use crate::Timestamp;
 use crate::backups::snapshots::SurvivorState;
@@ -52,9 +52,11 @@ pub fn causes(host: &MemberInspection, expected: &Expected<'_>) -> Vec<Cause> {
     }));
     causes.extend(unit(host));
     match &host.next {
-        // The console cannot interpret some start commands. Discovery recorded that, and it is not a fault.
-        Err(_) if host.masked || !expected.member.layout.unmanaged_reason.is_empty() => {}
-        Err(reason) => causes.push(Cause::manual(Kind::InvalidConfiguration, reason, "Correct the file on the host")),
+        Err(ConfigError::Unsupported) => {}
+        Err(_) if host.masked => {}
+        Err(ConfigError::Invalid(reason)) => {
+            causes.push(Cause::manual(Kind::InvalidConfiguration, reason, "Correct the file on the host"))
+        }
         Ok(next) => {
             causes.extend(settings(next));
             causes.extend(binary(next, host.running.as_ref(), expected));
@@ -154,7 +156,7 @@ fn data(host: &MemberInspection, next: &NextStart, expected: &Expected<'_>) -> O
     if let Some(running) = &host.running {
         return match running.data_file {
             DataFile::Same => None,
-            DataFile::Different if running.data_dir == expected.member.data_dir => Some(elsewhere(&running.data_dir)),
+            DataFile::Different if *configured != expected.member.data_dir => Some(elsewhere(&running.data_dir)),
             DataFile::Different | DataFile::Deleted => Some(Cause::manual(
                 Kind::DataLost,
                 format!("the database in {configured} was moved or deleted while etcd was running"),
@@ -292,7 +294,8 @@ fn pending_changes(running: &Process, next: &NextStart) -> Option<Cause> {
         let (before, after) = (running.settings.get(*name), next.settings.get(*name));
         // etcd reads the bootstrap settings only when it has no data.
         let ignored = name.starts_with("initial-") || name.starts_with("discovery") || *name == "force-new-cluster";
-        let comparable = running.all_settings_known || (before.is_some() && after.is_some());
+        // etcd logs its default for a setting that is missing or 0.
+        let comparable = running.all_settings_known || (before.is_some() && after.is_some_and(|value| value != "0"));
         comparable && !ignored && after.is_none_or(|value| !value.contains("$(")) && items(before) != items(after)
     };
     let names: BTreeSet<&String> = running.settings.keys().chain(next.settings.keys()).filter(differs).collect();

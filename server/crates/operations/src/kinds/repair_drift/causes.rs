@@ -56,9 +56,9 @@ fn run(argv: &[&str]) -> ReversibleActions {
 fn give_data(config: &MemberConfig) -> ReversibleActions {
     let (owner, data_dir) = (format!("{}:{}", config.user, config.group), settings::data_dir(config));
     let top = run(&["chown", &owner, &data_dir]).then(run(&["chmod", "u+rwx", &data_dir]));
-    let trees = [Some(format!("{data_dir}/member")), settings::wal_dir(config)];
+    let trees = [Some(format!("{data_dir}/member")), settings::wal_dir(config).map(|dir| format!("{dir}/"))];
     trees.iter().flatten().fold(top, |work, path| {
-        let script = r#"[ ! -e "$2" ] || { chown -R -- "$1" "$2/" && chmod -R u+rwX -- "$2/"; }"#;
+        let script = r#"[ ! -e "$2" ] || { chown -R -- "$1" "$2" && chmod -R u+rwX -- "$2"; }"#;
         work.then(run(&["/bin/sh", "-c", script, "sh", &owner, path]))
     })
 }
