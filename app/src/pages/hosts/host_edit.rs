@@ -75,6 +75,11 @@ fn edit_form(
     } else {
         "The password that sudo asks the SSH user for. Stored encrypted."
     };
+    let target_hint = if host.cluster.is_some() {
+        "user@host:port. This host has a cluster member, so a new address must lead to the same machine."
+    } else {
+        "user@host:port. If you change the address, you must verify the host key again."
+    };
     let id = host.id;
     let keys = key_options(keys);
     let jump_hosts = jump_host_options(jump_hosts.into_iter().filter(|(other, _)| *other != id).collect());
@@ -97,7 +102,7 @@ fn edit_form(
     let needs_password = memo(move || elevation.with(|e| e == "sudo_password"));
     let fields = view! {
         <Field label="Name" name="host_name" value=name error=task.field_error("name")/>
-        <Field label="SSH target" name="target" mono=true value=target error=task.field_error("target") hint="user@host:port. If you change the address, you must verify the host key again."/>
+        <Field label="SSH target" name="target" mono=true value=target error=task.field_error("target") hint=target_hint/>
         <Select label="Connection" name="jump" value=jump options=jump_hosts error=task.field_error("jump") hint="Use a jump host if the console cannot reach this host directly. Both host keys are verified."/>
         <Select label="SSH key" name="key" value=key options=keys error=task.field_error("key") hint="Manage keys in Settings, under SSH keys."/>
         <Select label="Root access" name="elevation" value=elevation options=elevation_options()/>

@@ -119,9 +119,9 @@ impl Hosts {
     }
 
     /// Updates a host's settings. A new address or port counts as a different machine, so trust and facts are reset.
+    /// A host with a cluster member must remain the same machine, so it keeps its pinned keys.
     ///
-    /// Returns `Conflict` while an operation uses this host, directly or as a jump host. Also returns `Conflict` for an
-    /// address change on a host with a cluster member.
+    /// Returns `Conflict` while an operation uses this host, directly or as a jump host.
     pub async fn edit_host(
         &self,
         permit: &Permit<act::ManageHosts>,
@@ -139,13 +139,9 @@ impl Hosts {
                 "Operation {operation} is using this host; edit the host after the operation ends"
             )));
         }
-        if moved && row.cluster.is_some() {
-            let title = format!(
-                "Cannot change the address of {}: it hosts a cluster member, which is identified by that address",
-                row.name
-            );
-            return Err(CoreError::conflict(title));
-        }
+        // A host certificate is valid for an address, so trust through a CA must be established again.
+        let is_pinned = matches!(row.trust, Trust::Trusted { ca: None, .. } | Trust::Changed { .. });
+        let keeps_keys = row.cluster.is_some() && is_pinned;
         if moved {
             self.ensure_no_running_drill(id, &row.name).await?;
         }
@@ -174,8 +170,10 @@ impl Hosts {
         jump::check_jump_host(&all_hosts, &updated).map_err(|reason| Problem::field("jump", reason))?;
         tx.edit_host(id, &changed).await.map_err(|error| conflict_to_field_error(error, ""))?;
         if moved {
-            tx.set_host_trust(id, &Trust::Waiting { offered: Vec::new() }).await?;
             tx.set_host_contact(id, &Contact::Never).await?;
+        }
+        if moved && !keeps_keys {
+            tx.set_host_trust(id, &Trust::Waiting { offered: Vec::new() }).await?;
             tx.set_host_facts(id, None).await?;
             // The pasted keys belong to the previous address.
             tx.set_pasted_keys(id, &PastedKeys::default()).await?;
@@ -193,7 +191,9 @@ impl Hosts {
         let trusted = matches!(row.trust, Trust::Trusted { .. });
         let login_settings =
             |host: &HostSummary| (host.user.clone(), host.jump.clone(), host.key.clone(), host.elevation);
-        if moved || (!trusted && updated.jump != row.jump) {
+        if moved && keeps_keys {
+            self.inspect_in_background(id);
+        } else if moved || (!trusted && updated.jump != row.jump) {
             self.scan_keys_in_background(id.clone());
         } else if trusted && (edit.sudo_password.is_some() || login_settings(&updated) != login_settings(&row)) {
             // The last contact result does not apply to the new login settings.
