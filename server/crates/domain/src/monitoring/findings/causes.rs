@@ -107,7 +107,8 @@ pub(super) fn outage(summary: &Finding, view: &ClusterView, diagnosis: &Diagnosi
     let startable = |voter: &MemberDiagnosis| voter.problem.is_empty() && voter.blockers().next().is_none();
     if diagnosis.console.as_ref().is_some_and(|cause| cause.remedy == Remedy::Manual) {
         finding
-    } else if !is_quorum(&has_data) {
+    } else if !is_quorum(&|voter| has_data(voter) && !voter.has(CauseKind::Address)) {
+        // Without quorum, only a recovery can change the members' URLs.
         recovery(finding, &voters)
     } else if let Some(kind) = certificate_fix(&causes).filter(|_| !is_quorum(&startable) || all_up) {
         finding.fixed_by(kind)

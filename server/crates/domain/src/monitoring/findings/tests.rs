@@ -343,6 +343,8 @@ fn outage_offers_the_least_destructive_fix_that_restores_quorum() {
         (cause(CauseKind::CertificateExpired, Remedy::Renew), lost(), Some("renew_certificates")),
         (cause(CauseKind::Disk, Remedy::Manual), lost(), None),
         (lost(), lost(), Some("rescue_cluster")),
+        (cause(CauseKind::Address, Remedy::Manual), cause(CauseKind::Address, Remedy::Manual), Some("rescue_cluster")),
+        (stopped(), cause(CauseKind::Address, Remedy::Manual), Some("start_members")),
     ] {
         let mut cluster = Cluster::new();
         cluster.set_responding(1);
