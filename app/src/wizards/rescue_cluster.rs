@@ -233,7 +233,7 @@ impl RecoveryWizard {
         );
         plan_request(
             OperationKind::RescueCluster,
-            &RescueParams { cluster, source, unfenced, excluded: left_out, bump, token },
+            &RescueParams { cluster, source, unfenced, excluded: left_out, urls: Vec::new(), bump, token },
         )
     }
 

@@ -36,6 +36,7 @@ mod matrix;
 mod member_failures;
 mod membership;
 mod mirror;
+mod new_addresses;
 mod packages;
 mod patroni;
 mod read_only;

@@ -2,8 +2,10 @@
 //! returns the parameters with all defaults filled in. `quorum` decides whether a change is safe, and
 //! `operations::kinds` plans the steps.
 
+mod relocation;
 mod urls;
 
+pub use relocation::{HostNetwork, MemberUrls};
 pub use urls::{UpdateUrlsParams, listen_urls};
 
 use crate::etcd::settings;

@@ -27,10 +27,12 @@ use quorate_domain::backups::snapshots::{
 };
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::operations::OperationKind;
+use relocation::Relocation;
 use steps::{DataSource, ExcludedMember, RecoveryPlanBuilder};
 
 mod checks;
 mod inspect;
+mod relocation;
 mod steps;
 mod voters;
 
@@ -47,7 +49,7 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
             "The cluster already uses this token. Quorum recovery requires a new token",
         ));
     }
-    let report = inspect::inspect_survivors(planner, &record, &params.token, &params.unfenced).await?;
+    let mut report = inspect::inspect_survivors(planner, &record, &params.token, &params.unfenced).await?;
     let source = match params.source.take() {
         Some(source) => source,
         None => best_source(&report)?,
@@ -69,7 +71,9 @@ pub(super) async fn plan(planner: &Planner, mut params: RescueParams) -> Result<
     };
     let newest_revision = report.survivors.iter().filter_map(|s| s.data.as_ref()?.revision).max();
     restoring::fill_in_bump(planner, &mut params.bump, source_revision, Some(&record.id), newest_revision).await?;
-    build_plan(&record, &params, &source, &report, &inputs)
+    let mut relocation = relocation::relocate(&record, &mut params, &mut report)?;
+    relocation.plan_certificates(planner, &params, &report).await;
+    build_plan(&record, &params, &source, &report, &inputs, &relocation)
 }
 
 struct SourceInputs {
@@ -169,6 +173,7 @@ fn build_plan(
     source: &RecoverySource,
     report: &SurvivorReport,
     inputs: &SourceInputs,
+    relocation: &Relocation,
 ) -> Result<Plan, PlanError> {
     let dispositions: Vec<(&ClusterMemberRecord, MemberDisposition<'_>)> =
         record.members.iter().map(|m| (m, disposition(report, m))).collect();
@@ -176,10 +181,14 @@ fn build_plan(
     checks.extend(
         dispositions.iter().map(|(member, disposition)| checks::member_check(params, report, member, disposition)),
     );
+    checks.extend(relocation.checks.iter().cloned());
+    // Unlike `record`, the report has the URLs that the members get.
     let included: Vec<ClusterMemberRecord> = dispositions
         .iter()
-        .filter(|(_, disposition)| matches!(disposition, MemberDisposition::Included(..)))
-        .map(|(member, _)| (*member).clone())
+        .filter_map(|(_, disposition)| match disposition {
+            MemberDisposition::Included(member_host, _) => Some(member_host.member.clone()),
+            _ => None,
+        })
         .collect();
     let initial_cluster: Vec<String> = included.iter().map(|m| format!("{}={}", m.name, m.peer_url)).collect();
     let initial_cluster = initial_cluster.join(",");
@@ -187,7 +196,8 @@ fn build_plan(
     for (member, disposition) in &dispositions {
         match disposition {
             MemberDisposition::Included(member_host, inspection) => {
-                match open_and_closed_configs(member, inspection.open_config(), &initial_cluster, &params.token) {
+                let config = relocation.configs.get(&member.name).unwrap_or(inspection.open_config());
+                match open_and_closed_configs(&member_host.member, config, &initial_cluster, &params.token) {
                     Ok((open, closed)) => {
                         let spec = member_host.restore_spec(inspection, &initial_cluster, &params.token, params.bump);
                         member_data.push(report.member_data(Some(&member_host.host.id)));
@@ -262,6 +272,7 @@ fn build_plan(
         unfenced,
         members_before: &record.members,
         members_after: included,
+        certificates: &relocation.certificates,
     };
     let (steps, point_of_no_return) =
         builder.build().map_err(|reason| PlanError::field("params", format!("Invalid parameters: {reason}")))?;

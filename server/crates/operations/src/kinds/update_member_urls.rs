@@ -4,7 +4,7 @@
 //! configuration is written, it restarts, and the other members' files are updated. In between, requests try both the
 //! old and the new address. A rollback reverts the request, the file and the restart, in that order.
 
-mod certificate;
+pub(super) mod certificate;
 mod preflight_checks;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -4,6 +4,7 @@
 use crate::ids::{ClusterId, HostId, SnapshotId};
 use crate::json_u64::JsonU64;
 use crate::operations::install::InstallParams;
+use crate::operations::membership::MemberUrls;
 use serde::{Deserialize, Serialize};
 
 /// The revision bump of a restore. It raises the revision so that watchers and caches never see a reused revision, and
@@ -137,6 +138,9 @@ pub struct RescueParams {
     #[serde(default)]
     #[serde(rename = "left_out")]
     pub excluded: Vec<HostId>,
+    /// New member URLs. The plan adds each member whose host no longer has its recorded IP address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub urls: Vec<MemberUrls>,
     /// Revision bump.
     #[serde(default = "calculated_bump")]
     pub bump: RevisionBump,

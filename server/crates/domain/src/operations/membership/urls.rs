@@ -69,7 +69,7 @@ impl UpdateUrlsParams {
 }
 
 /// Checks an advertised URL: only scheme, host and port, in etcd's canonical form.
-fn check_url(url: &str, scheme: &str) -> Result<(), String> {
+pub(super) fn check_url(url: &str, scheme: &str) -> Result<(), String> {
     if !url.starts_with(&format!("{scheme}://")) {
         return Err(format!("This cluster uses {scheme}: the URL must start with {scheme}://"));
     }
@@ -129,7 +129,7 @@ pub fn listen_urls(current: &str, from: &str, to: &str) -> Result<String, String
 }
 
 /// Whether a listener on `host` accepts connections on all addresses.
-fn is_wildcard(host: &str) -> bool {
+pub(super) fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 

@@ -6,7 +6,7 @@ use crate::restoring;
 use crate::restoring::MemberRestore;
 use crate::restoring::inspect::{HostInspection, MemberHost};
 use quorate_domain::HostId;
-use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor, restart_advice};
+use quorate_domain::backups::snapshots::{RecoverySource, RescueParams, RevisionBump, Survivor};
 use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::Version;
 use quorate_domain::operations::plan::{Check, Verdict};
@@ -147,7 +147,7 @@ pub(super) fn no_quorum_check(params: &RescueParams, report: &SurvivorReport) ->
     }
     let held = |survivor: &&Survivor| survivor.host.as_ref().is_some_and(|host| report.held.contains(host));
     let held: Vec<&str> = report.survivors.iter().filter(held).map(|survivor| survivor.host_name.as_str()).collect();
-    match restart_advice(&report.survivors, &report.membership, &params.excluded) {
+    match report.restart_advice(&params.excluded) {
         None if !held.is_empty() => {
             let message = format!("an unfinished operation blocks etcd from starting on {}", held.join(" and "));
             let advice = "Check that operation first. Rolling it back, if possible, restores the previous state";
@@ -287,5 +287,8 @@ pub(super) fn notes(params: &RescueParams, builder: &RecoveryPlanBuilder<'_>) ->
         });
     }
     notes.extend(restoring::bump_note(params.bump));
+    if builder.changes_urls() {
+        notes.push(format!("New client endpoints: {}", builder.restore.target.endpoints()));
+    }
     notes
 }

@@ -22,13 +22,20 @@ use quorate_domain::clusters::{ClusterMemberRecord, ClusterRecord};
 use quorate_domain::etcd::version::{Arch, Version};
 use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::diagnosis::{fatal_line, reports_damaged_database};
+use quorate_domain::operations::membership::HostNetwork;
 use quorate_domain::{ClusterId, HostId, SnapshotId, Timestamp};
 use quorate_remote::{Command, JournalStart, releases, strip_host_prefix};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
 const DEADLINE: Duration = Duration::from_secs(15);
+
+/// Prints the host's IP addresses, or nothing if a process can listen on any address.
+const ADDRESSES_SCRIPT: &str = r#"PATH=$PATH:/usr/sbin:/sbin
+[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind)" = 1 ] || ip -o address | awk '{ sub("/.*", "", $4); print $4 }'
+"#;
 
 /// The state of a cluster that has lost quorum.
 pub(super) struct SurvivorReport {
@@ -37,6 +44,7 @@ pub(super) struct SurvivorReport {
     /// All members, the most up to date first.
     pub survivors: Vec<Survivor>,
     pub archs: BTreeMap<HostId, Arch>,
+    pub networks: BTreeMap<HostId, HostNetwork>,
     /// The hosts where an unfinished operation blocks the unit from starting, whether or not etcd is running.
     pub held: BTreeSet<HostId>,
     /// A majority responds, so no recovery is needed.
@@ -51,6 +59,20 @@ pub(super) struct SurvivorReport {
 }
 
 impl SurvivorReport {
+    /// How to restore quorum without a recovery. A member whose host lost its peer address cannot rejoin.
+    pub fn restart_advice(&self, excluded: &[HostId]) -> Option<String> {
+        let mut survivors = self.survivors.clone();
+        for MemberHost { member, host, inspection } in &self.member_hosts {
+            if let (Some(network), Ok(inspection)) = (self.networks.get(&host.id), inspection)
+                && network.isolates(&member.peer_url, inspection.open_config().settings())
+                && let Some(survivor) = survivors.iter_mut().find(|survivor| survivor.member == member.name)
+            {
+                survivor.state = SurvivorState::Failed;
+            }
+        }
+        restart_advice(&survivors, &self.membership, excluded)
+    }
+
     /// All recovery options, the usable ones first. `extra_snapshot` is included even if it belongs to another cluster.
     pub fn options(&self, extra_snapshot: Option<&Snapshot>) -> Vec<RecoveryOption> {
         let is_new = |extra_snapshot: &&Snapshot| self.snapshots.iter().all(|known| known.id != extra_snapshot.id);
@@ -87,7 +109,7 @@ pub async fn survivors(
     let options = report.options(extra_snapshot.as_ref());
     let quorum_advice = match report.has_quorum {
         true => Some("The cluster has quorum, so no recovery is needed".to_owned()),
-        false => restart_advice(&report.survivors, &report.membership, &[]),
+        false => report.restart_advice(&[]),
     };
     Ok(SurvivorSummary {
         cluster: record.id,
@@ -125,10 +147,12 @@ pub(super) async fn inspect_survivors(
         inspect_survivor(planner, member, member_host, &unreachable)
     }));
     let (mut survivors, mut archs, mut held) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+    let mut networks = BTreeMap::new();
     for (survivor, status) in results.await {
         if let (Some(host), Some(status)) = (&survivor.host, status) {
             archs.extend(status.arch.map(|arch| (host.clone(), arch)));
             held.extend(status.held.then(|| host.clone()));
+            networks.insert(host.clone(), status.network);
         }
         survivors.push(survivor);
     }
@@ -139,6 +163,7 @@ pub(super) async fn inspect_survivors(
         member_hosts,
         survivors,
         archs,
+        networks,
         held,
         has_quorum: probe.majority.is_some(),
         membership,
@@ -228,6 +253,7 @@ struct UnitStatus {
     presence: SurvivorState,
     arch: Option<Arch>,
     held: bool,
+    network: HostNetwork,
 }
 
 /// Reads the unit's status and the member's data. The inner error says why the data could not be read.
@@ -238,9 +264,17 @@ async fn read_status_and_data(
 ) -> Result<(UnitStatus, Result<DataDirState, CallError>), CallError> {
     let host = planner.connect(&member_host.host.id, &member_host.host.name).await?;
     let (service, uname) = (service::of(&member.layout), Command::new(["uname", "-m"]).deadline(DEADLINE));
-    let (status, machine) = tokio::try_join!(service.status(&host), host.run(uname))?;
-    let status =
-        UnitStatus { presence: status.presence, arch: Arch::from_uname(machine.text().trim()), held: status.held };
+    let list_addresses = Command::script(ADDRESSES_SCRIPT, &[]).deadline(DEADLINE);
+    let (status, machine, addresses) =
+        tokio::try_join!(service.status(&host), host.run(uname), host.run(list_addresses))?;
+    let addresses: Vec<IpAddr> = addresses.text().lines().filter_map(|line| line.parse().ok()).collect();
+    let network = HostNetwork { addresses, ssh: member_host.host.address.parse().ok() };
+    let status = UnitStatus {
+        presence: status.presence,
+        arch: Arch::from_uname(machine.text().trim()),
+        held: status.held,
+        network,
+    };
     if member.data_dir.is_empty() {
         return Ok((status, Err("data directory unknown".into())));
     }

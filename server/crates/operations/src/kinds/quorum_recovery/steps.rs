@@ -23,6 +23,7 @@ use quorate_domain::backups::snapshots::SurvivingData;
 use quorate_domain::clusters::ClusterMemberRecord;
 use quorate_domain::hosts::HostSummary;
 use quorate_domain::operations::plan::Confirmation;
+use std::collections::BTreeMap;
 
 pub(super) enum DataSource<'a> {
     /// A temporary etcd opens a copy of this host's database and WAL.
@@ -63,6 +64,8 @@ pub(super) struct RecoveryPlanBuilder<'a> {
     pub unfenced: Vec<HostCleanup>,
     pub members_before: &'a [ClusterMemberRecord],
     pub members_after: Vec<ClusterMemberRecord>,
+    /// The actions that issue certificates for new URLs, by member name.
+    pub certificates: &'a BTreeMap<String, ReversibleActions>,
 }
 
 impl RecoveryPlanBuilder<'_> {
@@ -89,6 +92,7 @@ impl RecoveryPlanBuilder<'_> {
         steps.extend(self.copy_step());
         steps.extend(self.snapshot_step()?);
         steps.push(self.prepare_step());
+        steps.extend(self.certificate_step());
         steps.extend(self.restore.swap_data_steps());
         let (mut open, excluded) = (self.restore.open_steps(), self.excluded_target());
         if !excluded.members.is_empty() {
@@ -97,12 +101,34 @@ impl RecoveryPlanBuilder<'_> {
             let confirmation = open.first_mut().and_then(|first| first.confirmation.take());
             steps.push(self.verify_excluded_step(&excluded, confirmation));
             open.insert(0, self.fence_step(&excluded));
+        } else if self.changes_urls() {
+            // The inventory changes only when a rollback is no longer possible, as in the fence step.
+            let confirmation = open.first_mut().and_then(|first| first.confirmation.take());
+            open.insert(0, Step { confirmation, ..self.record_urls_step() });
         }
         let point_of_no_return = u32::try_from(steps.len()).unwrap_or(u32::MAX);
         steps.extend(open);
         steps.push(self.finish_step());
         steps.push(membership::verify_step(&self.restore.target, &[], &[], self.restore.token));
         Ok((steps, point_of_no_return))
+    }
+
+    pub fn changes_urls(&self) -> bool {
+        self.members_after.iter().any(|member| !self.members_before.contains(member))
+    }
+
+    fn certificate_step(&self) -> Option<Step> {
+        let lane = |restore: &MemberRestore<'_>| {
+            self.certificates.get(&restore.member_host.member.name).map(|work| restore.lane(work.clone()))
+        };
+        let lanes: Vec<Lane> = self.restore.members.iter().filter_map(lane).collect();
+        (!lanes.is_empty()).then(|| Step::new("certificate", "Issue certificates for the new URLs", lanes))
+    }
+
+    fn record_urls_step(&self) -> Step {
+        let actions = vec![ClusterUpdate::members(self.members_after.clone())];
+        let lane = Lane::new(self.restore.target.location(), ReversibleActions { actions, undo: Vec::new() });
+        Step::new("record_urls", "Record the new URLs in the inventory", vec![lane])
     }
 
     /// A guard that fails if the cluster has regained quorum. A step can start or be retried days after planning, and

@@ -58,6 +58,7 @@ fn survivor_report(size: u8, up: u8) -> (ClusterRecord, SurvivorReport) {
         member_hosts,
         survivors,
         archs,
+        networks: Default::default(),
         held,
         has_quorum: false,
         membership: Default::default(),
@@ -89,10 +90,12 @@ fn plan_for(record: &ClusterRecord, report: &SurvivorReport, request: Request) -
         source: Some(source.clone()),
         unfenced: request.unfenced,
         excluded: request.left_out,
+        urls: Vec::new(),
         bump: RevisionBump::Revisions { number: JsonU64(1_000_000) },
         token: "20261125-ab12cd34".into(),
     };
-    build_plan(record, &params, &source, report, &SourceInputs { snapshot, release }).expect("a plan")
+    build_plan(record, &params, &source, report, &SourceInputs { snapshot, release }, &Relocation::default())
+        .expect("a plan")
 }
 
 fn host_ids(from: u8, to: u8) -> Vec<HostId> {
@@ -456,3 +459,4 @@ fn snapshot_content_is_verified_at_the_initial_revision() {
 }
 
 mod failure_cases;
+mod new_addresses;

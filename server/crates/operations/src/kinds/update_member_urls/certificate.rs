@@ -13,10 +13,10 @@ use quorate_domain::operations::plan::{Check, Verdict};
 use quorate_domain::pki::ClusterPki;
 
 /// A TLS listener that moves to another name or address.
-struct AddressChange {
-    side: Side,
-    from: String,
-    to: String,
+pub(in crate::kinds) struct AddressChange {
+    pub side: Side,
+    pub from: String,
+    pub to: String,
 }
 
 /// The actions that replace the certificates that lack a new address. Returns a failed check if a required certificate
@@ -50,7 +50,7 @@ pub(super) async fn reissue(
     reissue_actions(&name, config, &files, &moves, &pki, (planner.environment.now(), &params.token))
 }
 
-fn reissue_actions(
+pub(in crate::kinds) fn reissue_actions(
     member: &str,
     config: &MemberConfig,
     tls: &TlsFiles,
