@@ -42,6 +42,8 @@ pub(crate) struct DriftInspection {
     shared: Settings,
     initial_cluster: String,
     version: Version,
+    /// Whether another tool writes the files of this adopted cluster.
+    pub has_other_tool: bool,
 }
 
 impl Planner {
@@ -63,14 +65,15 @@ impl DriftInspection {
     pub async fn inspect(planner: &Planner, cluster: &ClusterId) -> Result<Self, PlanError> {
         let context = PlanningContext::inspect(planner, cluster).await?;
         let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
-        Ok(Self::new(context, services))
+        let has_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
+        Ok(Self { has_other_tool, ..Self::new(context, services) })
     }
 
     pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, CallError>>) -> Self {
         let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
         let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
         let (initial_cluster, version) = (initial_cluster(&context, &[], &[]), context.version());
-        Self { context, services, shared, initial_cluster, version }
+        Self { context, services, shared, initial_cluster, version, has_other_tool: false }
     }
 
     /// The member's settings that differ from the expected values. A setting is repairable if the expected value can be
@@ -84,6 +87,8 @@ impl DriftInspection {
             initial_cluster: config.discovery().is_empty().then(|| self.initial_cluster.clone()),
         };
         let mut drift = config::differences(config.settings(), &expected, &self.shared);
+        // The tool writes `new` again in every run, and a member that has data ignores the setting.
+        drift.retain(|item| !(self.has_other_tool && item.subject == "initial-cluster-state"));
         for item in &mut drift {
             item.repairable =
                 item.repairable && config.with(&[(item.subject.as_str(), Some(item.expected.clone()))]).is_ok();

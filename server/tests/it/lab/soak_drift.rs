@@ -2,7 +2,7 @@
 
 use super::cluster::LabCluster;
 use quorate_testkit::app::text;
-use quorate_testkit::json::ValueExt;
+use quorate_testkit::json::{ReplyExt, ValueExt};
 use serde_json::{Value, json};
 
 /// The names of the drifted items of all members, sorted.
@@ -21,6 +21,9 @@ async fn drift(cluster: &LabCluster) -> Vec<String> {
 /// Asserts that drift is detected and repaired. `break_script` must change the cluster token of one member.
 async fn assert_drift_is_repaired(layout: &str, break_script: &str) {
     let cluster = LabCluster::adopted(layout, 3, 3).await;
+    cluster.put("/managed-by", json!({"managed_by": "Ansible"})).await.assert_success();
+    assert_eq!(drift(&cluster).await, [""; 0], "the playbook owns initial-cluster-state");
+    cluster.put("/managed-by", json!({"managed_by": ""})).await.assert_success();
     assert_eq!(drift(&cluster).await, ["initial-cluster-state"; 3], "paths and units are not drift");
     cluster.exec(1, break_script).await;
     assert_eq!(drift(&cluster).await[3..], ["initial-cluster-token"]);

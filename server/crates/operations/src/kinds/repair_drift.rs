@@ -239,6 +239,14 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn bootstrap_state_is_not_drift_if_another_tool_writes_it() {
+        let mut inspection = inspection(|conf| conf.replace("'existing'", "'new'"));
+        assert_eq!(inspection.member(2).drift.len(), 1);
+        inspection.has_other_tool = true;
+        assert!(inspection.member(2).drift.is_empty());
+    }
+
+    #[test]
     fn repair_without_drift_cannot_start() {
         assert!(!plan_for(&inspection(str::to_owned)).can_start());
     }
