@@ -39,6 +39,7 @@ mod mirror;
 mod new_addresses;
 mod packages;
 mod patroni;
+mod playbook_effects;
 mod read_only;
 mod release_lines;
 mod rescue;

@@ -234,7 +234,7 @@ pub struct ClusterView {
     pub tolerance: Tolerance,
     /// etcd alarms (`NOSPACE`, `CORRUPT`), each with the member's name.
     pub alarms: Vec<String>,
-    /// Backend quota in bytes as installed, if known.
+    /// Backend quota in bytes, if known: the smallest that the members report, or else the value in the inventory.
     pub quota: Option<JsonU64>,
     /// When the loss of quorum was first observed; null if none was observed or quorum has been restored.
     pub no_quorum_since: Option<Timestamp>,

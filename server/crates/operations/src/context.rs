@@ -77,6 +77,11 @@ pub trait ClusterStore: Send + Sync {
         Ok(String::new())
     }
 
+    /// Whether a finished `edit_settings` operation has set the cluster's quota.
+    async fn has_changed_quota(&self, _id: &ClusterId) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
     /// The recorded revisions of a cluster, oldest first.
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError>;
 }

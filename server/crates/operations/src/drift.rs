@@ -44,6 +44,8 @@ pub(crate) struct DriftInspection {
     version: Version,
     /// Whether another tool writes the files of this adopted cluster.
     pub has_other_tool: bool,
+    /// The quota that the console set, if most members no longer have it.
+    reverted_quota: Option<u64>,
 }
 
 impl Planner {
@@ -66,14 +68,18 @@ impl DriftInspection {
         let context = PlanningContext::inspect(planner, cluster).await?;
         let services = join_all(context.members.iter().map(|member| read_service(planner, &context, member))).await;
         let has_other_tool = context.record.adopted && !planner.clusters.managed_by(cluster).await?.is_empty();
-        Ok(Self { has_other_tool, ..Self::new(context, services) })
+        // The quota that adoption recorded was not the console's choice.
+        let sets_quota = !context.record.adopted || planner.clusters.has_changed_quota(cluster).await?;
+        let (quota, inspection) = (context.record.quota.0, Self::new(context, services));
+        let is_reverted = sets_quota && quota > 0 && config::quota_drift(&inspection.shared, quota).is_some();
+        Ok(Self { has_other_tool, reverted_quota: is_reverted.then_some(quota), ..inspection })
     }
 
     pub fn new(context: PlanningContext, services: Vec<Result<ServiceState, CallError>>) -> Self {
         let configs = context.members.iter().filter_map(|member| member.config.as_ref().ok());
         let shared = config::majority_settings(&configs.map(MemberConfig::settings).collect::<Vec<_>>());
         let (initial_cluster, version) = (initial_cluster(&context, &[], &[]), context.version());
-        Self { context, services, shared, initial_cluster, version, has_other_tool: false }
+        Self { context, services, shared, initial_cluster, version, has_other_tool: false, reverted_quota: None }
     }
 
     /// The member's settings that differ from the expected values. A setting is repairable if the expected value can be
@@ -89,6 +95,10 @@ impl DriftInspection {
         let mut drift = config::differences(config.settings(), &expected, &self.shared);
         // The tool writes `new` again in every run, and a member that has data ignores the setting.
         drift.retain(|item| !(self.has_other_tool && item.subject == "initial-cluster-state"));
+        if let Some(quota) = self.reverted_quota {
+            drift.retain(|item| item.subject != config::QUOTA);
+            drift.extend(config::quota_drift(config.settings(), quota));
+        }
         for item in &mut drift {
             item.repairable =
                 item.repairable && config.with(&[(item.subject.as_str(), Some(item.expected.clone()))]).is_ok();

@@ -450,6 +450,7 @@ impl Poller {
         };
         let mut view = assemble(&context, self.previous.as_deref());
         (view.notes, view.unfenced, view.hazards) = (inputs.notes, inputs.unfenced, inputs.hazards);
+        view.quota = self.sampler.lock().quota(view.quota, view.members.iter().map(|member| member.id));
         self.list.applied = min_applied_index(self.list.applied, &view);
         self.leadership = Leadership::updated(self.leadership, view.leader, self.leaderless_since.is_some(), taken_at);
         self.leaderless_since = match view.leader {

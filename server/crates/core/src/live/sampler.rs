@@ -4,6 +4,7 @@ use super::peers::PeerReading;
 use super::scrape::MetricsReading;
 use super::trend::TrendBuffer;
 use quorate_domain::clusters::MemberStatus;
+use quorate_domain::json_u64::JsonU64;
 use quorate_domain::monitoring::history::{RecentMemberMetrics, RecentMetrics, Sample};
 use quorate_domain::{MemberId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
@@ -36,6 +37,8 @@ pub(super) struct Samples {
     pub unsaved: Vec<Sample>,
     members: BTreeMap<MemberId, MemberSamples>,
     elections: Vec<Timestamp>,
+    /// The inventory's quota at the last call of [`Self::quota`].
+    recorded_quota: Option<JsonU64>,
 }
 
 #[derive(Default)]
@@ -89,6 +92,18 @@ impl Samples {
             member.peer_baseline = previous.peers;
         }
         latencies
+    }
+
+    /// The smallest quota that the `current` members report, or else the inventory's quota `recorded`.
+    pub fn quota(&mut self, recorded: Option<JsonU64>, current: impl Iterator<Item = MemberId>) -> Option<JsonU64> {
+        // An operation has just changed the quota, so the readings are outdated until the next scrape.
+        if std::mem::replace(&mut self.recorded_quota, recorded) != recorded {
+            for (_, reading) in self.members.values_mut().filter_map(|member| member.reading.as_mut()) {
+                reading.quota = None;
+            }
+        }
+        let reported = current.filter_map(|id| self.members.get(&id)?.reading.as_ref()?.1.quota);
+        reported.map(|bytes| bytes as u64).min().map(JsonU64).or(recorded)
     }
 
     pub fn peer_baseline(&self, id: MemberId) -> Option<PeerReading> {
@@ -149,7 +164,6 @@ impl MemberSamples {
 mod tests {
     use super::*;
     use quorate_domain::fixtures::member_status;
-    use quorate_domain::json_u64::JsonU64;
     use quorate_domain::monitoring::history::Metric;
 
     /// One sample per minute, from the database size and the total numbers of fast and slow fsyncs.
@@ -203,5 +217,14 @@ mod tests {
         samples.record_election(now);
         assert_eq!(samples.recent(now).elections, 1);
         assert_eq!(samples.recent(now.plus_millis(HOUR)), RecentMetrics::default());
+    }
+
+    #[test]
+    fn reported_quota_is_shown_until_the_inventory_changes() {
+        let (mut samples, _) = build_samples([(1, 0, 0)]);
+        samples.recorded_quota = Some(JsonU64(5));
+        assert_eq!(samples.quota(Some(JsonU64(5)), [MemberId(1)].into_iter()), Some(JsonU64(2 << 30)));
+        assert_eq!(samples.quota(Some(JsonU64(5)), [MemberId(2)].into_iter()), Some(JsonU64(5)));
+        assert_eq!(samples.quota(Some(JsonU64(7)), [MemberId(1)].into_iter()), Some(JsonU64(7)));
     }
 }

@@ -170,6 +170,10 @@ impl ClusterStore for ConsoleInventory {
         Ok(self.0.store.notes_of(id).await?.managed_by)
     }
 
+    async fn has_changed_quota(&self, id: &ClusterId) -> Result<bool, StoreError> {
+        self.0.store.has_changed_quota(id).await
+    }
+
     async fn revision_marks(&self, cluster: &ClusterId) -> Result<Vec<(Timestamp, JsonU64)>, StoreError> {
         self.0.store.revision_marks(cluster).await
     }

@@ -9,6 +9,9 @@ use crate::operations::plan::DiffLine;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub const QUOTA: &str = "quota-backend-bytes";
+const DEFAULT_QUOTA: u64 = 2 << 30;
+
 /// A file on a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -131,6 +134,24 @@ pub fn differences(settings: &Settings, identity: &ExpectedIdentity, shared: &Se
     drift
 }
 
+/// Returns the drift if the quota in `settings` is not the quota that the console set. A repair never lowers the quota,
+/// because that could raise a NOSPACE alarm.
+pub fn quota_drift(settings: &Settings, expected: u64) -> Option<Drift> {
+    let found = settings.get(QUOTA).map_or("", String::as_str);
+    let actual = match found.parse::<i64>() {
+        // A negative value disables the quota.
+        Ok(bytes) if bytes < 0 => u64::MAX,
+        Ok(bytes) if bytes > 0 => bytes.unsigned_abs(),
+        _ => DEFAULT_QUOTA,
+    };
+    (actual != expected && !found.contains("$(")).then(|| Drift {
+        subject: QUOTA.into(),
+        found: found.into(),
+        expected: expected.to_string(),
+        repairable: actual < expected,
+    })
+}
+
 /// Returns the drift if the installed version is not the expected version.
 pub fn version_drift(installed: Option<Version>, expected: Version) -> Option<Drift> {
     (installed != Some(expected)).then(|| Drift {
@@ -191,5 +212,15 @@ mod tests {
         let shared = majority_settings(&[&first, &first, &later]);
         assert_eq!(differences(&later, &identity(), &shared), []);
         assert_eq!(differences(&first, &identity(), &shared), []);
+    }
+
+    #[test]
+    fn a_changed_quota_is_drift_and_is_never_lowered() {
+        let repairable = |found: &str, expected: u64| {
+            quota_drift(&settings(&[(QUOTA, found)]), expected).map(|drift| drift.repairable)
+        };
+        assert_eq!([repairable("5", 5), repairable("", 2 << 30), repairable("0", 2 << 30)], [None; 3]);
+        assert_eq!([repairable("4", 5), repairable("", 4 << 30)], [Some(true); 2]);
+        assert_eq!([repairable("6", 5), repairable("-1", 5)], [Some(false); 2]);
     }
 }

@@ -98,6 +98,16 @@ impl Store {
         rows.iter().map(|row| Ok((row.parsed("cluster")?, row.timestamp("updated_at")?))).collect()
     }
 
+    /// Whether a finished `edit_settings` operation has set the cluster's quota, which its step `record` does.
+    pub async fn has_changed_quota(&self, cluster: &ClusterId) -> Result<bool> {
+        let query = sqlx::query(
+            "SELECT 1 FROM operations o, json_each(o.plan_json, '$.steps') step
+             WHERE o.cluster = ? AND o.kind = 'edit_settings' AND o.state = 'done'
+                 AND json_extract(step.value, '$.key') = 'record' LIMIT 1",
+        );
+        Ok(self.reader().optional(query.bind(cluster.as_str()), READING).await?.is_some())
+    }
+
     pub async fn operation_summary(&self, id: &OperationId) -> Result<Option<OperationSummary>> {
         let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READING).await?;
         row.as_ref().map(summary_from_row).transpose()
