@@ -3,6 +3,7 @@
 
 mod diagnosis;
 mod evaluation;
+mod former_members;
 mod inspection;
 
 use crate::audit::AuditDraft;

@@ -17,6 +17,7 @@ pub mod effect;
 pub mod engine;
 pub mod error;
 pub mod executor;
+pub mod former_members;
 pub mod kinds;
 mod managed_by;
 mod membership;

@@ -1,7 +1,8 @@
 //! Changes that a playbook or a person makes outside the console, and files that the console shares with them.
 
+use super::alerts::finding;
 use super::cluster::LabCluster;
-use quorate_testkit::until::until;
+use quorate_testkit::until::{until, until_some};
 use serde_json::json;
 use std::time::Duration;
 
@@ -19,4 +20,18 @@ async fn soak_quota_that_was_reverted_on_all_hosts_is_shown_and_repaired() {
     assert_eq!((&drift["what"], &drift["expected"]), (&json!("quota-backend-bytes"), &json!("4294967296")));
     cluster.run("repair_drift", cluster.params()).await;
     assert_eq!(cluster.get("/configurations").await[0]["drift"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_new_cluster_on_the_endpoint_of_a_removed_member_is_critical() {
+    let cluster = LabCluster::with_hosts(2, 2).await;
+    let removed = cluster.host(1);
+    cluster.exec(1, "cp /etc/etcd/etcd.conf /root/etcd.conf").await;
+    cluster.remove_member(removed).await;
+    let bootstrap =
+        "sed '/^initial-cluster:/d; /^initial-cluster-state/s/existing/new/' /root/etcd.conf >/etc/etcd/etcd.conf
+        rm /root/etcd.conf; systemctl start etcd";
+    cluster.exec(1, bootstrap).await;
+    let split = until_some(SLOW_CHECK, "the cluster is found", async || finding(&cluster, "split_cluster").await).await;
+    assert_eq!((&split["severity"], &split["subject"]), (&json!("critical"), &json!(removed.name)), "{split}");
 }

@@ -148,8 +148,10 @@ impl Monitoring {
 
 /// Whether a cluster with this finding must not be shown as healthy, although all its members respond.
 fn is_hazard(finding: &&Finding) -> bool {
+    // A current member that serves another cluster has a cause, and already counts as down.
+    let is_former_member = finding.code == FindingCode::SplitCluster && finding.cause.is_none();
     finding.severity == Severity::Critical
-        && matches!(finding.code, FindingCode::UnsafeRestart | FindingCode::LoginFailed)
+        && (is_former_member || matches!(finding.code, FindingCode::UnsafeRestart | FindingCode::LoginFailed))
 }
 
 fn status(view: Option<&ClusterView>, settings: &FindingSettings, finding: Finding, now: Timestamp) -> FindingStatus {

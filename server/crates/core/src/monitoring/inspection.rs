@@ -103,6 +103,7 @@ impl Monitoring {
         let disks =
             record.members.iter().zip(disks).filter_map(|(member, disk)| disk.ok().flatten().or(previous_disk(member)));
         result.disks = disks.collect();
+        result.former_endpoints = self.former_endpoints(&record, &view, &result.former_endpoints).await?;
         if full {
             match self.pki.certificates_of(&record).await {
                 Ok(certificates) => result.set_certificates(&certificates),

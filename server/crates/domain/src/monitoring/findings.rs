@@ -13,7 +13,7 @@ mod upkeep;
 pub use incidents::Incidents;
 pub use rules::{ClusterObservation, Evaluation, evaluate, paused_operation};
 pub use settings::{FindingSettings, ThresholdField, Thresholds};
-pub use upkeep::{Disk, Inspection, expiring_certificates};
+pub use upkeep::{Disk, FormerEndpoint, Inspection, expiring_certificates};
 
 use crate::monitoring::diagnosis::CauseKind;
 use crate::operations::OperationKind;

@@ -108,6 +108,18 @@ impl Store {
         Ok(self.reader().optional(query.bind(cluster.as_str()), READING).await?.is_some())
     }
 
+    /// The plans that may have removed members from a cluster, newest first: all quorum recoveries, and the removals
+    /// that ended after `after`.
+    pub async fn removal_plans(&self, cluster: &ClusterId, after: Timestamp) -> Result<Vec<String>> {
+        let query = sqlx::query(
+            "SELECT plan_json FROM operations WHERE cluster = ? AND (kind = 'rescue_cluster'
+                 OR (kind IN ('remove_member', 'replace_member', 'shrink_cluster') AND updated_at > ?))
+                 AND state IN ('done', 'handed_over') ORDER BY seq DESC",
+        );
+        let rows = self.reader().all(query.bind(cluster.as_str()).bind(after.0), READING).await?;
+        rows.iter().map(|row| row.cell("plan_json")).collect()
+    }
+
     pub async fn operation_summary(&self, id: &OperationId) -> Result<Option<OperationSummary>> {
         let row = self.reader().optional(summaries!("WHERE id = ?").bind(id.as_str()), READING).await?;
         row.as_ref().map(summary_from_row).transpose()

@@ -40,6 +40,18 @@ pub struct Inspection {
     pub not_restorable: Option<Finding>,
     /// The zones whose loss would cost quorum.
     pub critical_zones: Vec<String>,
+    /// The latest probe of each former member's endpoint.
+    pub former_endpoints: Vec<FormerEndpoint>,
+}
+
+/// The client endpoint of a member that was removed, or that a quorum recovery excluded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FormerEndpoint {
+    pub host_name: String,
+    pub client_url: String,
+    /// Whether an etcd server responds there. It can have the cluster's ID, which etcd derives from the configuration.
+    pub serves_etcd: bool,
+    pub probed_at: Timestamp,
 }
 
 impl Inspection {
@@ -90,6 +102,7 @@ pub(super) fn findings(observed: &ClusterObservation<'_>) -> Vec<Finding> {
         findings.extend(expiring_certificates(inspection, observed.thresholds.certificate_days, observed.now));
         findings.extend(inspection.not_restorable.clone());
         findings.extend(drift(inspection));
+        findings.extend(inspection.former_endpoints.iter().filter_map(unknown_cluster));
         findings.extend((!inspection.critical_zones.is_empty()).then(|| {
             let zones = inspection.critical_zones.join(" or ");
             let evidence =
@@ -160,6 +173,18 @@ pub fn expiring_certificates(inspection: &Inspection, days: u32, now: Timestamp)
         CertificateUse::Client | CertificateUse::Peer | CertificateUse::Console => {
             finding.fixed_by(OperationKind::RenewCertificates)
         }
+    })
+}
+
+fn unknown_cluster(endpoint: &FormerEndpoint) -> Option<Finding> {
+    let FormerEndpoint { host_name, client_url, serves_etcd, .. } = endpoint;
+    serves_etcd.then(|| {
+        let evidence = format!(
+            "{host_name} is no longer a member, but an unknown etcd cluster responds at {client_url}. Clients that \
+             still use this endpoint read and write other data. Stop and disable etcd on {host_name}, and remove the \
+             host from the clients' endpoints and from any playbook. If that cluster is intended, adopt it."
+        );
+        Finding::new(Code::SplitCluster, Severity::Critical, evidence).with_subject(host_name)
     })
 }
 
