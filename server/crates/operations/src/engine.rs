@@ -99,6 +99,7 @@ impl Engine {
         let kind = params.kind();
         let mut plan = kinds::plan(&self.0.planner, params).await?;
         Box::pin(self.0.planner.check_restarts(kind, &mut plan)).await?;
+        Box::pin(self.0.planner.check_shared_files(kind, &mut plan)).await?;
         self.0.planner.check_capability(kind, &mut plan).await?;
         self.0.planner.add_patroni_warnings(kind, &mut plan).await;
         self.0.planner.add_managed_by_note(&mut plan).await?;

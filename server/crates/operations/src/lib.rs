@@ -32,6 +32,7 @@ mod restoring;
 pub mod route;
 pub mod runbook;
 pub mod service;
+mod shared_files;
 pub mod shell;
 mod space;
 pub mod steps;

@@ -2,6 +2,7 @@
 
 use super::alerts::finding;
 use super::cluster::LabCluster;
+use quorate_testkit::json::ValueExt;
 use quorate_testkit::until::{until, until_some};
 use serde_json::json;
 use std::time::Duration;
@@ -34,4 +35,26 @@ async fn soak_new_cluster_on_the_endpoint_of_a_removed_member_is_critical() {
     cluster.exec(1, bootstrap).await;
     let split = until_some(SLOW_CHECK, "the cluster is found", async || finding(&cluster, "split_cluster").await).await;
     assert_eq!((&split["severity"], &split["subject"]), (&json!("critical"), &json!(removed.name)), "{split}");
+}
+
+/// Starts a second etcd that shares the member's binary and CA file, as Kubespray does for events.
+const START_EVENTS_UNIT: &str = r#"ca=$(sed -n 's/^ETCD_TRUSTED_CA_FILE=//p' /etc/etcd.env)
+cat >/etc/systemd/system/etcd-events.service <<END
+[Service]
+Type=notify
+ExecStart=/usr/local/bin/etcd --data-dir=/var/lib/etcd/events --trusted-ca-file=$ca --listen-peer-urls=http://127.0.0.1:2382 --listen-client-urls=http://127.0.0.1:2383 --advertise-client-urls=http://127.0.0.1:2383
+END
+systemctl daemon-reload; systemctl start etcd-events"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn soak_ca_rotation_is_refused_while_another_unit_uses_the_ca_file() {
+    let cluster = LabCluster::adopted("env-root", 1, 1).await;
+    cluster.exec(0, START_EVENTS_UNIT).await;
+    let plan = cluster.plan("rotate_ca", cluster.params()).await;
+    cluster
+        .exec(0, "systemctl stop etcd-events; rm /etc/systemd/system/etcd-events.service; systemctl daemon-reload")
+        .await;
+    let check = plan["checks"].find_by("name", "shared_files");
+    assert_eq!(check["verdict"], "fail", "{check}");
+    assert!(check["answer"].expect_str().contains("etcd-events.service"), "{check}");
 }
