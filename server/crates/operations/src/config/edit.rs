@@ -23,6 +23,22 @@ impl MemberConfig {
         })
     }
 
+    /// This configuration with another path in one of etcdctl's variables. `None` removes the variable.
+    pub fn with_etcdctl_path(&self, variable: &str, path: Option<&str>) -> Result<Self, String> {
+        if self.etcdctl_path(variable).as_deref() == path {
+            return Ok(self.clone());
+        }
+        let edit = |file: &ConfigFile| {
+            let text = match path.filter(|_| self.resolved.assigned_in.get(variable) == Some(&file.path)) {
+                Some(path) if file.is_unit() => unit::set_variable(&file.text, variable, path),
+                Some(path) => env_file::set(&file.text, variable, path),
+                None => without_variable(file, variable),
+            };
+            ConfigFile { text, ..file.clone() }
+        };
+        self.with_files(self.files.iter().map(edit).collect())
+    }
+
     fn with_one(&self, name: &str, value: Option<&str>) -> Result<Self, String> {
         let main = self.main_file();
         let is_yaml = main.role == FileRole::Yaml;

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 const LISTENERS: [&str; 4] =
     ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+const ETCDCTL_FILES: [&str; 3] = ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UnitSource {
@@ -70,7 +71,25 @@ impl Template {
         if let Some(logs) = config.get("log-outputs") {
             changes.push(("log-outputs", Some(self.translate_path(translation, logs))));
         }
-        config.on_host(&translation.to.hostname)?.with(&changes)
+        let mut copy = config.on_host(&translation.to.hostname)?.with(&changes)?;
+        for variable in ETCDCTL_FILES {
+            let path = self.copied_etcdctl_path(variable).map(|path| self.translate_path(translation, &path));
+            copy = copy.with_etcdctl_path(variable, path.as_deref())?;
+        }
+        Ok(copy)
+    }
+
+    /// The path in one of etcdctl's variables, if etcd uses that file too. A new host gets no other TLS files.
+    fn copied_etcdctl_path(&self, variable: &str) -> Option<String> {
+        self.config.etcdctl_path(variable).filter(|path| self.named_files().contains(path))
+    }
+
+    /// The variables of etcdctl that [`Self::config_for`] leaves out.
+    pub fn omitted_etcdctl_variables(&self) -> Vec<&'static str> {
+        let is_omitted = |variable: &&str| {
+            self.config.etcdctl_path(variable).is_some() && self.copied_etcdctl_path(variable).is_none()
+        };
+        ETCDCTL_FILES.into_iter().filter(is_omitted).collect()
     }
 
     /// Where a host with this installation gets its unit file; `from_package` says whether the plan installs the

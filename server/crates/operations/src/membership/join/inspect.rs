@@ -267,6 +267,12 @@ pub(super) fn template_checks(template: &Template) -> Vec<Check> {
         let message = format!("variables that may contain secrets are not copied: {}", private.join(", "));
         add("settings", Verdict::Warn, message, "If the new members need them, add them manually");
     }
+    let omitted = template.omitted_etcdctl_variables();
+    if !omitted.is_empty() {
+        let message = format!("variables that name files on this member's host are not copied: {}", omitted.join(", "));
+        let advice = "To use etcdctl on a new host, install a client certificate there and set these variables";
+        add("etcdctl_files", Verdict::Warn, message, advice);
+    }
     checks
 }
 

@@ -210,3 +210,17 @@ fn certificate_is_issued_or_reused_with_an_allowed_common_name() {
     names.sort();
     assert_eq!(names, ["10.77.0.14", "balancer.example.net", "lab4"]);
 }
+
+#[test]
+fn etcdctl_paths_are_adapted_or_left_out() {
+    let mut context = sample::context(1, &[]);
+    context.members[0].config = Ok(MemberConfig::from_environment(
+        "ETCD_NAME=lab1\nETCD_TRUSTED_CA_FILE=/ssl/ca-lab1.pem\nETCDCTL_CACERT=/ssl/ca-lab1.pem\n\
+         ETCDCTL_CERT=/ssl/admin-lab1.pem\nETCDCTL_KEY=/ssl/admin-lab1-key.pem\n",
+    ));
+    let new = join_plan(&context, &[4], &[]).new_members.remove(0);
+    assert_eq!(new.config.etcdctl_path("ETCDCTL_CACERT").as_deref(), Some("/ssl/ca-lab4.pem"));
+    assert!(new.files.iter().all(|file| !file.text.contains("admin-")), "{:?}", new.files);
+    let checks = template_checks(&template(&context));
+    assert!(checks.iter().any(|check| check.message.ends_with("ETCDCTL_CERT, ETCDCTL_KEY")), "{checks:?}");
+}
